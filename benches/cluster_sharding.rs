@@ -24,16 +24,31 @@ const PAIR_KEYS: usize = 100_000;
 
 fn view(nodes: usize, except: Option<usize>) -> Arc<View> {
     let member = |index: usize| named(&format!("alloy-{index}"));
-    Arc::new(View::new(1, (0..nodes).filter(|index| Some(*index) != except).map(member).collect()))
+    Arc::new(View::new(
+        1,
+        (0..nodes)
+            .filter(|index| Some(*index) != except)
+            .map(member)
+            .collect(),
+    ))
 }
 
 fn named(name: &str) -> Member {
-    let node = Node { name: name.into(), address: ([10, 0, 0, 1], 1).into(), incarnation: 1 };
-    Member { phase: Phase::Active, ..Member::new(node) }
+    let node = Node {
+        name: name.into(),
+        address: ([10, 0, 0, 1], 1).into(),
+        incarnation: 1,
+    };
+    Member {
+        phase: Phase::Active,
+        ..Member::new(node)
+    }
 }
 
 fn keys(count: usize) -> Vec<Key> {
-    (0..count as u64).map(|key| key.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect()
+    (0..count as u64)
+        .map(|key| key.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+        .collect()
 }
 
 /// Nanoseconds per key of each candidate in each round, one after the other.
@@ -68,15 +83,25 @@ fn full(nodes: usize) -> [(f64, f64); 4] {
     let mut ours = || Rendezvous.assign(black_box(some), &view, &mut owners, &mut draws);
     let ring = Ring::new();
     // Twice the weight is twice the points: 512, as many as Grafana Alloy has.
-    let doubled = view.members().iter().map(|member| Member { weight: 200, ..member.clone() });
+    let doubled = view.members().iter().map(|member| Member {
+        weight: 200,
+        ..member.clone()
+    });
     let doubled = View::new(1, doubled.collect());
     let mut ring = || {
-        black_box(some.iter().filter_map(|key| ring.owner(*key, &doubled)).sum::<usize>());
+        black_box(
+            some.iter()
+                .filter_map(|key| ring.owner(*key, &doubled))
+                .sum::<usize>(),
+        );
     };
     let hrw = HrwNodes::new((0..nodes).map(|index| Named(format!("alloy-{index}"))));
     let mut hrw = || {
         black_box(
-            some.iter().filter_map(|key| hrw.sorted(key).next()).map(|node| node.0.len()).sum::<usize>(),
+            some.iter()
+                .filter_map(|key| hrw.sorted(key).next())
+                .map(|node| node.0.len())
+                .sum::<usize>(),
         );
     };
     let mut rendezvous = RendezvousNodes::new(DefaultNodeHasher::new());
@@ -141,13 +166,19 @@ fn balance() {
         let members = (0..NODES).map(|index| named(&format!("cluster-{set}-node-{index}")));
         let view = View::new(1, members.collect());
         Rendezvous.assign(&all, &view, &mut owners, &mut draws);
-        squares += chi_square(owners.iter().map(|owner| *owner as usize), NODES) / (NODES - 1) as f64;
+        squares +=
+            chi_square(owners.iter().map(|owner| *owner as usize), NODES) / (NODES - 1) as f64;
         let few = View::new(1, view.members()[..FEW].to_vec());
         let mut rank = Rank::new();
         let both = all[..PAIR_KEYS].iter().map(|key| {
             Rendezvous.rank(*key, &few, 2, &mut rank);
             // The second is one of the others.
-            rank[0] * (FEW - 1) + if rank[1] > rank[0] { rank[1] - 1 } else { rank[1] }
+            rank[0] * (FEW - 1)
+                + if rank[1] > rank[0] {
+                    rank[1] - 1
+                } else {
+                    rank[1]
+                }
         });
         pairs += chi_square(both, FEW * (FEW - 1)) / (FEW * (FEW - 1) - 1) as f64;
     }
@@ -169,7 +200,10 @@ fn chi_square(found: impl Iterator<Item = usize>, kinds: usize) -> f64 {
     let mut counts = vec![0_f64; kinds];
     found.for_each(|kind| counts[kind] += 1.0);
     let mean = counts.iter().sum::<f64>() / kinds as f64;
-    counts.iter().map(|count| (count - mean).powi(2) / mean).sum()
+    counts
+        .iter()
+        .map(|count| (count - mean).powi(2) / mean)
+        .sum()
 }
 
 /// What a bound costs: from nothing, and when one of 100 leaves.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alloy_bin::formats::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, compress, decompress, join, split};
+use alloy_bin::formats::{
+    REMOTE_WRITE_HEADERS, RemoteWriteEncoder, compress, decompress, join, split,
+};
 use alloy_bin::outbox::{
     Batching, EndpointBlock, Form, OnTooManyRequests, Outbox, Piece, Policy, Retry, WalBlock,
 };
@@ -45,25 +47,58 @@ struct Backend {
 
 const SPREAD: fn(usize) -> bool = |series| series % 20 == 0;
 const BACKENDS: [Backend; 6] = [
-    Backend { name: "takes everything", refusal: (204, ""), is_bad: SPREAD },
-    Backend { name: "Mimir, 400", refusal: (400, "(err-mimir-max-series-per-user)"), is_bad: SPREAD },
-    Backend { name: "Mimir, 429", refusal: (429, "(err-mimir-max-active-series)"), is_bad: SPREAD },
-    Backend { name: "Thanos, 409", refusal: (409, "add 100 samples: out of order sample"), is_bad: SPREAD },
+    Backend {
+        name: "takes everything",
+        refusal: (204, ""),
+        is_bad: SPREAD,
+    },
+    Backend {
+        name: "Mimir, 400",
+        refusal: (400, "(err-mimir-max-series-per-user)"),
+        is_bad: SPREAD,
+    },
+    Backend {
+        name: "Mimir, 429",
+        refusal: (429, "(err-mimir-max-active-series)"),
+        is_bad: SPREAD,
+    },
+    Backend {
+        name: "Thanos, 409",
+        refusal: (409, "add 100 samples: out of order sample"),
+        is_bad: SPREAD,
+    },
     Backend {
         name: "Prometheus, one metric",
         refusal: (400, "out of order sample"),
         is_bad: |series| series < SERIES / METRICS,
     },
-    Backend { name: "Prometheus, all metrics", refusal: (400, "out of order sample"), is_bad: SPREAD },
+    Backend {
+        name: "Prometheus, all metrics",
+        refusal: (400, "out of order sample"),
+        is_bad: SPREAD,
+    },
 ];
 
 impl Handler for Backend {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         let due = tokio::time::Instant::now() + ROUND_TRIP;
-        let body = request.into_body().collect().await.map_err(|_| HangUp)?.to_bytes();
+        let body = request
+            .into_body()
+            .collect()
+            .await
+            .map_err(|_| HangUp)?
+            .to_bytes();
         let has_bad = String::from_utf8_lossy(&decompress(&body).ok_or(HangUp)?).contains(REFUSED);
         tokio::time::sleep_until(due).await;
-        Ok(if has_bad { answer(self.refusal.0, self.refusal.1) } else { answer(204, "") })
+        Ok(if has_bad {
+            answer(self.refusal.0, self.refusal.1)
+        } else {
+            answer(204, "")
+        })
     }
 }
 
@@ -99,16 +134,39 @@ impl Delivery {
             max_bytes: 1 << 20,
             in_flight_bytes: 8 << 20,
             deadline: Duration::from_secs(5),
-            form: Form { splice: join, split, newer: None, with_points: None, weigh: Bytes::len },
+            form: Form {
+                splice: join,
+                split,
+                newer: None,
+                with_points: None,
+                weigh: Bytes::len,
+            },
         };
         let folder = tempfile::tempdir()?;
-        let options =
-            endpoint.options(&REMOTE_WRITE_HEADERS, retry, batching, &WalBlock::default(), folder.path())?;
+        let options = endpoint.options(
+            &REMOTE_WRITE_HEADERS,
+            retry,
+            batching,
+            &WalBlock::default(),
+            folder.path(),
+        )?;
         let outbox = Outbox::open_with(options, Policy::default().with_series())?;
         let sending = outbox.clone();
-        tokio::spawn(async move { sending.run(CancellationToken::new(), || Duration::ZERO).await });
-        let scrapes = (0..LANES as u64).map(|target| scrape(target, backend)).collect();
-        Ok(Delivery { outbox, scrapes, time_ms: 0, _server: server, _folder: folder })
+        tokio::spawn(async move {
+            sending
+                .run(CancellationToken::new(), || Duration::ZERO)
+                .await
+        });
+        let scrapes = (0..LANES as u64)
+            .map(|target| scrape(target, backend))
+            .collect();
+        Ok(Delivery {
+            outbox,
+            scrapes,
+            time_ms: 0,
+            _server: server,
+            _folder: folder,
+        })
     }
 
     /// Delivers this number of scrapes of each target. Returns the seconds, and the requests for each scrape.
@@ -116,15 +174,26 @@ impl Delivery {
         let mut pieces = Vec::new();
         for _ in 0..scrapes {
             self.time_ms += 1000;
-            pieces
-                .extend(self.scrapes.iter().map(|piece| Piece { newest_ms: self.time_ms, ..piece.clone() }));
+            pieces.extend(self.scrapes.iter().map(|piece| Piece {
+                newest_ms: self.time_ms,
+                ..piece.clone()
+            }));
         }
-        let (figures, count) = (self.outbox.figures(), |figure: &AtomicU64| figure.load(Ordering::Relaxed));
-        let (began, requests, sent) = (Instant::now(), count(&figures.requests), count(&figures.sent_items));
+        let (figures, count) = (self.outbox.figures(), |figure: &AtomicU64| {
+            figure.load(Ordering::Relaxed)
+        });
+        let (began, requests, sent) = (
+            Instant::now(),
+            count(&figures.requests),
+            count(&figures.sent_items),
+        );
         self.outbox.accept(&pieces).await?;
         self.outbox.flush(Duration::from_secs(600)).await;
         let good = (pieces.len() * SERIES * 19 / 20) as u64;
-        ensure!(count(&figures.sent_items) - sent >= good, "good samples are missing");
+        ensure!(
+            count(&figures.sent_items) - sent >= good,
+            "good samples are missing"
+        );
         Ok((
             began.elapsed().as_secs_f64(),
             (count(&figures.requests) - requests) as f64 / pieces.len() as f64,
@@ -135,14 +204,38 @@ impl Delivery {
 fn scrape(target: u64, backend: Backend) -> Piece {
     let mut batch = SampleBatch::new(target);
     for series in 0..SERIES {
-        let (name, number) = (format!("metric_{}", series / (SERIES / METRICS)), series.to_string());
-        let kind = if (backend.is_bad)(series) { REFUSED } else { "fine" };
-        batch.push([("__name__", name.as_str()), ("kind", kind), ("number", &number)], 0, series as f64);
+        let (name, number) = (
+            format!("metric_{}", series / (SERIES / METRICS)),
+            series.to_string(),
+        );
+        let kind = if (backend.is_bad)(series) {
+            REFUSED
+        } else {
+            "fine"
+        };
+        batch.push(
+            [
+                ("__name__", name.as_str()),
+                ("kind", kind),
+                ("number", &number),
+            ],
+            0,
+            series as f64,
+        );
     }
     let mut plain = Vec::new();
-    RemoteWriteEncoder::new(&Labels::new([("target", target.to_string())])).encode(batch.iter(), &mut plain);
+    RemoteWriteEncoder::new(&Labels::new([("target", target.to_string())]))
+        .encode(batch.iter(), &mut plain);
     let body = compress(&plain).into();
-    Piece { lane: target, items: SERIES as u32, newest_ms: 0, tenant: None, origin: None, series: None, body }
+    Piece {
+        lane: target,
+        items: SERIES as u32,
+        newest_ms: 0,
+        tenant: None,
+        origin: None,
+        series: None,
+        body,
+    }
 }
 
 async fn compare() -> anyhow::Result<()> {
@@ -155,16 +248,25 @@ async fn compare() -> anyhow::Result<()> {
         let (first_seconds, _) = delivery.deliver(2).await?;
         let (mut ratios, mut requests) = (Vec::new(), 0.0);
         for _ in 0..ROUNDS {
-            let ((base_seconds, _), own) = (base.deliver(SCRAPES).await?, delivery.deliver(SCRAPES).await?);
+            let ((base_seconds, _), own) = (
+                base.deliver(SCRAPES).await?,
+                delivery.deliver(SCRAPES).await?,
+            );
             ratios.push(base_seconds / own.0);
             requests += own.1 / ROUNDS as f64;
         }
         ratios.sort_by(f64::total_cmp);
         let ratio = ratios[ROUNDS / 2];
-        println!("| {} | {first_seconds:.2} | {requests:.1} | {ratio:.2} |", backend.name);
+        println!(
+            "| {} | {first_seconds:.2} | {requests:.1} | {ratio:.2} |",
+            backend.name
+        );
         slow.extend((ratio < RATIO_MIN).then_some(backend.name));
     }
-    ensure!(slow.is_empty(), "the throughput is below {RATIO_MIN} for {slow:?}");
+    ensure!(
+        slow.is_empty(),
+        "the throughput is below {RATIO_MIN} for {slow:?}"
+    );
     Ok(())
 }
 

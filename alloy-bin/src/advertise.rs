@@ -27,27 +27,49 @@ pub(crate) fn usual_address() -> Option<IpAddr> {
 fn addresses() -> Vec<(String, IpAddr)> {
     let with_address = |interface: nix::ifaddrs::InterfaceAddress| {
         let address = interface.address?;
-        let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
-        let ipv6 = address.as_sockaddr_in6().map(|address| IpAddr::from(address.ip()));
+        let ipv4 = address
+            .as_sockaddr_in()
+            .map(|address| IpAddr::from(address.ip()));
+        let ipv6 = address
+            .as_sockaddr_in6()
+            .map(|address| IpAddr::from(address.ip()));
         Some((interface.interface_name, ipv4.or(ipv6)?))
     };
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(with_address).collect()
+    nix::ifaddrs::getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(with_address)
+        .collect()
 }
 
 /// Chooses the address that most machines can reach: loopback and link-local addresses come last, IPv4 comes before IPv6,
 /// and then the order of the names decides.
 fn choose(interfaces: &[String], addresses: &[(String, IpAddr)]) -> Option<IpAddr> {
     let rank = |(interface, address): &(String, IpAddr)| {
-        let place = interfaces.iter().position(|name| name == interface || name == "all")?;
+        let place = interfaces
+            .iter()
+            .position(|name| name == interface || name == "all")?;
         let is_link_local = match address {
             IpAddr::V4(address) => address.is_link_local(),
             // Such an address is of no use without the interface of the machine that connects.
             IpAddr::V6(address) if address.is_unicast_link_local() => return None,
             IpAddr::V6(_) => false,
         };
-        Some(((address.is_loopback(), is_link_local, address.is_ipv6(), place), *address))
+        Some((
+            (
+                address.is_loopback(),
+                is_link_local,
+                address.is_ipv6(),
+                place,
+            ),
+            *address,
+        ))
     };
-    addresses.iter().filter_map(rank).min_by_key(|(rank, _)| *rank).map(|(_, address)| address)
+    addresses
+        .iter()
+        .filter_map(rank)
+        .min_by_key(|(rank, _)| *rank)
+        .map(|(_, address)| address)
 }
 
 #[cfg(test)]
@@ -64,11 +86,13 @@ mod tests {
             ("eth0", "10.0.0.2"),
             ("eth1", "10.0.0.1"),
         ];
-        let addresses =
-            addresses.map(|(name, address)| (name.to_owned(), address.parse().expect("an address")));
+        let addresses = addresses
+            .map(|(name, address)| (name.to_owned(), address.parse().expect("an address")));
         let names: Vec<String> = interfaces.split(',').map(str::to_owned).collect();
         assert_eq!(
-            choose(&names, &addresses).map(|address| address.to_string()).as_deref(),
+            choose(&names, &addresses)
+                .map(|address| address.to_string())
+                .as_deref(),
             expected,
             "{interfaces}"
         );

@@ -36,7 +36,10 @@ pub(crate) fn keep_small() {
         decay();
     };
     // Without the thread, the agent only needs more memory.
-    let _ = std::thread::Builder::new().name("memory".to_owned()).stack_size(64 << 10).spawn(look);
+    let _ = std::thread::Builder::new()
+        .name("memory".to_owned())
+        .stack_size(64 << 10)
+        .spawn(look);
 }
 
 /// Makes glibc give freed memory back from 1 MiB on, too. C libraries such as zstd allocate there, and by default each thread

@@ -159,8 +159,9 @@ pub fn registrations() -> Vec<Registration> {
         #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::processor_memory_limiter::ProcessorMemoryLimiter>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Processor<otelcol::processor_probabilistic_sampler::ProcessorProbabilisticSampler>>(
-        ),
+        Registration::of::<
+            Processor<otelcol::processor_probabilistic_sampler::ProcessorProbabilisticSampler>,
+        >(),
         #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::processor_resourcedetection::ProcessorResourcedetection>(),
         #[cfg(feature = "otelcol")]

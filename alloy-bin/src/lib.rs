@@ -59,9 +59,9 @@ pub mod formats {
 /// The running graph of components, and the interface of components.
 pub mod graph {
     pub use alloy_component::{
-        Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Health, LogsReceiver,
-        MadeOf, MetricsReceiver, OtelConsumer, ProfilesReceiver, Registration, Removal, SharedTarget,
-        Unfinished, export, target_values,
+        Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Health,
+        LogsReceiver, MadeOf, MetricsReceiver, OtelConsumer, ProfilesReceiver, Registration,
+        Removal, SharedTarget, Unfinished, export, target_values,
     };
     pub use alloy_graph::*;
 }

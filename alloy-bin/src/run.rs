@@ -68,18 +68,35 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     // 1. Check everything that can be checked without changing anything.
     flags.left_out.apply();
     let hostname = hostname();
-    let checked = Checked::load(&flags.config, &registrations(), &hostname).map_err(anyhow::Error::msg)?;
-    let Settings { logging, http, live_debugging } = checked.settings().map_err(anyhow::Error::msg)?;
+    let checked =
+        Checked::load(&flags.config, &registrations(), &hostname).map_err(anyhow::Error::msg)?;
+    let Settings {
+        logging,
+        http,
+        live_debugging,
+    } = checked.settings().map_err(anyhow::Error::msg)?;
     let logs = Arc::new(Logs::start(&logging)?);
     report_panics();
     open_files::raise_limit();
-    let (front, tail) = (Arc::new(server::Front::new(http)), Arc::new(server::Tail::new(live_debugging)));
+    let (front, tail) = (
+        Arc::new(server::Front::new(http)),
+        Arc::new(server::Tail::new(live_debugging)),
+    );
 
     // 2. Open the port and the storage, and join the cluster. The node sees the other members, but owns nothing yet.
-    let of = || format!("cannot listen on {} (--server.http.listen-addr)", flags.listen);
+    let of = || {
+        format!(
+            "cannot listen on {} (--server.http.listen-addr)",
+            flags.listen
+        )
+    };
     let listener = Listener::bind(&flags.listen).await.with_context(of)?;
     let address = listener.address()?;
-    if let Some(previous) = more.previous_storage.as_ref().filter(|folder| storage::was_used(folder)) {
+    if let Some(previous) = more
+        .previous_storage
+        .as_ref()
+        .filter(|folder| storage::was_used(folder))
+    {
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
         flags.storage.clone_from(previous);
     }
@@ -87,7 +104,11 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     flags.limit_logs()?;
     let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
     let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
-    let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, shared_port).await?;
+    let Joined {
+        ownership,
+        member,
+        links,
+    } = ownership::start(&cluster, &hostname, shared_port).await?;
     ownership.set_backlog_wait(more.backlog_wait);
     ownership.set_zone_labels(zone_labels);
     if !more.balance {
@@ -97,7 +118,11 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
 
     // 3. Create the components, and the server that shows them.
     let (storage, cluster_name) = (flags.storage.clone(), flags.cluster.name.clone());
-    let host = Host { storage, ownership: ownership.clone(), cluster_name };
+    let host = Host {
+        storage,
+        ownership: ownership.clone(),
+        cluster_name,
+    };
     let settings = {
         let (logs, front, tail) = (logs.clone(), front.clone(), tail.clone());
         move |settings: Settings| {
@@ -106,11 +131,20 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             tail.set(settings.live_debugging);
         }
     };
-    let graph = Arc::new(checked.build(host, settings).await.map_err(anyhow::Error::msg)?);
+    let graph = Arc::new(
+        checked
+            .build(host, settings)
+            .await
+            .map_err(anyhow::Error::msg)?,
+    );
     let unowned_logs = Arc::new(UnownedLogs::new(flags.storage.clone()));
     let support = (!flags.disable_support_bundle).then(|| {
         let recent_log = Box::new(Logs::recent);
-        Arc::new(server::Support { flags: flags.shown, recent_log, started: Instant::now() })
+        Arc::new(server::Support {
+            flags: flags.shown,
+            recent_log,
+            started: Instant::now(),
+        })
     });
     let state = Arc::new(server::State {
         ready: AtomicBool::new(false),
@@ -131,10 +165,18 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         pages: http_client::in_memory_page,
     });
     let shown = Arc::downgrade(&state);
-    let own_page = Arc::new(move || shown.upgrade().map(|state| state.page()).unwrap_or_default());
+    let own_page = Arc::new(move || {
+        shown
+            .upgrade()
+            .map(|state| state.page())
+            .unwrap_or_default()
+    });
     let _own_page = http_client::serve_in_memory(http_client::OWN_PAGE, own_page);
-    let (stop_server, stop_member, stop_graph) =
-        (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
+    let (stop_server, stop_member, stop_graph) = (
+        CancellationToken::new(),
+        CancellationToken::new(),
+        CancellationToken::new(),
+    );
     let mut serving = Some(spawn(listener.serve(
         more.ui_path_prefix.apply(server::router(state.clone())),
         front,
@@ -154,7 +196,9 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         }
     });
 
-    let looking = supervise("looking for logs without an endpoint", move || unowned_logs.clone().follow());
+    let looking = supervise("looking for logs without an endpoint", move || {
+        unowned_logs.clone().follow()
+    });
     let losses = Arc::new(server::SavedLosses::open(&flags.storage));
     let saving = supervise("saving the list of losses", {
         let (losses, state) = (losses.clone(), state.clone());
@@ -184,7 +228,10 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         async move {
             if is_clustered {
                 // The service manager must not give up on the start before the agent does.
-                manager.tell(&format!("EXTEND_TIMEOUT_USEC={}", (2 * DISCOVERY_PATIENCE).as_micros()));
+                manager.tell(&format!(
+                    "EXTEND_TIMEOUT_USEC={}",
+                    (2 * DISCOVERY_PATIENCE).as_micros()
+                ));
             }
             ownership.wait_for_discovery(DISCOVERY_PATIENCE).await;
             ownership.activate().await;
@@ -280,15 +327,25 @@ async fn ended(task: Option<JoinHandle<()>>) {
 
 /// Returns the cluster's flags with the addresses that depend on the machine, and the address at which the cluster shares
 /// the port of the HTTP server.
-fn cluster_flags(flags: &RunFlags, more: &MoreFlags, http: SocketAddr) -> (ClusterFlags, SocketAddr) {
+fn cluster_flags(
+    flags: &RunFlags,
+    more: &MoreFlags,
+    http: SocketAddr,
+) -> (ClusterFlags, SocketAddr) {
     let mut cluster = flags.cluster.clone().with_storage(&flags.storage);
-    let shared =
-        widest_address(&flags.listen).map_or(http, |widest| SocketAddr::new(widest.ip(), http.port()));
-    cluster.gossip_listen = cluster.gossip_listen.map(|own| widest_address(&own.to_string()).unwrap_or(own));
+    let shared = widest_address(&flags.listen)
+        .map_or(http, |widest| SocketAddr::new(widest.ip(), http.port()));
+    cluster.gossip_listen = cluster
+        .gossip_listen
+        .map(|own| widest_address(&own.to_string()).unwrap_or(own));
     if cluster.enabled && cluster.advertise_address.is_empty() {
         // With an address to join, the cluster takes the address of the route to it.
         let has_no_route = cluster.join_addresses.iter().all(String::is_empty);
-        let listens_everywhere = cluster.gossip_listen.unwrap_or(shared).ip().is_unspecified();
+        let listens_everywhere = cluster
+            .gossip_listen
+            .unwrap_or(shared)
+            .ip()
+            .is_unspecified();
         let found = match &more.advertise_interfaces[..] {
             [] if has_no_route && listens_everywhere => advertise::usual_address(),
             [] => None,
@@ -305,7 +362,10 @@ fn divert(links: Links) -> Divert {
         let links = links.clone();
         spawn(async move { links.accept(stream).await });
     };
-    Divert { magic: Links::MAGIC, take: Arc::new(take) }
+    Divert {
+        magic: Links::MAGIC,
+        take: Arc::new(take),
+    }
 }
 
 /// The signals that the operating system may send to the agent.
@@ -353,7 +413,10 @@ enum Asked {
 
 /// Returns the name of the machine; in a pod, the name of the pod.
 pub(crate) fn hostname() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// The metric `alloy_build_info`.

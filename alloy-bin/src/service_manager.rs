@@ -15,7 +15,9 @@ pub struct ServiceManager(Option<UnixDatagram>);
 impl ServiceManager {
     /// Connects to the service manager that the environment names.
     pub fn from_environment() -> ServiceManager {
-        let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return ServiceManager(None) };
+        let Some(name) = std::env::var_os("NOTIFY_SOCKET") else {
+            return ServiceManager(None);
+        };
         match connect(&name) {
             Ok(socket) => ServiceManager(Some(socket)),
             Err(error) => {
@@ -35,10 +37,15 @@ impl ServiceManager {
     /// Reports that the configuration is being loaded, and then the result.
     pub async fn reloading(&self, reload: impl Future<Output = Result<(), String>>) {
         let now = clock_gettime(ClockId::Monotonic);
-        self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", now.tv_sec * 1_000_000 + now.tv_nsec / 1000));
+        self.tell(&format!(
+            "RELOADING=1\nMONOTONIC_USEC={}",
+            now.tv_sec * 1_000_000 + now.tv_nsec / 1000
+        ));
         let status = match reload.await {
             Ok(()) => "the configuration was loaded",
-            Err(_) => "the new configuration does not run, the old one goes on; the agent's log says why",
+            Err(_) => {
+                "the new configuration does not run, the old one goes on; the agent's log says why"
+            }
         };
         self.tell(&format!("READY=1\nSTATUS={status}"));
     }
@@ -46,9 +53,15 @@ impl ServiceManager {
     /// Reports regularly that the agent is alive, twice as often as required. Returns at once if
     /// the service manager expects no reports.
     pub async fn watchdog(self: std::sync::Arc<Self>) {
-        let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+        let number = |name| {
+            std::env::var(name)
+                .ok()
+                .and_then(|text| text.parse::<u64>().ok())
+        };
         let meant = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
-        let (Some(within @ 1..), true) = (number("WATCHDOG_USEC"), meant) else { return };
+        let (Some(within @ 1..), true) = (number("WATCHDOG_USEC"), meant) else {
+            return;
+        };
         let mut turns = tokio::time::interval(Duration::from_micros(within.div_ceil(2)));
         loop {
             turns.tick().await;
@@ -83,12 +96,18 @@ mod tests {
         let address = SocketAddr::from_abstract_name(&abstract_name).expect("a short name");
         for (bound, name) in [
             (UnixDatagram::bind(&path), path.into_os_string()),
-            (UnixDatagram::bind_addr(&address), format!("@{abstract_name}").into()),
+            (
+                UnixDatagram::bind_addr(&address),
+                format!("@{abstract_name}").into(),
+            ),
         ] {
             let manager = ServiceManager(Some(connect(&name).expect("somebody listens")));
             manager.tell("READY=1");
             let mut received = [0; 100];
-            let length = bound.expect("a free name").recv(&mut received).expect("a datagram");
+            let length = bound
+                .expect("a free name")
+                .recv(&mut received)
+                .expect("a datagram");
             assert_eq!(&received[..length], b"READY=1");
         }
         assert!(connect(OsStr::new("/nowhere/at/all")).is_err());

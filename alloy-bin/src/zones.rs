@@ -6,7 +6,10 @@ use crate::cli::MoreFlags;
 
 /// Returns the labels that name the zones of targets. With `--cluster.kubernetes-zones`, this also sets the member's zone,
 /// unless it has one.
-pub(crate) async fn set_up(cluster: &mut ClusterFlags, more: &MoreFlags) -> anyhow::Result<ZoneLabels> {
+pub(crate) async fn set_up(
+    cluster: &mut ClusterFlags,
+    more: &MoreFlags,
+) -> anyhow::Result<ZoneLabels> {
     if !cluster.enabled {
         return Ok(ZoneLabels::default());
     }
@@ -74,13 +77,24 @@ mod kubernetes {
     }
 
     fn may_pass(error: &anyhow::Error) -> bool {
-        matches!(error.downcast_ref(), Some(Problem::NoAnswer(_) | Problem::Status { code: 429 | 500.., .. }))
+        matches!(
+            error.downcast_ref(),
+            Some(
+                Problem::NoAnswer(_)
+                    | Problem::Status {
+                        code: 429 | 500..,
+                        ..
+                    }
+            )
+        )
     }
 }
 
 #[cfg(not(feature = "kubernetes"))]
 mod kubernetes {
     pub(super) async fn set_up(_zone: &mut String) -> anyhow::Result<String> {
-        anyhow::bail!("--cluster.kubernetes-zones: this agent was built without the feature \"kubernetes\"")
+        anyhow::bail!(
+            "--cluster.kubernetes-zones: this agent was built without the feature \"kubernetes\""
+        )
     }
 }

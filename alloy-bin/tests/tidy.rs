@@ -23,11 +23,26 @@ const CRATES: [&str; 3] = ["alloy-cluster", "alloy-wal", "alloy-bin"];
 const NEVER_IN: &[(&str, &[&str], &str)] = &[
     (
         "alloy-bin/crates/base/",
-        &["std::fs", "std::process", "TcpStream", "TcpListener", "UdpSocket", "ToSocketAddrs"],
+        &[
+            "std::fs",
+            "std::process",
+            "TcpStream",
+            "TcpListener",
+            "UdpSocket",
+            "ToSocketAddrs",
+        ],
         "the base does no I/O",
     ),
-    ("alloy-bin/crates/base/config/", &["std::net"], "config is text in, values out"),
-    ("alloy-bin/crates/base/formats/", &["std::net"], "formats are bytes in, bytes out"),
+    (
+        "alloy-bin/crates/base/config/",
+        &["std::net"],
+        "config is text in, values out",
+    ),
+    (
+        "alloy-bin/crates/base/formats/",
+        &["std::net"],
+        "formats are bytes in, bytes out",
+    ),
     (
         "alloy-bin/crates/components/loki-process/src/stages/",
         &["tokio", "std::fs", "SystemTime"],
@@ -40,7 +55,12 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
     ),
     (
         "alloy-cluster/src/",
-        &["tokio::spawn", "std::env", "thread::spawn", "thread::Builder"],
+        &[
+            "tokio::spawn",
+            "std::env",
+            "thread::spawn",
+            "thread::Builder",
+        ],
         "the library spawns nothing: its caller does",
     ),
 ];
@@ -54,7 +74,12 @@ const UNSAFE_IN: [&str; 3] = [
 #[test]
 fn every_file_keeps_the_rules_of_the_house() {
     let files = rust_files();
-    assert!(files.len() > 20, "only {} files found below {}", files.len(), root().display());
+    assert!(
+        files.len() > 20,
+        "only {} files found below {}",
+        files.len(),
+        root().display()
+    );
     let mut findings = Vec::new();
     for file in &files {
         findings.extend(missing_header(file));
@@ -70,20 +95,33 @@ fn a_components_name_is_its_path_and_it_has_a_page() {
     let mut findings = Vec::new();
     let mut pages = pages();
     // The block `logging` is a component with `write_to` only; the page on configurations has it.
-    for (file, name) in component_files(&files).into_iter().filter(|(_, name)| name != "logging") {
+    for (file, name) in component_files(&files)
+        .into_iter()
+        .filter(|(_, name)| name != "logging")
+    {
         let wanted = file_of_component(&name);
         if !wanted.iter().any(|wanted| file.path.ends_with(wanted)) {
-            findings.push(file.finding(1, &format!("the component `{name}` belongs into one of {wanted:?}")));
+            findings.push(file.finding(
+                1,
+                &format!("the component `{name}` belongs into one of {wanted:?}"),
+            ));
         }
         let page_path = format!("docs/components/{name}.md");
         let Some(at) = pages.iter().position(|page| page.path == page_path) else {
-            findings.push(file.finding(1, &format!("the component `{name}` has no page {page_path}")));
+            findings.push(file.finding(
+                1,
+                &format!("the component `{name}` has no page {page_path}"),
+            ));
             continue;
         };
         // What the page says is the business of `docs.rs`.
         pages.swap_remove(at);
     }
-    findings.extend(pages.iter().map(|page| page.finding(1, "a page of a component that does not exist")));
+    findings.extend(
+        pages
+            .iter()
+            .map(|page| page.finding(1, "a page of a component that does not exist")),
+    );
     report(&findings);
 }
 
@@ -92,11 +130,18 @@ fn crates_without_unsafe_code_say_so() {
     let mut findings = Vec::new();
     for file in rust_files() {
         let is_root = file.path.ends_with("/src/lib.rs") || file.path.ends_with("/src/main.rs");
-        let folder = file.path.trim_end_matches("lib.rs").trim_end_matches("main.rs");
+        let folder = file
+            .path
+            .trim_end_matches("lib.rs")
+            .trim_end_matches("main.rs");
         // The library of `alloy-bin` shares its folder with the program, which has the allocator.
-        let has_unsafe_code =
-            file.path != "alloy-bin/src/lib.rs" && UNSAFE_IN.iter().any(|path| path.starts_with(folder));
-        let wanted = if has_unsafe_code { "(unsafe_code)" } else { "#![forbid(unsafe_code)]" };
+        let has_unsafe_code = file.path != "alloy-bin/src/lib.rs"
+            && UNSAFE_IN.iter().any(|path| path.starts_with(folder));
+        let wanted = if has_unsafe_code {
+            "(unsafe_code)"
+        } else {
+            "#![forbid(unsafe_code)]"
+        };
         if is_root && !file.text.contains(wanted) {
             findings.push(file.finding(1, &format!("the crate's root lacks {wanted}")));
         }
@@ -123,13 +168,19 @@ fn the_libraries_readmes_name_every_feature_with_its_default() {
             .expect("a table");
         let (mut defaults, mut count) = ("", 0);
         for line in features.lines() {
-            let Some((feature, needs)) = line.split_once(" = ") else { continue };
+            let Some((feature, needs)) = line.split_once(" = ") else {
+                continue;
+            };
             if feature == "default" {
                 defaults = needs;
                 continue;
             }
             count += 1;
-            let on = if defaults.contains(&format!("\"{feature}\"")) { "yes" } else { "no" };
+            let on = if defaults.contains(&format!("\"{feature}\"")) {
+                "yes"
+            } else {
+                "no"
+            };
             let row = format!("| `{feature}` | {on} |");
             if !page.text.contains(&row) {
                 findings.push(page.finding(1, &format!("has no row `{row}`")));
@@ -137,7 +188,10 @@ fn the_libraries_readmes_name_every_feature_with_its_default() {
         }
         let rows = page.text.matches(" | yes | ").count() + page.text.matches(" | no | ").count();
         if rows != count {
-            findings.push(page.finding(1, &format!("has {rows} rows of features, there are {count}")));
+            findings.push(page.finding(
+                1,
+                &format!("has {rows} rows of features, there are {count}"),
+            ));
         }
     }
     report(&findings);
@@ -150,18 +204,39 @@ fn a_broken_rule_is_found() {
         let file = File::new(path, &format!("//! The file's purpose.\n{text}\n"));
         missing_header(&file).len() + forbidden_words(&file).len()
     };
-    let check =
-        |path: &str, text: &str, wanted: usize| assert_eq!(found(path, text), wanted, "{path}: {text}");
-    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "use super::ast::Tree;", 0);
-    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "use std::fs::File;", 1);
-    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "// not even std::fs", 0);
-    check("alloy-bin/crates/components/loki-process/src/stages/json.rs", "use std::time::SystemTime;", 1);
+    let check = |path: &str, text: &str, wanted: usize| {
+        assert_eq!(found(path, text), wanted, "{path}: {text}")
+    };
+    check(
+        "alloy-bin/crates/base/config/src/syntax/lexer.rs",
+        "use super::ast::Tree;",
+        0,
+    );
+    check(
+        "alloy-bin/crates/base/config/src/syntax/lexer.rs",
+        "use std::fs::File;",
+        1,
+    );
+    check(
+        "alloy-bin/crates/base/config/src/syntax/lexer.rs",
+        "// not even std::fs",
+        0,
+    );
+    check(
+        "alloy-bin/crates/components/loki-process/src/stages/json.rs",
+        "use std::time::SystemTime;",
+        1,
+    );
     check(
         "alloy-bin/crates/components/loki-process/src/stages/json.rs",
         "#[cfg(test)]\nmod tests { use std::time::SystemTime; }",
         0,
     );
-    check("alloy-wal/src/log.rs", "fn f() { std::thread::spawn(|| ()); }", 1);
+    check(
+        "alloy-wal/src/log.rs",
+        "fn f() { std::thread::spawn(|| ()); }",
+        1,
+    );
     check(
         "alloy-wal/src/log.rs",
         "static OPEN: AtomicBool = AtomicBool::new(false);\nstatic TABLE: [u8; 2] = [1, 2];",
@@ -172,14 +247,22 @@ fn a_broken_rule_is_found() {
     check("alloy-wal/src/log.rs", concat!("fn f() { to", "do!() }"), 1);
     let names = |text: &str| {
         let scrape = File::new("alloy-bin/crates/components/prometheus/src/scrape.rs", "");
-        let relabel = File::new("alloy-bin/crates/components/prometheus/src/relabel.rs", text);
-        let components =
-            [(&scrape, "prometheus.scrape".to_owned()), (&relabel, "prometheus.relabel".to_owned())];
+        let relabel = File::new(
+            "alloy-bin/crates/components/prometheus/src/relabel.rs",
+            text,
+        );
+        let components = [
+            (&scrape, "prometheus.scrape".to_owned()),
+            (&relabel, "prometheus.relabel".to_owned()),
+        ];
         components_that_name_others(&components).len()
     };
     assert_eq!(names("use crate::scrape::Scrape;"), 1);
     assert_eq!(names("use crate::scraping::Spec;"), 0);
-    assert_eq!(missing_header(&File::new("alloy-wal/src/log.rs", "use std::fs;\n")).len(), 1);
+    assert_eq!(
+        missing_header(&File::new("alloy-wal/src/log.rs", "use std::fs;\n")).len(),
+        1
+    );
 }
 
 fn missing_header(file: &File) -> Vec<String> {
@@ -201,22 +284,36 @@ fn forbidden_words(file: &File) -> Vec<String> {
     }
     if !UNSAFE_IN.contains(&file.path.as_str()) {
         let lines = lines_with(&file.code, "unsafe");
-        findings.extend(
-            lines.map(|line| file.finding(line, &format!("unsafe code belongs into one of {UNSAFE_IN:?}"))),
-        );
+        findings.extend(lines.map(|line| {
+            file.finding(
+                line,
+                &format!("unsafe code belongs into one of {UNSAFE_IN:?}"),
+            )
+        }));
     }
-    for (_, names, why) in NEVER_IN.iter().filter(|(prefix, ..)| file.path.starts_with(prefix)) {
+    for (_, names, why) in NEVER_IN
+        .iter()
+        .filter(|(prefix, ..)| file.path.starts_with(prefix))
+    {
         for name in *names {
             findings.extend(
-                lines_with(&file.code, name).map(|line| file.finding(line, &format!("names {name}; {why}"))),
+                lines_with(&file.code, name)
+                    .map(|line| file.finding(line, &format!("names {name}; {why}"))),
             );
         }
     }
-    let is_library = CRATES[..2].iter().any(|name| file.path.starts_with(&format!("{name}/src/")));
+    let is_library = CRATES[..2]
+        .iter()
+        .any(|name| file.path.starts_with(&format!("{name}/src/")));
     if is_library {
         for (index, line) in file.code.lines().enumerate() {
-            let line = line.trim_start().trim_start_matches("pub ").trim_start_matches("pub(crate) ");
-            let is_state = ["mut ", "Atomic", "Cell", "Lock", "Mutex"].iter().any(|word| line.contains(word));
+            let line = line
+                .trim_start()
+                .trim_start_matches("pub ")
+                .trim_start_matches("pub(crate) ");
+            let is_state = ["mut ", "Atomic", "Cell", "Lock", "Mutex"]
+                .iter()
+                .any(|word| line.contains(word));
             if line.starts_with("static ") && is_state {
                 findings.push(file.finding(index + 1, "a library keeps no state in a static"));
             }
@@ -229,7 +326,10 @@ fn forbidden_words(file: &File) -> Vec<String> {
 fn components_that_name_others(components: &[(&File, String)]) -> Vec<String> {
     let mut findings = Vec::new();
     for (file, name) in components {
-        for (other, other_name) in components.iter().filter(|(other, _)| other.path != file.path) {
+        for (other, other_name) in components
+            .iter()
+            .filter(|(other, _)| other.path != file.path)
+        {
             let Some((folder, module)) = other.path.trim_end_matches(".rs").rsplit_once('/') else {
                 continue;
             };
@@ -252,20 +352,37 @@ fn components_that_name_others(components: &[(&File, String)]) -> Vec<String> {
 /// The files that declare a component, with its name. Types that travel in capsules have a name, too, and are no components.
 fn component_files(files: &[File]) -> Vec<(&File, String)> {
     let mut components = Vec::new();
-    for file in files.iter().filter(|file| file.path.starts_with("alloy-bin/crates/")) {
-        let Some((before, behind)) = file.code.split_once("const NAME: &'static str =") else { continue };
+    for file in files
+        .iter()
+        .filter(|file| file.path.starts_with("alloy-bin/crates/"))
+    {
+        let Some((before, behind)) = file.code.split_once("const NAME: &'static str =") else {
+            continue;
+        };
         // A shell has no name of its own: it passes on that of its parameter.
-        let Some((name, _)) = behind.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'))
+        let Some((name, _)) = behind
+            .trim_start()
+            .strip_prefix('"')
+            .and_then(|rest| rest.split_once('"'))
         else {
             continue;
         };
-        if before.rsplit("\nimpl").next().unwrap_or_default().contains("CapsuleType") {
+        if before
+            .rsplit("\nimpl")
+            .next()
+            .unwrap_or_default()
+            .contains("CapsuleType")
+        {
             continue;
         }
         // A module of the component's file may declare the name.
         let parent = format!("{}.rs", file.path.rsplit_once('/').unwrap_or_default().0);
-        let is_component = file_of_component(name).iter().any(|wanted| parent.ends_with(wanted));
-        let parent = files.iter().find(|file| is_component && file.path == parent);
+        let is_component = file_of_component(name)
+            .iter()
+            .any(|wanted| parent.ends_with(wanted));
+        let parent = files
+            .iter()
+            .find(|file| is_component && file.path == parent);
         components.push((parent.unwrap_or(file), name.to_owned()));
     }
     components
@@ -275,7 +392,11 @@ fn component_files(files: &[File]) -> Vec<(&File, String)> {
 fn file_of_component(name: &str) -> Vec<String> {
     let (namespace, rest) = name.split_once('.').unwrap_or((name, name));
     let file = format!("{}.rs", rest.replace('.', "_"));
-    vec![format!("/{namespace}/src/{file}"), format!("/{namespace}/{file}"), format!("/src/{file}")]
+    vec![
+        format!("/{namespace}/src/{file}"),
+        format!("/{namespace}/{file}"),
+        format!("/src/{file}"),
+    ]
 }
 
 fn report(findings: &[String]) {
@@ -283,5 +404,9 @@ fn report(findings: &[String]) {
     for finding in findings {
         let _ = writeln!(text, "{finding}");
     }
-    assert!(findings.is_empty(), "{} broken rules of the house:\n{text}", findings.len());
+    assert!(
+        findings.is_empty(),
+        "{} broken rules of the house:\n{text}",
+        findings.len()
+    );
 }

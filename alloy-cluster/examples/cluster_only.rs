@@ -19,13 +19,19 @@ const CHANNEL: &str = "keys";
 
 /// Follows the view with a handover, and "acts" on keys by printing.
 async fn own(cluster: Cluster) {
-    let mut handover = Handover::new(cluster.me().clone(), HandoverOptions::default(), Arc::new(Rendezvous));
+    let mut handover = Handover::new(
+        cluster.me().clone(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    );
     let mut incoming = cluster.incoming().expect("nobody has taken it before");
     handover.set_keys(Instant::now(), 0..KEYS);
     let mut view = cluster.view();
     handover.set_view(Instant::now(), view.clone());
     loop {
-        let due = handover.poll_deadline().unwrap_or(Instant::now() + Duration::from_secs(60));
+        let due = handover
+            .poll_deadline()
+            .unwrap_or(Instant::now() + Duration::from_secs(60));
         tokio::select! {
             next = cluster.changed(view.epoch()) => {
                 view = next;
@@ -41,7 +47,11 @@ async fn own(cluster: Cluster) {
             match event {
                 Event::Start { key, origin, .. } => {
                     println!("  {} starts key {key}: {origin:?}", cluster.me());
-                    handover.update_state(now, key, Bytes::from(format!("last touched by {}", cluster.me())));
+                    handover.update_state(
+                        now,
+                        key,
+                        Bytes::from(format!("last touched by {}", cluster.me())),
+                    );
                 }
                 // A real owner would flush here, and only then say that it has stopped.
                 Event::Stop { key } => handover.handle_stopped(now, key, None),
@@ -62,12 +72,19 @@ struct Running {
 async fn start(name: &str, join: Vec<String>) -> Result<Running, alloy_cluster::Error> {
     let anywhere: SocketAddr = ([127, 0, 0, 1], 0).into();
     let node = Node::new(name, anywhere);
-    let config = ClusterConfig { join, ..ClusterConfig::new("example", node) };
+    let config = ClusterConfig {
+        join,
+        ..ClusterConfig::new("example", node)
+    };
     let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await?;
     let driver = tokio::spawn(driver.run());
     let owner = tokio::spawn(own(cluster.clone()));
     cluster.set_phase(Phase::Active).await;
-    Ok(Running { cluster, driver, owner })
+    Ok(Running {
+        cluster,
+        driver,
+        owner,
+    })
 }
 
 #[tokio::main]
@@ -93,7 +110,13 @@ async fn main() -> Result<(), alloy_cluster::Error> {
     three.owner.abort();
     sleep(Duration::from_secs(4)).await;
 
-    let names: Vec<_> = one.cluster.view().members().iter().map(|member| member.node.name.clone()).collect();
+    let names: Vec<_> = one
+        .cluster
+        .view()
+        .members()
+        .iter()
+        .map(|member| member.node.name.clone())
+        .collect();
     println!("left are {names:?}");
     one.owner.abort();
     one.cluster.leave().await;

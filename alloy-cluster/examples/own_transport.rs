@@ -35,8 +35,15 @@ struct Plug {
 impl Ether {
     fn plug(&self, address: SocketAddr) -> Plug {
         let (sender, receiver) = mpsc::channel(256);
-        self.mailboxes.lock().expect("no code panics while holding it").insert(address, sender);
-        Plug { address, ether: self.clone(), mailbox: receiver.into() }
+        self.mailboxes
+            .lock()
+            .expect("no code panics while holding it")
+            .insert(address, sender);
+        Plug {
+            address,
+            ether: self.clone(),
+            mailbox: receiver.into(),
+        }
     }
 }
 
@@ -48,7 +55,11 @@ impl Transport for Plug {
 
     async fn send(&self, to: SocketAddr, packet: &[u8]) -> io::Result<()> {
         let is_lost = self.ether.sent.fetch_add(1, Ordering::Relaxed) % 5 == 4;
-        let mailboxes = self.ether.mailboxes.lock().expect("no code panics while holding it");
+        let mailboxes = self
+            .ether
+            .mailboxes
+            .lock()
+            .expect("no code panics while holding it");
         if let Some(mailbox) = mailboxes.get(&to).filter(|_| !is_lost) {
             // A full mailbox loses datagrams, as a socket's buffer does.
             let _full_or_gone = mailbox.try_send((self.address, packet.to_vec()));
@@ -70,17 +81,28 @@ async fn main() -> Result<(), alloy_cluster::Error> {
     let address = |index: u8| SocketAddr::from(([192, 0, 2, index], 1));
     let mut clusters = Vec::new();
     for index in 1..=5 {
-        let node =
-            Node { name: format!("plug-{index}").as_str().into(), address: address(index), incarnation: 1 };
+        let node = Node {
+            name: format!("plug-{index}").as_str().into(),
+            address: address(index),
+            incarnation: 1,
+        };
         let join = vec![address(1).to_string()];
-        let config = ClusterConfig { join, phase: Phase::Active, ..ClusterConfig::new("ether", node) };
+        let config = ClusterConfig {
+            join,
+            phase: Phase::Active,
+            ..ClusterConfig::new("ether", node)
+        };
         let (cluster, driver) = bind_with(config, Box::new(ether.plug(address(index))))?;
         tokio::spawn(driver.run());
         clusters.push(cluster);
     }
     for cluster in &clusters {
         if let Err(view) = cluster.wait_for_size(5, Duration::from_secs(20)).await {
-            println!("{} sees only {} members", cluster.me(), view.members().len());
+            println!(
+                "{} sees only {} members",
+                cluster.me(),
+                view.members().len()
+            );
         }
     }
     // Who is there is known; what each is ready for follows by gossip.

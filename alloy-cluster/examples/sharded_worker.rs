@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use alloy_cluster::{
-    ClusterConfig, Departure, Error, Key, KeyRing, KeyState, LinkListen, Node, StopSignal, Worker, bind,
+    ClusterConfig, Departure, Error, Key, KeyRing, KeyState, LinkListen, Node, StopSignal, Worker,
+    bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -26,13 +27,17 @@ type Running = Arc<Mutex<HashMap<Key, u64>>>;
 
 /// Runs one job as long as this worker owns it.
 async fn count(job: Key, state: KeyState, stop: StopSignal, running: Running) {
-    let last = state.bytes().and_then(|bytes| bytes.as_ref().try_into().ok());
+    let last = state
+        .bytes()
+        .and_then(|bytes| bytes.as_ref().try_into().ok());
     let mut count = last.map_or(0, u64::from_le_bytes);
     running.lock().expect("nobody panics").insert(job, count);
     while !stop.is_requested_within(STEP).await {
         count += 1;
         running.lock().expect("nobody panics").insert(job, count);
-        state.save(count.to_le_bytes().to_vec()).expect("eight bytes are short enough");
+        state
+            .save(count.to_le_bytes().to_vec())
+            .expect("eight bytes are short enough");
     }
     running.lock().expect("nobody panics").remove(&job);
 }
@@ -52,7 +57,10 @@ async fn start(name: &'static str, join: &[String]) -> Result<Member, Error> {
     let mut config = ClusterConfig::new("jobs", node);
     config.join = join.to_vec();
     // A real key is 32 random bytes that all workers are given.
-    config.keys = Some(KeyRing::new(NonZeroU8::MIN, *b"an example's key, known to all!!"));
+    config.keys = Some(KeyRing::new(
+        NonZeroU8::MIN,
+        *b"an example's key, known to all!!",
+    ));
     let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await?;
     let address = cluster.node().address.to_string();
     let driver = tokio::spawn(driver.run());
@@ -60,7 +68,14 @@ async fn start(name: &'static str, join: &[String]) -> Result<Member, Error> {
     let jobs = running.clone();
     let work = move |job, state, stop| count(job, state, stop, jobs.clone());
     let worker = tokio::spawn(Worker::new(cluster, "jobs", 0..JOBS).run(work, until));
-    Ok(Member { name, address, running, leave, driver, worker })
+    Ok(Member {
+        name,
+        address,
+        running,
+        leave,
+        driver,
+        worker,
+    })
 }
 
 /// Prints how many jobs each has, and that none runs twice.
@@ -70,7 +85,9 @@ fn report(what: &str, members: &[&Member]) {
     let mut steps = 0;
     for member in members {
         let running = member.running.lock().expect("nobody panics");
-        running.keys().for_each(|job| *all.entry(*job).or_default() += 1);
+        running
+            .keys()
+            .for_each(|job| *all.entry(*job).or_default() += 1);
         steps += running.values().sum::<u64>();
         shares.push(format!("{} {}", member.name, running.len()));
     }
@@ -95,7 +112,10 @@ async fn main() -> Result<(), Error> {
     report("a fourth", &[&a, &b, &c, &d]);
 
     b.leave.send(()).expect("it runs");
-    println!("b has left: {:?}", b.worker.await.expect("it does not panic")?);
+    println!(
+        "b has left: {:?}",
+        b.worker.await.expect("it does not panic")?
+    );
     report("without b", &[&a, &c, &d]);
 
     c.driver.abort();

@@ -41,7 +41,9 @@ pub enum Error {
     /// The messages for a [`Worker`](crate::Worker) go elsewhere, because
     /// [`Cluster::incoming`](crate::Cluster::incoming) was called before. Pass them to
     /// `Worker::with_incoming`.
-    #[error("the queue of incoming messages is taken: pass the worker its messages (Worker::with_incoming)")]
+    #[error(
+        "the queue of incoming messages is taken: pass the worker its messages (Worker::with_incoming)"
+    )]
     IncomingTaken,
     /// Another worker with this name runs on the member. It continues; this one has not started.
     #[error("a worker named `{name}` runs on this member already: give each worker its own name")]

@@ -13,12 +13,19 @@ pub(crate) struct Timers<T> {
 
 impl<T> Timers<T> {
     pub(crate) fn new() -> Self {
-        Timers { heap: BinaryHeap::new(), sequence: 0 }
+        Timers {
+            heap: BinaryHeap::new(),
+            sequence: 0,
+        }
     }
 
     pub(crate) fn push(&mut self, at: Instant, what: T) {
         self.sequence += 1;
-        self.heap.push(Reverse(Entry { at, sequence: self.sequence, what }));
+        self.heap.push(Reverse(Entry {
+            at,
+            sequence: self.sequence,
+            what,
+        }));
     }
 
     pub(crate) fn next(&self) -> Option<Instant> {

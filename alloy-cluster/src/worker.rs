@@ -37,7 +37,8 @@ use self::saver::{Saver, Store};
 use self::session::Session;
 use self::shared::Shared;
 use crate::{
-    Cluster, Error, Group, Handover, HandoverOptions, Hint, Incoming, Key, Membership, Rendezvous, StateStore,
+    Cluster, Error, Group, Handover, HandoverOptions, Hint, Incoming, Key, Membership, Rendezvous,
+    StateStore,
 };
 
 /// The longest patience. A longer one could not be added to the time.
@@ -136,7 +137,11 @@ impl Worker {
 impl<T: Clone + Send + 'static> Worker<T> {
     /// Creates a worker whose jobs get your own items, such as URLs. Each item comes with its key, which must be the
     /// same on all members: see [`StableKey`](crate::StableKey). Of several items with one key, the last one counts.
-    pub fn with_items(cluster: Cluster, name: &str, items: impl IntoIterator<Item = (Key, T)>) -> Worker<T> {
+    pub fn with_items(
+        cluster: Cluster,
+        name: &str,
+        items: impl IntoIterator<Item = (Key, T)>,
+    ) -> Worker<T> {
         let handover = default_handover(&cluster);
         Worker::with_handover_and_items(cluster, name, handover, items)
     }
@@ -155,8 +160,16 @@ impl<T: Clone + Send + 'static> Worker<T> {
 
     fn assemble(shared: Shared, items: Items<T>) -> Worker<T> {
         let (patience, stop_patience) = (Duration::from_secs(10), PATIENCE_MAX);
-        let settings = Settings { incoming: None, store: None, patience, stop_patience };
-        Worker { handle: WorkerHandle::new(shared, items), settings }
+        let settings = Settings {
+            incoming: None,
+            store: None,
+            patience,
+            stop_patience,
+        };
+        Worker {
+            handle: WorkerHandle::new(shared, items),
+            settings,
+        }
     }
 
     /// Keeps the states in a store, such as a [`StateFolder`](crate::StateFolder), so that they survive a restart of all
@@ -237,7 +250,11 @@ impl<T: Clone + Send + 'static> Worker<T> {
 }
 
 fn default_handover(cluster: &Cluster) -> Handover {
-    Handover::new(cluster.me().clone(), HandoverOptions::default(), Arc::new(Rendezvous))
+    Handover::new(
+        cluster.me().clone(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    )
 }
 
 /// Runs the session of a worker beside the driver and the saver, and leaves the cluster if no other worker stays.
@@ -247,21 +264,38 @@ async fn run(
     work: Arc<Work>,
     until: impl Future,
 ) -> Result<Departure, Error> {
-    let Settings { incoming, store, patience, stop_patience } = settings;
+    let Settings {
+        incoming,
+        store,
+        patience,
+        stop_patience,
+    } = settings;
     if !(1..=255).contains(&shared.name.len()) {
-        return Err(Error::Length { field: "a worker's name", bytes: shared.name.len(), min: 1, max: 255 });
+        return Err(Error::Length {
+            field: "a worker's name",
+            bytes: shared.name.len(),
+            min: 1,
+            max: 255,
+        });
     }
     if store.is_some() {
         shared.change(|handover, now| handover.expect_saved_states(now, &Hint::default()));
     }
-    let store_error = |source| Error::Store { worker: shared.name.clone(), source };
+    let store_error = |source| Error::Store {
+        worker: shared.name.clone(),
+        source,
+    };
     let mut registration = Registration::new(shared.clone(), incoming)?;
     let working = async {
         let saver = match store {
             Some(store) => Some(Saver::load(&shared, store).await?),
             None => None,
         };
-        let jobs = Jobs::new(work, shared.clone(), stop_patience.min(stop_patience_max(&shared)));
+        let jobs = Jobs::new(
+            work,
+            shared.clone(),
+            stop_patience.min(stop_patience_max(&shared)),
+        );
         let session = Session::new(&shared, &registration, jobs).run(until, patience);
         io::Result::Ok(save_during(saver, session).await)
     };
@@ -273,7 +307,9 @@ async fn run(
         shared.cluster.leave().await;
     }
     if let Some(other) = shared.cluster.namesake() {
-        return Err(Error::NameTaken { other: other.clone() });
+        return Err(Error::NameTaken {
+            other: other.clone(),
+        });
     }
     match saved {
         Err(source) if departure != Departure::HandedOver => Err(store_error(source)),
@@ -292,7 +328,9 @@ async fn save_during(
     saver: Option<Saver<'_>>,
     session: impl Future<Output = Departure>,
 ) -> (Departure, io::Result<()>) {
-    let Some(saver) = saver else { return (session.await, Ok(())) };
+    let Some(saver) = saver else {
+        return (session.await, Ok(()));
+    };
     let end = Notify::new();
     let mut saving = pin!(saver.run(&end));
     let departure = tokio::select! {
@@ -301,5 +339,8 @@ async fn save_during(
     };
     end.notify_one();
     let saved = timeout(LAST_SAVE_MAX, saving).await;
-    (departure, saved.unwrap_or_else(|elapsed| Err(elapsed.into())))
+    (
+        departure,
+        saved.unwrap_or_else(|elapsed| Err(elapsed.into())),
+    )
 }

@@ -83,17 +83,32 @@ impl fmt::Display for WorkerReport {
             WorkerReportKind::JobPanicked { key, message } => {
                 write!(formatter, "the job of key {key} has panicked: {message}")
             }
-            WorkerReportKind::Keys { kind: KeyProblemKind::NoOwner, count } => {
+            WorkerReportKind::Keys {
+                kind: KeyProblemKind::NoOwner,
+                count,
+            } => {
                 write!(
                     formatter,
                     "{count} keys run on no member, because most members have dropped them or cannot work"
                 )
             }
-            WorkerReportKind::Keys { kind: KeyProblemKind::UnknownToOwner, count } => {
-                write!(formatter, "{count} keys run here because their owners do not know them")
+            WorkerReportKind::Keys {
+                kind: KeyProblemKind::UnknownToOwner,
+                count,
+            } => {
+                write!(
+                    formatter,
+                    "{count} keys run here because their owners do not know them"
+                )
             }
-            WorkerReportKind::Keys { kind: KeyProblemKind::OwnerCannotWork, count } => {
-                write!(formatter, "{count} keys run here because their owners cannot work")
+            WorkerReportKind::Keys {
+                kind: KeyProblemKind::OwnerCannotWork,
+                count,
+            } => {
+                write!(
+                    formatter,
+                    "{count} keys run here because their owners cannot work"
+                )
             }
             WorkerReportKind::WaitsForMembers { names } => {
                 let names: Vec<String> = names.iter().map(ToString::to_string).collect();
@@ -108,7 +123,10 @@ impl fmt::Display for WorkerReport {
             }
             WorkerReportKind::StoreRecovered => write!(formatter, "the states are saved again"),
             WorkerReportKind::MembersNotSaved { reason } => {
-                write!(formatter, "cannot save the list of members, trying again: {reason}")
+                write!(
+                    formatter,
+                    "cannot save the list of members, trying again: {reason}"
+                )
             }
         }
     }

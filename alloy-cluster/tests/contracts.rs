@@ -13,7 +13,11 @@ fn any_port() -> SocketAddr {
 }
 
 fn node() -> Node {
-    Node { name: "me".into(), address: any_port(), incarnation: 1 }
+    Node {
+        name: "me".into(),
+        address: any_port(),
+        incarnation: 1,
+    }
 }
 
 #[tokio::test]
@@ -24,13 +28,18 @@ async fn solo_keeps_the_contract() {
     let waiter = tokio::spawn(async move { waiting.changed(1).await });
     tokio::task::yield_now().await;
     check_membership(solo).await;
-    assert!(waiter.await.expect("no panic").epoch() > 1, "a change wakes who waits");
+    assert!(
+        waiter.await.expect("no panic").epoch() > 1,
+        "a change wakes who waits"
+    );
 }
 
 #[tokio::test]
 async fn cluster_keeps_the_contract() {
     let config = ClusterConfig::new("contract", node());
-    let (cluster, driver) = bind(config, any_port(), LinkListen::Own).await.expect("loopback binds");
+    let (cluster, driver) = bind(config, any_port(), LinkListen::Own)
+        .await
+        .expect("loopback binds");
     let run = tokio::spawn(driver.run());
     check_membership(Arc::new(cluster.clone())).await;
     run.await.expect("the driver ends after the goodbye");
@@ -59,11 +68,18 @@ async fn what_does_not_fit_into_a_packet_is_refused() {
     let check = async |change: fn(&mut ClusterConfig), expected: &str| {
         let mut config = ClusterConfig::new("name", node());
         change(&mut config);
-        let error = bind(config, any_port(), LinkListen::Own).await.err().expect("it is refused");
+        let error = bind(config, any_port(), LinkListen::Own)
+            .await
+            .err()
+            .expect("it is refused");
         assert!(error.to_string().contains(expected), "{error}");
     };
     check(|config| config.name = String::new(), "cluster name").await;
-    check(|config| config.node.name = "x".repeat(200).as_str().into(), "node name").await;
+    check(
+        |config| config.node.name = "x".repeat(200).as_str().into(),
+        "node name",
+    )
+    .await;
     check(|config| config.zone = "x".repeat(65), "zone").await;
     check(|config| config.version = "x".repeat(33), "version").await;
     check(|config| config.metadata = vec![0; 513], "metadata").await;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen, Membership, Node,
-    Origin, Phase, Rendezvous, bind,
+    Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen, Membership,
+    Node, Origin, Phase, Rendezvous, bind,
 };
 use bytes::Bytes;
 use tokio::net::TcpListener;
@@ -46,14 +46,23 @@ async fn start_with(
     links: LinkListen,
     clock_ahead: Duration,
 ) -> (Cluster, JoinHandle<()>) {
-    let config = ClusterConfig { join, ..ClusterConfig::new("loopback", Node::new(name, any_port())) };
-    let (cluster, mut driver) = bind(config, any_port(), links).await.expect("loopback binds");
+    let config = ClusterConfig {
+        join,
+        ..ClusterConfig::new("loopback", Node::new(name, any_port()))
+    };
+    let (cluster, mut driver) = bind(config, any_port(), links)
+        .await
+        .expect("loopback binds");
     driver.set_checks(clock_ahead, Duration::from_millis(100));
     (cluster, tokio::spawn(driver.run()))
 }
 
 /// Waits until `is_so` returns true for the view, and returns the time that this took.
-async fn until(cluster: &Cluster, what: &str, is_so: impl Fn(&alloy_cluster::View) -> bool) -> Duration {
+async fn until(
+    cluster: &Cluster,
+    what: &str,
+    is_so: impl Fn(&alloy_cluster::View) -> bool,
+) -> Duration {
     let started = Instant::now();
     let wait = async {
         let mut view = cluster.view();
@@ -78,10 +87,14 @@ async fn three_nodes_meet_talk_and_part() {
     for cluster in [&a, &b, &c] {
         until(cluster, "sees three", is_full).await;
         cluster.set_phase(Phase::Active).await;
-        assert_eq!(cluster.view().member(cluster.me()).map(|me| me.phase), Some(Phase::Active));
+        assert_eq!(
+            cluster.view().member(cluster.me()).map(|me| me.phase),
+            Some(Phase::Active)
+        );
     }
     for cluster in [&a, &b, &c] {
-        let all_active = |view: &alloy_cluster::View| view.members().iter().all(|m| m.phase == Phase::Active);
+        let all_active =
+            |view: &alloy_cluster::View| view.members().iter().all(|m| m.phase == Phase::Active);
         until(cluster, "sees all active", all_active).await;
     }
     assert_eq!(a.view().digest(), c.view().digest());
@@ -92,15 +105,24 @@ async fn three_nodes_meet_talk_and_part() {
         a.send(b.me(), "numbers", Bytes::from(vec![number; 1000]));
     }
     for number in 0..100_u8 {
-        let message = timeout(PATIENCE, incoming.recv()).await.expect("in time").expect("open");
-        assert_eq!((message.from.as_str(), message.channel.as_str()), ("a", "numbers"));
+        let message = timeout(PATIENCE, incoming.recv())
+            .await
+            .expect("in time")
+            .expect("open");
+        assert_eq!(
+            (message.from.as_str(), message.channel.as_str()),
+            ("a", "numbers")
+        );
         assert_eq!(message.payload, vec![number; 1000]);
     }
 
     c.leave().await;
     run_c.await.expect("the driver ends by itself");
     for cluster in [&a, &b] {
-        let took = until(cluster, "knows that c left", |view| view.members().len() == 2).await;
+        let took = until(cluster, "knows that c left", |view| {
+            view.members().len() == 2
+        })
+        .await;
         assert!(took < Duration::from_millis(600), "{took:?}");
     }
     run_b.abort();
@@ -117,8 +139,18 @@ async fn links_arrive_through_a_port_shared_with_the_caller() {
     let (listener, address, (shared, driver)) = loop {
         let listener = TcpListener::bind(any_port()).await.expect("loopback binds");
         let address = listener.local_addr().expect("bound");
-        let node = Node { name: "shared".into(), address, incarnation: 1 };
-        match bind(ClusterConfig::new("loopback", node), address, LinkListen::Shared).await {
+        let node = Node {
+            name: "shared".into(),
+            address,
+            incarnation: 1,
+        };
+        match bind(
+            ClusterConfig::new("loopback", node),
+            address,
+            LinkListen::Shared,
+        )
+        .await
+        {
             Ok(bound) => break (listener, address, bound),
             Err(error) => assert!(tries < 10, "{error}"),
         }
@@ -140,7 +172,10 @@ async fn links_arrive_through_a_port_shared_with_the_caller() {
     until(&other, "sees two", |view| view.members().len() == 2).await;
     let mut incoming = shared.incoming().expect("taken once");
     other.send(shared.me(), "greeting", Bytes::from_static(b"hello"));
-    let message = timeout(PATIENCE, incoming.recv()).await.expect("in time").expect("open");
+    let message = timeout(PATIENCE, incoming.recv())
+        .await
+        .expect("in time")
+        .expect("open");
     assert_eq!(message.payload, "hello");
     for task in [run, server, run_other] {
         task.abort();
@@ -159,7 +194,10 @@ async fn messages_that_were_sent_before_leaving_arrive() {
     }
     let left = tokio::spawn(async move { b.leave().await });
     for number in 0..200_u8 {
-        let message = timeout(PATIENCE, incoming.recv()).await.expect("in time").expect("open");
+        let message = timeout(PATIENCE, incoming.recv())
+            .await
+            .expect("in time")
+            .expect("open");
         assert_eq!(message.payload, vec![number; 100_000]);
     }
     left.await.expect("it does not panic");
@@ -178,17 +216,31 @@ struct Owner {
 
 async fn own(name: &str, join: Vec<String>, keys: u64) -> Owner {
     let (cluster, driver) = start(name, join).await;
-    let handover = Handover::new(name.into(), HandoverOptions::default(), Arc::new(Rendezvous));
+    let handover = Handover::new(
+        name.into(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    );
     let handover = Arc::new(Mutex::new(handover));
     let started = Arc::new(Mutex::new(Vec::new()));
     let task = work(cluster.clone(), handover.clone(), started.clone(), keys);
     let tasks = [driver, tokio::spawn(task)];
     cluster.set_phase(Phase::Active).await;
-    Owner { cluster, handover, started, tasks }
+    Owner {
+        cluster,
+        handover,
+        started,
+        tasks,
+    }
 }
 
 /// Starts and stops keys as the handover says.
-async fn work(cluster: Cluster, handover: Arc<Mutex<Handover>>, started: Arc<Mutex<Vec<Origin>>>, keys: u64) {
+async fn work(
+    cluster: Cluster,
+    handover: Arc<Mutex<Handover>>,
+    started: Arc<Mutex<Vec<Origin>>>,
+    keys: u64,
+) {
     let mut incoming = cluster.incoming().expect("taken once");
     let mut view = cluster.view();
     let lock = || handover.lock().expect("no code panics while holding it");
@@ -210,11 +262,18 @@ async fn work(cluster: Cluster, handover: Arc<Mutex<Handover>>, started: Arc<Mut
         while let Some(event) = handover.poll_event() {
             match event {
                 Event::Start { key, origin, .. } => {
-                    started.lock().expect("no code panics while holding it").push(origin);
+                    started
+                        .lock()
+                        .expect("no code panics while holding it")
+                        .push(origin);
                     handover.update_state(Instant::now(), key, Bytes::from_static(b"first"));
                 }
                 Event::Stop { key } => {
-                    handover.handle_stopped(Instant::now(), key, Some(Bytes::from(vec![1; 10_000])));
+                    handover.handle_stopped(
+                        Instant::now(),
+                        key,
+                        Some(Bytes::from(vec![1; 10_000])),
+                    );
                 }
             }
         }
@@ -227,13 +286,20 @@ async fn work(cluster: Cluster, handover: Arc<Mutex<Handover>>, started: Arc<Mut
 impl Owner {
     async fn drain(&self) {
         self.cluster.set_phase(Phase::Leaving).await;
-        let is_drained = || self.handover.lock().expect("no code panics while holding it").is_drained();
+        let is_drained = || {
+            self.handover
+                .lock()
+                .expect("no code panics while holding it")
+                .is_drained()
+        };
         let drained = async {
             while !is_drained() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, drained).await.expect("it is drained in time");
+        timeout(PATIENCE, drained)
+            .await
+            .expect("it is drained in time");
     }
 }
 
@@ -244,17 +310,34 @@ async fn new_owners_have_the_exact_states_when_the_old_one_has_left() {
     const KEYS: u64 = 500;
     let a = own("a", Vec::new(), KEYS).await;
     let seed = vec![a.cluster.node().address.to_string()];
-    let (b, c) = (own("b", seed.clone(), KEYS).await, own("c", seed, KEYS).await);
-    let acting = |owner: &Owner| owner.handover.lock().expect("no code panics while holding it").acting();
+    let (b, c) = (
+        own("b", seed.clone(), KEYS).await,
+        own("c", seed, KEYS).await,
+    );
+    let acting = |owner: &Owner| {
+        owner
+            .handover
+            .lock()
+            .expect("no code panics while holding it")
+            .acting()
+    };
     let settled = async {
-        while [&a, &b, &c].map(acting).iter().any(|count| !(100..300).contains(count)) {
+        while [&a, &b, &c]
+            .map(acting)
+            .iter()
+            .any(|count| !(100..300).contains(count))
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, settled).await.expect("the keys are shared");
+    timeout(PATIENCE, settled)
+        .await
+        .expect("the keys are shared");
     let mut owners = vec![a, b, c];
     while let Some(leaving) = owners.pop() {
-        owners.iter().for_each(|owner| owner.started.lock().expect("not poisoned").clear());
+        owners
+            .iter()
+            .for_each(|owner| owner.started.lock().expect("not poisoned").clear());
         leaving.drain().await;
         leaving.cluster.leave().await;
         leaving.tasks[1].abort();
@@ -263,11 +346,16 @@ async fn new_owners_have_the_exact_states_when_the_old_one_has_left() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(PATIENCE, total).await.expect("the others have all keys");
+        timeout(PATIENCE, total)
+            .await
+            .expect("the others have all keys");
         for owner in &owners {
             let started = owner.started.lock().expect("not poisoned");
             assert!(!started.is_empty());
-            let exact = started.iter().filter(|origin| matches!(origin, Origin::Handed { .. })).count();
+            let exact = started
+                .iter()
+                .filter(|origin| matches!(origin, Origin::Handed { .. }))
+                .count();
             assert_eq!(exact, started.len(), "{}", owner.cluster.me());
         }
     }
@@ -283,9 +371,14 @@ async fn problem(cluster: &Cluster) -> String {
             }
         }
     };
-    let problem =
-        timeout(PATIENCE, told).await.unwrap_or_else(|_| panic!("{} reports nothing", cluster.me()));
-    assert!(cluster.problems().contains(&problem), "{:?}", cluster.problems());
+    let problem = timeout(PATIENCE, told)
+        .await
+        .unwrap_or_else(|_| panic!("{} reports nothing", cluster.me()));
+    assert!(
+        cluster.problems().contains(&problem),
+        "{:?}",
+        cluster.problems()
+    );
     problem.to_string()
 }
 
@@ -298,12 +391,19 @@ async fn blocked_packets_are_told_on_both_sides() {
     let address = a.node().address;
     let forwarding = tokio::spawn(async move {
         while let Ok((mut stream, _)) = forwarder.accept().await {
-            let mut onwards = tokio::net::TcpStream::connect(address).await.expect("a listens");
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut stream, &mut onwards).await });
+            let mut onwards = tokio::net::TcpStream::connect(address)
+                .await
+                .expect("a listens");
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut stream, &mut onwards).await },
+            );
         }
     });
     let (b, run_b) = start("b", vec![blocked.to_string()]).await;
-    for (cluster, peer) in [(&b, blocked.to_string()), (&a, format!("b at {}", b.node().address))] {
+    for (cluster, peer) in [
+        (&b, blocked.to_string()),
+        (&a, format!("b at {}", b.node().address)),
+    ] {
         let expected = format!(
             "connections (TCP) with {peer} work, but packets (UDP) do not arrive: allow UDP on the ports of both nodes, in \
              both directions"
@@ -321,9 +421,10 @@ async fn blocked_streams_are_told_on_both_sides() {
     let (a, run_a) = start("a", Vec::new()).await;
     let seed = vec![a.node().address.to_string()];
     let (b, run_b) = start_with("b", seed, LinkListen::Shared, Duration::ZERO).await;
-    for (cluster, peer, reason) in
-        [(&a, &b, "Connection refused (os error 111)"), (&b, &a, "it cannot connect to this node")]
-    {
+    for (cluster, peer, reason) in [
+        (&a, &b, "Connection refused (os error 111)"),
+        (&b, &a, "it cannot connect to this node"),
+    ] {
         let expected = format!(
             "packets (UDP) from {} at {} arrive, but connections (TCP) fail ({reason}): allow TCP on the ports of both \
              nodes, in both directions",
@@ -341,15 +442,25 @@ async fn a_clock_that_is_off_is_told_on_both_sides() {
     let (a, run_a) = start("a", Vec::new()).await;
     let seed = vec![a.node().address.to_string()];
     let (b, run_b) = start_with("b", seed, LinkListen::Own, Duration::from_secs(600)).await;
-    for (cluster, peer, side, ahead_ms) in [(&a, &b, "ahead of", 600_000), (&b, &a, "behind", -600_000)] {
+    for (cluster, peer, side, ahead_ms) in
+        [(&a, &b, "ahead of", 600_000), (&b, &a, "behind", -600_000)]
+    {
         let told = problem(cluster).await;
         assert!(
-            told.starts_with(&format!("the clock of {} at {} is ", peer.me(), peer.node().address)),
+            told.starts_with(&format!(
+                "the clock of {} at {} is ",
+                peer.me(),
+                peer.node().address
+            )),
             "{told}"
         );
         let end = format!(" s {side} this node's: synchronize the clocks of both machines");
         assert!(told.ends_with(&end), "{told}");
-        assert!((cluster.clock_offset_ms() - ahead_ms).abs() < 500, "{}", cluster.clock_offset_ms());
+        assert!(
+            (cluster.clock_offset_ms() - ahead_ms).abs() < 500,
+            "{}",
+            cluster.clock_offset_ms()
+        );
     }
     run_a.abort();
     run_b.abort();
@@ -360,13 +471,23 @@ async fn a_clock_that_is_off_is_told_on_both_sides() {
 async fn another_cluster_name_is_told_on_both_sides() {
     let (a, run_a) = start("a", Vec::new()).await;
     let join = vec![a.node().address.to_string()];
-    let config = ClusterConfig { join, ..ClusterConfig::new("another", Node::new("b", any_port())) };
-    let (b, driver) = bind(config, any_port(), LinkListen::Own).await.expect("loopback binds");
+    let config = ClusterConfig {
+        join,
+        ..ClusterConfig::new("another", Node::new("b", any_port()))
+    };
+    let (b, driver) = bind(config, any_port(), LinkListen::Own)
+        .await
+        .expect("loopback binds");
     let run_b = tokio::spawn(driver.run());
     for (cluster, other) in [(&a, &b), (&b, &a)] {
         let mut events = cluster.events().expect("taken once");
         let expected = ClusterEvent::ForeignCluster(other.node().address);
-        while timeout(PATIENCE, events.recv()).await.expect("in time").expect("open") != expected {}
+        while timeout(PATIENCE, events.recv())
+            .await
+            .expect("in time")
+            .expect("open")
+            != expected
+        {}
         let problems: Vec<String> = cluster.problems().iter().map(ToString::to_string).collect();
         let address = other.node().address;
         let expected = format!(
@@ -387,9 +508,16 @@ async fn a_file_of_addresses_is_read_again() {
     let (one, run_one) = start("one", Vec::new()).await;
     let (other, run_other) = start("other", vec![format!("file+{}", path.display())]).await;
     other.set_phase(Phase::Active).await;
-    assert_eq!(other.view().members().len(), 1, "an empty file is nobody to wait for");
+    assert_eq!(
+        other.view().members().len(),
+        1,
+        "an empty file is nobody to wait for"
+    );
     std::fs::write(&path, format!("\n{} # one\n", one.node().address)).expect("written");
-    until(&other, "has read it again", |view| view.members().len() == 2).await;
+    until(&other, "has read it again", |view| {
+        view.members().len() == 2
+    })
+    .await;
     run_one.abort();
     run_other.abort();
 }
@@ -411,22 +539,38 @@ async fn a_file_that_is_damaged_is_told_with_its_line() {
     };
     let (address, reason) = timeout(PATIENCE, told).await.expect("in time");
     assert_eq!(address, text);
-    assert_eq!(reason, "line 2: `no host` is neither an address nor the name of a host");
+    assert_eq!(
+        reason,
+        "line 2: `no host` is neither an address nor the name of a host"
+    );
     run.abort();
 }
 
 #[tokio::test]
 async fn a_text_that_nobody_can_be_found_by_is_refused() {
     for (text, expected) in [
-        ("alloy:port", "cannot find members by `alloy:port`: `port` is not a port"),
+        (
+            "alloy:port",
+            "cannot find members by `alloy:port`: `port` is not a port",
+        ),
         (
             "srv+alloy",
             "cannot find members by `srv+alloy`: `srv+` is none of dns+, dnssrv+, dnssrvnoa+ and file+",
         ),
     ] {
-        let node = Node { name: "me".into(), address: any_port(), incarnation: 1 };
-        let config = ClusterConfig { join: vec![text.into()], ..ClusterConfig::new("loopback", node) };
-        let error = bind(config, any_port(), LinkListen::Own).await.err().expect("it is refused");
+        let node = Node {
+            name: "me".into(),
+            address: any_port(),
+            incarnation: 1,
+        };
+        let config = ClusterConfig {
+            join: vec![text.into()],
+            ..ClusterConfig::new("loopback", node)
+        };
+        let error = bind(config, any_port(), LinkListen::Own)
+            .await
+            .err()
+            .expect("it is refused");
         assert_eq!(error.to_string(), expected);
     }
 }
@@ -441,8 +585,11 @@ async fn a_node_that_has_lost_its_name_does_not_report_blocked_packets() {
     tokio::time::sleep(Duration::from_millis(10)).await;
     let _new = start("b", join).await;
     let mut events = old.events().expect("nobody has taken them");
-    let name_taken = async { while !matches!(events.recv().await, Some(ClusterEvent::NameTaken(_))) {} };
-    timeout(PATIENCE, name_taken).await.expect("the first b withdraws");
+    let name_taken =
+        async { while !matches!(events.recv().await, Some(ClusterEvent::NameTaken(_))) {} };
+    timeout(PATIENCE, name_taken)
+        .await
+        .expect("the first b withdraws");
     // It would check its connections many times in this second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(old.problems(), []);

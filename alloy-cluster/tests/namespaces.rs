@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, Driver, LinkListen, Membership, Node, Phase, Transport, Udp, bind, bind_with,
+    Cluster, ClusterConfig, Driver, LinkListen, Membership, Node, Phase, Transport, Udp, bind,
+    bind_with,
 };
 use rand::RngExt;
 use tokio::net::TcpListener;
@@ -35,23 +36,43 @@ fn address(index: usize) -> String {
 /// in an ordinary test run.
 #[tokio::test]
 async fn node_of_a_namespace() {
-    let Ok(index) = std::env::var(NODE_VARIABLE) else { return };
+    let Ok(index) = std::env::var(NODE_VARIABLE) else {
+        return;
+    };
     let index: usize = index.parse().expect("the parent gives a number");
-    let here: SocketAddr = format!("{}:7946", address(index)).parse().expect("an address");
-    let node = Node { name: format!("node-{index}").as_str().into(), address: here, incarnation: 1 };
-    let join = (0..3).map(|seed| format!("{}:7946", address(seed))).collect();
-    let config = ClusterConfig { join, phase: Phase::Active, ..ClusterConfig::new("namespaces", node) };
+    let here: SocketAddr = format!("{}:7946", address(index))
+        .parse()
+        .expect("an address");
+    let node = Node {
+        name: format!("node-{index}").as_str().into(),
+        address: here,
+        incarnation: 1,
+    };
+    let join = (0..3)
+        .map(|seed| format!("{}:7946", address(seed)))
+        .collect();
+    let config = ClusterConfig {
+        join,
+        phase: Phase::Active,
+        ..ClusterConfig::new("namespaces", node)
+    };
     let (cluster, driver) = if std::env::var(SHAPE_VARIABLE).is_ok() {
         bind_shaped(config, here).await
     } else {
-        bind(config, here, LinkListen::Own).await.expect("the address is this namespace's")
+        bind(config, here, LinkListen::Own)
+            .await
+            .expect("the address is this namespace's")
     };
     let running = tokio::spawn(driver.run());
     let mut view = cluster.view();
     // The process ends after this time even if its parent has died.
     let end = Instant::now() + Duration::from_secs(180);
     while Instant::now() < end {
-        let names: Vec<_> = view.members().iter().map(|member| member.node.name.as_str()).collect();
+        let names: Vec<_> = view
+            .members()
+            .iter()
+            .map(|member| member.node.name.as_str())
+            .collect();
         println!("view {}", names.join(" "));
         tokio::select! {
             next = cluster.changed(view.epoch()) => view = next,
@@ -63,9 +84,14 @@ async fn node_of_a_namespace() {
 
 /// Creates a node that drops and delays its datagrams.
 async fn bind_shaped(config: ClusterConfig, here: SocketAddr) -> (Cluster, Driver) {
-    let udp = Udp::bind(here).await.expect("the address is this namespace's");
-    let listener = TcpListener::bind(here).await.expect("the address is this namespace's");
-    let (cluster, driver) = bind_with(config, Box::new(Shaped(Arc::new(udp)))).expect("the names are short");
+    let udp = Udp::bind(here)
+        .await
+        .expect("the address is this namespace's");
+    let listener = TcpListener::bind(here)
+        .await
+        .expect("the address is this namespace's");
+    let (cluster, driver) =
+        bind_with(config, Box::new(Shaped(Arc::new(udp)))).expect("the names are short");
     let accepting = cluster.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -103,10 +129,16 @@ impl Transport for Shaped {
 fn run(line: &str) -> Result<(), String> {
     let mut words = line.split_whitespace();
     let program = words.next().unwrap_or_default();
-    let output = Command::new(program).args(words).output().map_err(|error| format!("{program}: {error}"))?;
+    let output = Command::new(program)
+        .args(words)
+        .output()
+        .map_err(|error| format!("{program}: {error}"))?;
     match output.status.success() {
         true => Ok(()),
-        false => Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr).trim())),
+        false => Err(format!(
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        )),
     }
 }
 
@@ -126,7 +158,11 @@ struct Running {
 impl Lab {
     fn new() -> Result<Self, String> {
         let prefix = format!("al{}", std::process::id() % 100_000);
-        let mut lab = Lab { prefix, nodes: Vec::new(), is_shaped_by_kernel: false };
+        let mut lab = Lab {
+            prefix,
+            nodes: Vec::new(),
+            is_shaped_by_kernel: false,
+        };
         let prefix = lab.prefix.clone();
         run(&format!("ip netns add {prefix}b"))?;
         run(&format!("ip -n {prefix}b link add br0 type bridge"))?;
@@ -135,19 +171,28 @@ impl Lab {
         for index in 0..NODES {
             let space = format!("{prefix}n{index}");
             run(&format!("ip netns add {space}"))?;
-            run(&format!("ip -n {space} link add eth0 type veth peer name v{index} netns {prefix}b"))?;
+            run(&format!(
+                "ip -n {space} link add eth0 type veth peer name v{index} netns {prefix}b"
+            ))?;
             run(&format!("ip -n {prefix}b link set v{index} master br0 up"))?;
-            run(&format!("ip -n {space} addr add {}/24 dev eth0", address(index)))?;
+            run(&format!(
+                "ip -n {space} addr add {}/24 dev eth0",
+                address(index)
+            ))?;
             run(&format!("ip -n {space} link set eth0 up"))?;
             run(&format!("ip -n {space} link set lo up"))?;
             if netem.is_ok() {
                 let shape = "netem delay 10ms 5ms loss 1%";
-                netem = run(&format!("ip netns exec {space} tc qdisc add dev eth0 root {shape}"));
+                netem = run(&format!(
+                    "ip netns exec {space} tc qdisc add dev eth0 root {shape}"
+                ));
             }
         }
         match netem {
             Ok(()) => lab.is_shaped_by_kernel = true,
-            Err(reason) => println!("the nodes lose and delay their datagrams themselves: {reason}"),
+            Err(reason) => {
+                println!("the nodes lose and delay their datagrams themselves: {reason}")
+            }
         }
         Ok(lab)
     }
@@ -189,7 +234,11 @@ impl Lab {
     /// Drops all packets between two nodes in both directions, or stops dropping them.
     fn block(&self, verb: &str, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
-            let line = format!("ip -n {}n{from} route {verb} blackhole {}/32", self.prefix, address(to));
+            let line = format!(
+                "ip -n {}n{from} route {verb} blackhole {}/32",
+                self.prefix,
+                address(to)
+            );
             run(&line).expect("the route can be changed");
         }
     }
@@ -198,16 +247,28 @@ impl Lab {
     /// that this took.
     fn until(&self, what: &str, who: &[usize], expected: &[usize]) -> Duration {
         let began = Instant::now();
-        let mut wanted: Vec<String> = expected.iter().map(|index| format!("node-{index}")).collect();
+        let mut wanted: Vec<String> = expected
+            .iter()
+            .map(|index| format!("node-{index}"))
+            .collect();
         wanted.sort();
         loop {
-            let seen = |index: &usize| self.nodes[*index].view.lock().expect("nobody panics").clone();
+            let seen = |index: &usize| {
+                self.nodes[*index]
+                    .view
+                    .lock()
+                    .expect("nobody panics")
+                    .clone()
+            };
             if who.iter().all(|index| seen(index) == wanted) {
                 println!("{what}: {:.1?}", began.elapsed());
                 return began.elapsed();
             }
             let views: Vec<_> = who.iter().map(seen).collect();
-            assert!(began.elapsed() < Duration::from_secs(40), "{what}: {views:?}, wanted {wanted:?}");
+            assert!(
+                began.elapsed() < Duration::from_secs(40),
+                "{what}: {views:?}, wanted {wanted:?}"
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }

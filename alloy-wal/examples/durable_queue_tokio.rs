@@ -42,7 +42,9 @@ impl Queue {
         while self.log.watermarks().durable < end {
             let log = self.log.clone();
             // Syncing waits for the disk: on a thread that may.
-            spawn_blocking(move || log.sync()).await.expect("sync does not panic")?;
+            spawn_blocking(move || log.sync())
+                .await
+                .expect("sync does not panic")?;
         }
         Ok(())
     }
@@ -50,10 +52,19 @@ impl Queue {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let directory = std::env::temp_dir().join(format!("durable_queue_tokio-{}", std::process::id()));
-    let options = Options { policy: Policy::Refuse, ..Options::default() };
-    let queue = Queue { log: Arc::new(Log::open(&directory, options)?) };
-    let limit = Read { items: IN_FLIGHT, ..Read::default() };
+    let directory =
+        std::env::temp_dir().join(format!("durable_queue_tokio-{}", std::process::id()));
+    let options = Options {
+        policy: Policy::Refuse,
+        ..Options::default()
+    };
+    let queue = Queue {
+        log: Arc::new(Log::open(&directory, options)?),
+    };
+    let limit = Read {
+        items: IN_FLIGHT,
+        ..Read::default()
+    };
     let mut reader = Reader::new(queue.log.clone(), "worker", Start::Oldest)?.with_limit(limit);
 
     let mut producers = JoinSet::new();
@@ -61,7 +72,9 @@ async fn main() -> Result<()> {
         let queue = queue.clone();
         producers.spawn(async move {
             for number in 0..RECORDS / 4 {
-                queue.push(format!("job {number} of producer {producer}").into_bytes()).await?;
+                queue
+                    .push(format!("job {number} of producer {producer}").into_bytes())
+                    .await?;
             }
             Ok::<_, alloy_wal::Error>(())
         });
@@ -92,8 +105,14 @@ async fn main() -> Result<()> {
     }
 
     let log = queue.log.clone();
-    spawn_blocking(move || log.release(now_ms())).await.expect("release does not panic")?;
-    println!("{} jobs done, {:?}", RECORDS, queue.log.cursor(reader.consumer())?);
+    spawn_blocking(move || log.release(now_ms()))
+        .await
+        .expect("release does not panic")?;
+    println!(
+        "{} jobs done, {:?}",
+        RECORDS,
+        queue.log.cursor(reader.consumer())?
+    );
     println!("{} syncs made them durable", queue.log.stats().syncs);
     // Only this example's own files are in it. That they could not be removed harms nobody.
     let _ = std::fs::remove_dir_all(&directory);
@@ -101,5 +120,7 @@ async fn main() -> Result<()> {
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }

@@ -42,7 +42,10 @@ fn main() -> Result<()> {
     keeper.join().expect("the keeper does not panic")?;
 
     let stats = log.stats();
-    println!("{} records, {bytes} bytes read, {} syncs", stats.appended_records, stats.syncs);
+    println!(
+        "{} records, {bytes} bytes read, {} syncs",
+        stats.appended_records, stats.syncs
+    );
     // Only this example's own files are in it. That they could not be removed harms nobody.
     let _ = std::fs::remove_dir_all(&directory);
     Ok(())
@@ -65,7 +68,10 @@ fn consume(log: Arc<Log>) -> Result<usize> {
     while reader.position() < WRITERS * RECORDS {
         match reader.next_batch()? {
             Some(batch) => {
-                bytes += batch.records().map(|record| record.payload.len()).sum::<usize>();
+                bytes += batch
+                    .records()
+                    .map(|record| record.payload.len())
+                    .sum::<usize>();
                 reader.acknowledge(&batch)?;
             }
             None => drop(reader.wait_changed(Duration::MAX)),
@@ -86,5 +92,7 @@ fn keep_house(log: &Log, done: &AtomicBool) -> Result<()> {
 
 /// The library reads no clock: the caller says what time it is.
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }

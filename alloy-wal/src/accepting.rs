@@ -38,9 +38,9 @@ impl Log {
     pub fn append_written(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
         match self.try_append_written(batch, stamp_ms) {
             // The stamp need not be the current time. At the time 0, no record is too old.
-            Err(error) if error.is_full() => {
-                self.release(0).and_then(|_| self.try_append_written(batch, stamp_ms))
-            }
+            Err(error) if error.is_full() => self
+                .release(0)
+                .and_then(|_| self.try_append_written(batch, stamp_ms)),
             done => done,
         }
     }
@@ -62,14 +62,22 @@ impl Log {
 
     /// Withdraws a batch after a write has failed, and returns the error for the caller. Returns `Ok`
     /// if the write failed after this batch. Needs the write baton.
-    fn undo_append(&self, positions: &Range<Position>, batch: &[&[u8]], error: Error) -> Result<()> {
+    fn undo_append(
+        &self,
+        positions: &Range<Position>,
+        batch: &[&[u8]],
+        error: Error,
+    ) -> Result<()> {
         let mut state = self.lock();
         if positions.is_empty() || state.watermarks.written >= positions.end {
             return Ok(());
         }
         if state.watermarks.staged > positions.end && !error.is_failed() {
             // Positions have no gaps, and those after the batch are given to another caller.
-            return Err(Error::StillStaged { positions: positions.clone(), source: Box::new(error) });
+            return Err(Error::StillStaged {
+                positions: positions.clone(),
+                source: Box::new(error),
+            });
         }
         state.withdraw_from(positions.start, &self.options);
         state.stats.appended_records -= batch.len() as u64;

@@ -25,7 +25,9 @@ impl State {
     /// Checks that the log can write.
     pub(crate) fn check(&self) -> Result<()> {
         self.check_not_closed()?;
-        self.failed.as_ref().map_or(Ok(()), |error| Err(Error::Failed(error.clone())))
+        self.failed
+            .as_ref()
+            .map_or(Ok(()), |error| Err(Error::Failed(error.clone())))
     }
 
     /// Checks that the log accepts new records.
@@ -38,7 +40,11 @@ impl State {
 
     /// Checks that the directory still belongs to this log. A log that has failed passes.
     pub(crate) fn check_not_closed(&self) -> Result<()> {
-        if self.closing == Closing::Closed { Err(Error::Closed) } else { Ok(()) }
+        if self.closing == Closing::Closed {
+            Err(Error::Closed)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -109,7 +115,9 @@ impl Log {
     /// Seals the active segment and frees its unused part, unless records were written to it after
     /// the last sync.
     fn shorten_active(&self) -> Result<()> {
-        let Some(_held) = self.take_baton(Baton::Write, |_| false)? else { return Ok(()) };
+        let Some(_held) = self.take_baton(Baton::Write, |_| false)? else {
+            return Ok(());
+        };
         let active = {
             let mut state = self.lock();
             if state.watermarks.written > state.watermarks.durable {

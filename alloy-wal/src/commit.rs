@@ -76,7 +76,10 @@ impl Log {
                 return Ok(Some(Held { log: self, baton }));
             }
             queue.waiting += 1;
-            state = self.freed(baton).wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .freed(baton)
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
             state.queue(baton).waiting -= 1;
         }
     }
@@ -84,7 +87,9 @@ impl Log {
     /// Waits until everything up to `target` is written, or leads the write. Does not wait for
     /// records that are withdrawn meanwhile.
     pub(crate) fn write_up_to(&self, target: Position) -> Result<()> {
-        while let Some(_held) = self.take_baton(Baton::Write, |now| now.written >= target.min(now.staged))? {
+        while let Some(_held) =
+            self.take_baton(Baton::Write, |now| now.written >= target.min(now.staged))?
+        {
             self.lead_write()?;
         }
         Ok(())
@@ -117,7 +122,9 @@ impl Log {
         // Write without holding the sync baton, so that this group is written while another one is
         // being synced.
         self.write_up_to(target)?;
-        while let Some(_held) = self.take_baton(Baton::Sync, |now| now.durable >= target.min(now.staged))? {
+        while let Some(_held) =
+            self.take_baton(Baton::Sync, |now| now.durable >= target.min(now.staged))?
+        {
             self.gather();
             let gathered = self.watermarks().staged;
             self.write_up_to(gathered)?;
@@ -129,7 +136,9 @@ impl Log {
     /// Syncs the written records up to `target`, but writes no staged ones: that may need a new
     /// segment, for which there may be no space.
     pub(crate) fn sync_written(&self, target: Position) -> Result<()> {
-        while let Some(_held) = self.take_baton(Baton::Sync, |now| now.durable >= target.min(now.written))? {
+        while let Some(_held) =
+            self.take_baton(Baton::Sync, |now| now.durable >= target.min(now.written))?
+        {
             self.lead_sync()?;
         }
         Ok(())
@@ -140,7 +149,8 @@ impl Log {
     fn gather(&self) {
         for _ in 0..GATHER_YIELDS {
             let state = self.lock();
-            let enough = state.sync_callers >= state.last_group || state.unsynced_bytes() >= GATHER_BYTES;
+            let enough =
+                state.sync_callers >= state.last_group || state.unsynced_bytes() >= GATHER_BYTES;
             drop(state);
             if enough {
                 break;
@@ -158,7 +168,9 @@ impl Log {
         let mut failures = 0;
         let mut result = Ok(());
         while result.is_ok() && !chunks.is_empty() {
-            result = self.write_front(&mut chunks).or_else(|error| self.survive(error, &mut failures));
+            result = self
+                .write_front(&mut chunks)
+                .or_else(|error| self.survive(error, &mut failures));
         }
         let mut state = self.lock();
         state.staging.put_back(chunks);
@@ -178,13 +190,19 @@ impl Log {
         }
         *failures += 1;
         self.lock().rewrite_due = true;
-        if *failures > 1 { Err(error) } else { self.rewrite_if_due() }
+        if *failures > 1 {
+            Err(error)
+        } else {
+            self.rewrite_if_due()
+        }
     }
 
     /// Writes as many batches of the first chunk as fit into the active segment. Opens a new
     /// segment if none fits.
     fn write_front(&self, chunks: &mut VecDeque<Chunk>) -> Result<()> {
-        let Some(front) = chunks.front() else { return Ok(()) };
+        let Some(front) = chunks.front() else {
+            return Ok(());
+        };
         let (active, durable) = {
             let state = self.lock();
             (state.active.clone(), state.watermarks.durable)
@@ -193,7 +211,9 @@ impl Log {
         let Some(active) = active.filter(|_| count > 0) else {
             return self.rotate(front.first, front.entries[0].stamp_ms);
         };
-        let Some(mut chunk) = chunks.pop_front() else { return Ok(()) };
+        let Some(mut chunk) = chunks.pop_front() else {
+            return Ok(());
+        };
         if let Some(rest) = chunk.split_off(count) {
             chunks.push_front(rest);
         }
@@ -209,7 +229,10 @@ impl Log {
     }
 
     fn publish_written(&self, active: &Arc<Segment>, offset: u64, chunk: Chunk) {
-        let extent = Extent { end: chunk.end(), bytes: offset + chunk.buffer.len() as u64 };
+        let extent = Extent {
+            end: chunk.end(),
+            bytes: offset + chunk.buffer.len() as u64,
+        };
         let entry = chunk.entries[0];
         active.note(IndexEntry {
             position: chunk.first,
@@ -233,7 +256,10 @@ impl Log {
     fn rotate(&self, base: Position, stamp_ms: u64) -> Result<()> {
         let (spare, header) = {
             let mut state = self.lock();
-            (state.spares.pop(), self.next_header(&state, base, stamp_ms, self.options.segment_bytes))
+            (
+                state.spares.pop(),
+                self.next_header(&state, base, stamp_ms, self.options.segment_bytes),
+            )
         };
         let name = file_name(header.number);
         let prepared = spare.and_then(|spare| {
@@ -262,8 +288,16 @@ impl Log {
                 file
             }
         };
-        let extent = Extent { end: base, bytes: HEADER_BLOCK };
-        let segment = Arc::new(Segment::new(header, file, self.options.segment_bytes, extent));
+        let extent = Extent {
+            end: base,
+            bytes: HEADER_BLOCK,
+        };
+        let segment = Arc::new(Segment::new(
+            header,
+            file,
+            self.options.segment_bytes,
+            extent,
+        ));
         let mut state = self.lock();
         state.next_number = header.number + 1;
         state.lacks_space = false;
@@ -309,8 +343,14 @@ impl Log {
     }
 
     /// Creates a file and writes its header block.
-    pub(crate) fn create_segment(&self, name: &str, header: &SegmentHeader) -> Result<Box<dyn SegmentFile>> {
-        let created = self.storage().create(name, header.file_bytes, Fill::Reserve);
+    pub(crate) fn create_segment(
+        &self,
+        name: &str,
+        header: &SegmentHeader,
+    ) -> Result<Box<dyn SegmentFile>> {
+        let created = self
+            .storage()
+            .create(name, header.file_bytes, Fill::Reserve);
         let file = created.map_err(|error| Error::io("create", name, error))?;
         file.write_at(&header.encode(), 0).map_err(|error| {
             // Free the space again. If removing fails too, nothing changes.
@@ -324,18 +364,32 @@ impl Log {
     /// with their names.
     fn lead_sync(&self) -> Result<()> {
         if self.lock().rewrite_due {
-            let Some(_held) = self.take_baton(Baton::Write, |_| false)? else { return Ok(()) };
+            let Some(_held) = self.take_baton(Baton::Write, |_| false)? else {
+                return Ok(());
+            };
             return self.rewrite_if_due();
         }
         let (dirty, hint, names, names_synced, generation) = {
             let state = self.lock();
             let durable = state.watermarks.written;
-            let hint = state.dirty.last().map_or(Hint { durable, ..Hint::default() }, |last| Hint {
-                durable,
-                segment: last.header.number,
-                offset: last.extent().bytes,
-            });
-            (state.dirty.clone(), hint, state.names, state.names_synced, state.generation)
+            let hint = state.dirty.last().map_or(
+                Hint {
+                    durable,
+                    ..Hint::default()
+                },
+                |last| Hint {
+                    durable,
+                    segment: last.header.number,
+                    offset: last.extent().bytes,
+                },
+            );
+            (
+                state.dirty.clone(),
+                hint,
+                state.names,
+                state.names_synced,
+                state.generation,
+            )
         };
         let synced = self.sync_files(&dirty, names > names_synced);
         let mut state = self.lock();
@@ -349,7 +403,9 @@ impl Log {
             if error.is_directory_lost() {
                 return Err(self.fail(error));
             }
-            let Some(_held) = self.take_baton(Baton::Write, |_| false)? else { return Ok(()) };
+            let Some(_held) = self.take_baton(Baton::Write, |_| false)? else {
+                return Ok(());
+            };
             return self.rewrite_if_due();
         }
         let durable = state.watermarks.durable.max(hint.durable);
@@ -369,7 +425,10 @@ impl Log {
 
     fn sync_files(&self, dirty: &[Arc<Segment>], names: bool) -> Result<()> {
         for segment in dirty {
-            segment.file.sync().map_err(|error| Error::io("sync", &segment.name, error))?;
+            segment
+                .file
+                .sync()
+                .map_err(|error| Error::io("sync", &segment.name, error))?;
         }
         if names {
             self.storage()
@@ -383,7 +442,10 @@ impl Log {
 /// Returns the number of records of the chunk that fit into the rest of the segment, in whole
 /// batches.
 fn fitting(chunk: &Chunk, active: &Segment) -> usize {
-    let room = active.header.file_bytes.saturating_sub(active.extent().bytes);
+    let room = active
+        .header
+        .file_bytes
+        .saturating_sub(active.extent().bytes);
     if chunk.buffer.len() as u64 <= room && active.can_stamp_all(chunk.stamps) {
         return chunk.entries.len();
     }
@@ -402,7 +464,12 @@ fn fitting(chunk: &Chunk, active: &Segment) -> usize {
 /// Fills in the frame headers of a chunk that will be written at `offset`.
 pub(crate) fn seal_chunk(chunk: &mut Chunk, segment: &Segment, offset: u64, durable: Position) {
     if chunk.has_mark() {
-        segment.seal_mark(&mut chunk.buffer[..MARK_BYTES], offset, chunk.first, durable);
+        segment.seal_mark(
+            &mut chunk.buffer[..MARK_BYTES],
+            offset,
+            chunk.first,
+            durable,
+        );
     }
     for (position, entry) in (chunk.first..).zip(&chunk.entries) {
         let at = entry.offset as usize;

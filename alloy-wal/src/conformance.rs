@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use crate::{Error, Gap, GapReason, Item, Options, Policy, Position, Read, Record, Result, Start, Wal};
+use crate::{
+    Error, Gap, GapReason, Item, Options, Policy, Position, Read, Record, Result, Start, Wal,
+};
 
 /// The records that survive the end of a process of the tested implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +99,13 @@ pub fn read_all(log: &dyn Wal, from: Position) -> Result<Vec<Item>> {
     let mut items = Vec::new();
     let mut next = from;
     loop {
-        let read = log.read(next, Read { items: 7, bytes: 3000 })?;
+        let read = log.read(
+            next,
+            Read {
+                items: 7,
+                bytes: 3000,
+            },
+        )?;
         if read.is_empty() {
             return Ok(items);
         }
@@ -116,13 +124,25 @@ pub fn read_all(log: &dyn Wal, from: Position) -> Result<Vec<Item>> {
 
 /// Asserts that the record has the content that [`append`] gave it.
 pub fn assert_genuine(record: &Record) {
-    assert_eq!(record.payload, payload(record.position), "record {}", record.position);
-    assert_eq!(record.stamp_ms, 1000 + record.position, "record {}", record.position);
+    assert_eq!(
+        record.payload,
+        payload(record.position),
+        "record {}",
+        record.position
+    );
+    assert_eq!(
+        record.stamp_ms,
+        1000 + record.position,
+        "record {}",
+        record.position
+    );
 }
 
 fn assert_records(items: &[Item], count: usize) {
     for item in items {
-        let Item::Record(record) = item else { panic!("{item:?} where records were expected") };
+        let Item::Record(record) = item else {
+            panic!("{item:?} where records were expected")
+        };
         assert_genuine(record);
     }
     assert_eq!(items.len(), count);
@@ -141,7 +161,9 @@ fn line_2_append_never_waits_and_fails_without_a_trace(subject: &mut dyn Subject
     let options = small_options();
     let log = subject.create(options.clone())?;
     let too_large = vec![0; options.max_record_bytes + 1];
-    let error = log.append(&[b"fits", &too_large], 0).expect_err("too large");
+    let error = log
+        .append(&[b"fits", &too_large], 0)
+        .expect_err("too large");
     assert!(matches!(error, Error::TooLarge { .. }) && !error.is_full());
     assert_eq!(log.watermarks().staged, 0);
     append(&*log, 3)?;
@@ -164,7 +186,13 @@ fn line_2_append_never_waits_and_fails_without_a_trace(subject: &mut dyn Subject
     let from = log.watermarks().released;
     assert!(from > 0, "all but the newest was freed");
     let items = read_all(&*log, 0)?;
-    assert_eq!(items[0], Item::Gap(Gap { positions: 0..from, reason: GapReason::Released }));
+    assert_eq!(
+        items[0],
+        Item::Gap(Gap {
+            positions: 0..from,
+            reason: GapReason::Released
+        })
+    );
     assert_records(&items[1..], (end + 3 - from) as usize);
     Ok(())
 }
@@ -181,7 +209,9 @@ fn line_3_write_and_sync_cover_what_was_staged_before(subject: &mut dyn Subject)
     Ok(())
 }
 
-fn line_4_what_was_promised_survives_and_batches_are_whole(subject: &mut dyn Subject) -> Result<()> {
+fn line_4_what_was_promised_survives_and_batches_are_whole(
+    subject: &mut dyn Subject,
+) -> Result<()> {
     if subject.survives() == Survives::Nothing {
         return Ok(());
     }
@@ -197,19 +227,39 @@ fn line_4_what_was_promised_survives_and_batches_are_whole(subject: &mut dyn Sub
         }
         let written = log.write()?.written;
         log.append(&[b"staged only"], 0)?;
-        let promised = if subject.survives() == Survives::Power { durable } else { written };
+        let promised = if subject.survives() == Survives::Power {
+            durable
+        } else {
+            written
+        };
         drop(log);
         let log = subject.restart(small_options())?;
         assert!(log.watermarks().durable >= promised);
         let records: Vec<Position> = read_all(&*log, 0)?
             .into_iter()
-            .filter_map(|item| if let Item::Record(record) = item { Some(record.position) } else { None })
+            .filter_map(|item| {
+                if let Item::Record(record) = item {
+                    Some(record.position)
+                } else {
+                    None
+                }
+            })
             .collect();
-        let kept: Vec<Position> = records.iter().copied().filter(|&position| position < promised).collect();
+        let kept: Vec<Position> = records
+            .iter()
+            .copied()
+            .filter(|&position| position < promised)
+            .collect();
         assert_eq!(kept, (0..promised).collect::<Vec<_>>());
         for first in (durable..written).step_by(4) {
-            let count = records.iter().filter(|&&position| (first..first + 4).contains(&position)).count();
-            assert!(count == 0 || count == 4, "{count} of the batch at {first} are there");
+            let count = records
+                .iter()
+                .filter(|&&position| (first..first + 4).contains(&position))
+                .count();
+            assert!(
+                count == 0 || count == 4,
+                "{count} of the batch at {first} are there"
+            );
         }
         assert!(records.iter().all(|&position| position < written));
     }
@@ -219,7 +269,10 @@ fn line_4_what_was_promised_survives_and_batches_are_whole(subject: &mut dyn Sub
 fn line_5_read_returns_written_records_as_appended(subject: &mut dyn Subject) -> Result<()> {
     let log = subject.create(small_options())?;
     append(&*log, 5)?;
-    assert!(log.read(0, Read::default())?.is_empty(), "staged records are not read");
+    assert!(
+        log.read(0, Read::default())?.is_empty(),
+        "staged records are not read"
+    );
     log.write()?;
     assert_records(&read_all(&*log, 0)?, 5);
     append(&*log, 120)?;
@@ -228,13 +281,32 @@ fn line_5_read_returns_written_records_as_appended(subject: &mut dyn Subject) ->
     assert_records(&read_all(&*log, 60)?, 65);
     assert!(log.read(125, Read::default())?.is_empty());
     assert!(log.read(u64::MAX, Read::default())?.is_empty());
-    assert_eq!(log.read(0, Read { items: 3, bytes: usize::MAX })?.len(), 3);
-    assert_eq!(log.read(0, Read { items: 0, bytes: 0 })?.len(), 1, "at least one");
+    assert_eq!(
+        log.read(
+            0,
+            Read {
+                items: 3,
+                bytes: usize::MAX
+            }
+        )?
+        .len(),
+        3
+    );
+    assert_eq!(
+        log.read(0, Read { items: 0, bytes: 0 })?.len(),
+        1,
+        "at least one"
+    );
     Ok(())
 }
 
-fn line_6_nothing_unacknowledged_is_dropped_but_by_a_limit(subject: &mut dyn Subject) -> Result<()> {
-    let log = subject.create(Options { policy: Policy::DropOldest, ..small_options() })?;
+fn line_6_nothing_unacknowledged_is_dropped_but_by_a_limit(
+    subject: &mut dyn Subject,
+) -> Result<()> {
+    let log = subject.create(Options {
+        policy: Policy::DropOldest,
+        ..small_options()
+    })?;
     let slow = log.consumer("slow", Start::Oldest)?;
     let quick = log.consumer("quick", Start::Oldest)?;
     while log.watermarks().released == 0 {
@@ -248,7 +320,10 @@ fn line_6_nothing_unacknowledged_is_dropped_but_by_a_limit(subject: &mut dyn Sub
     assert_eq!(log.cursor(quick)?.dropped, 0);
     assert_eq!(log.stats().dropped_records, released);
     let items = read_all(&*log, 0)?;
-    let gap = Gap { positions: 0..released, reason: GapReason::Dropped };
+    let gap = Gap {
+        positions: 0..released,
+        reason: GapReason::Dropped,
+    };
     assert_eq!(items.first(), Some(&Item::Gap(gap)));
     assert_records(&items[1..], (log.watermarks().written - released) as usize);
     assert_eq!(
@@ -273,9 +348,15 @@ fn line_7_acknowledging_is_idempotent_and_bounded(subject: &mut dyn Subject) -> 
     log.acknowledge(consumer, 0..5)?;
     assert_eq!(log.cursor(consumer)?.acknowledged, 7);
     let beyond = options.window + 7..options.window + 8;
-    assert!(matches!(log.acknowledge(consumer, beyond), Err(Error::Window { .. })));
+    assert!(matches!(
+        log.acknowledge(consumer, beyond),
+        Err(Error::Window { .. })
+    ));
     let end = log.watermarks().written;
-    assert!(matches!(log.acknowledge(consumer, end..end + 1), Err(Error::NotWritten { .. })));
+    assert!(matches!(
+        log.acknowledge(consumer, end..end + 1),
+        Err(Error::NotWritten { .. })
+    ));
     log.acknowledge(consumer, 9..11)?;
     log.save_cursors()?;
     let cursor = log.cursor(consumer)?;
@@ -292,7 +373,10 @@ fn line_7_acknowledging_is_idempotent_and_bounded(subject: &mut dyn Subject) -> 
         match subject.survives() {
             Survives::Process => assert_eq!((cursor.acknowledged, cursor.ahead), (12, 0)),
             // A power loss may keep any part of the noted cursors, and always keeps the saved ones.
-            _ => assert!([(7, 2), (12, 0)].contains(&(cursor.acknowledged, cursor.ahead)), "{cursor:?}"),
+            _ => assert!(
+                [(7, 2), (12, 0)].contains(&(cursor.acknowledged, cursor.ahead)),
+                "{cursor:?}"
+            ),
         }
         log.remove_consumer(consumer)?;
         assert!(matches!(log.cursor(consumer), Err(Error::UnknownConsumer)));
@@ -316,7 +400,9 @@ fn line_9_wakers_are_woken(subject: &mut dyn Subject) -> Result<()> {
     let mut context = Context::from_waker(&waker);
     let mut woken = 0;
     let steps: [&dyn Fn() -> Result<()>; 3] =
-        [&|| append(&*log, 1), &|| log.write().map(drop), &|| log.sync().map(drop)];
+        [&|| append(&*log, 1), &|| log.write().map(drop), &|| {
+            log.sync().map(drop)
+        }];
     for step in steps {
         let seen = log.watermarks();
         assert!(log.poll_watermarks(&mut context, &seen).is_pending());
@@ -324,7 +410,10 @@ fn line_9_wakers_are_woken(subject: &mut dyn Subject) -> Result<()> {
         step()?;
         woken += 1;
         assert_eq!(counter.0.load(Ordering::SeqCst), woken, "woken once");
-        assert_eq!(log.poll_watermarks(&mut context, &seen), Poll::Ready(log.watermarks()));
+        assert_eq!(
+            log.poll_watermarks(&mut context, &seen),
+            Poll::Ready(log.watermarks())
+        );
     }
     Ok(())
 }

@@ -62,7 +62,11 @@ impl ConsumerState {
 
     /// Returns the number of positions below `end` that are not acknowledged.
     fn missing_below(&self, end: Position) -> u64 {
-        let ahead: u64 = self.ahead.range(..end).map(|(start, stop)| (*stop).min(end) - start).sum();
+        let ahead: u64 = self
+            .ahead
+            .range(..end)
+            .map(|(start, stop)| (*stop).min(end) - start)
+            .sum();
         end.saturating_sub(self.acknowledged) - ahead
     }
 
@@ -77,7 +81,9 @@ impl ConsumerState {
 
     /// Returns the end of the last acknowledged range.
     pub(crate) fn acknowledged_end(&self) -> Position {
-        self.ahead.last_key_value().map_or(self.acknowledged, |(_, &end)| end)
+        self.ahead
+            .last_key_value()
+            .map_or(self.acknowledged, |(_, &end)| end)
     }
 }
 
@@ -114,7 +120,12 @@ impl Consumers {
         if let Some((&id, _)) = self.by_id.iter().find(|(_, state)| state.name == name) {
             return Ok((ConsumerId(id), false));
         }
-        let refuse = |reason| Err(Error::Consumer { name: name.into(), reason });
+        let refuse = |reason| {
+            Err(Error::Consumer {
+                name: name.into(),
+                reason,
+            })
+        };
         if name.is_empty() {
             return refuse("the name is empty");
         }
@@ -124,8 +135,12 @@ impl Consumers {
         if self.by_id.len() >= limit {
             return refuse("there are as many consumers as the options allow");
         }
-        let state =
-            ConsumerState { name: name.into(), acknowledged: start, saved: start, ..Default::default() };
+        let state = ConsumerState {
+            name: name.into(),
+            acknowledged: start,
+            saved: start,
+            ..Default::default()
+        };
         Ok((self.insert(state), true))
     }
 
@@ -155,11 +170,17 @@ impl Consumers {
             return Ok(());
         }
         if positions.end > written {
-            return Err(Error::NotWritten { position: positions.end - 1, written });
+            return Err(Error::NotWritten {
+                position: positions.end - 1,
+                written,
+            });
         }
         let window_end = state.acknowledged.saturating_add(window);
         if positions.start > state.acknowledged && positions.end > window_end {
-            return Err(Error::Window { position: positions.end - 1, end: window_end });
+            return Err(Error::Window {
+                position: positions.end - 1,
+                end: window_end,
+            });
         }
         state.acknowledge(positions);
         Ok(())
@@ -172,13 +193,20 @@ impl Consumers {
 
     /// Returns the end of the last range that any consumer has acknowledged.
     pub(crate) fn acknowledged_end(&self) -> Position {
-        self.by_id.values().map(ConsumerState::acknowledged_end).max().unwrap_or(0)
+        self.by_id
+            .values()
+            .map(ConsumerState::acknowledged_end)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Marks everything below `end` as dropped by a limit. Returns the number of lost records,
     /// summed over all consumers.
     pub(crate) fn drop_below(&mut self, end: Position) -> u64 {
-        self.by_id.values_mut().map(|state| state.drop_below(end)).sum()
+        self.by_id
+            .values_mut()
+            .map(|state| state.drop_below(end))
+            .sum()
     }
 
     /// Handles the withdrawal of the records from `end` on. They were never written, and their
@@ -212,7 +240,9 @@ impl Consumers {
 
     /// Returns all consumers in the order of their creation.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ConsumerId, &ConsumerState)> {
-        self.by_id.iter().map(|(&id, state)| (ConsumerId(id), state))
+        self.by_id
+            .iter()
+            .map(|(&id, state)| (ConsumerId(id), state))
     }
 }
 
@@ -226,7 +256,11 @@ mod tests {
             state.acknowledge(range.clone());
         }
         assert_eq!(state.acknowledged, low, "{acknowledgements:?}");
-        assert_eq!(state.ahead.into_iter().collect::<Vec<_>>(), ahead, "{acknowledgements:?}");
+        assert_eq!(
+            state.ahead.into_iter().collect::<Vec<_>>(),
+            ahead,
+            "{acknowledgements:?}"
+        );
     }
 
     #[test]
@@ -248,7 +282,9 @@ mod tests {
     fn merging_agrees_with_a_set_of_positions() {
         let mut seed = 7u64;
         let mut random = |below: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            seed = seed
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) % below
         };
         for _ in 0..200 {
@@ -260,7 +296,8 @@ mod tests {
                 state.acknowledge(start..end);
                 model[start as usize..end as usize].fill(true);
                 for from in 0..64u64 {
-                    let expected = (from..).find(|&at| !model.get(at as usize).copied().unwrap_or(false));
+                    let expected =
+                        (from..).find(|&at| !model.get(at as usize).copied().unwrap_or(false));
                     assert_eq!(Some(state.next_unacknowledged(from)), expected);
                 }
             }

@@ -115,18 +115,28 @@ impl Saved {
     /// slots.
     fn decode(slot: &[u8]) -> Result<Option<(Saved, u32)>> {
         let u32_at = |at: usize| {
-            slot.get(at..at + 4).map_or(0, |word| u32::from_le_bytes([word[0], word[1], word[2], word[3]]))
+            slot.get(at..at + 4).map_or(0, |word| {
+                u32::from_le_bytes([word[0], word[1], word[2], word[3]])
+            })
         };
         let length = u32_at(16) as usize;
-        let Some(whole) = slot.get(..length) else { return Ok(None) };
+        let Some(whole) = slot.get(..length) else {
+            return Ok(None);
+        };
         if length < HEAD_BYTES || &whole[..8] != MAGIC || checksum(whole) != u32_at(12) {
             return Ok(None);
         }
         if u32_at(8) > VERSION {
-            return Err(Error::NewerVersion { name: CURSORS.into(), found: u32_at(8), supported: VERSION });
+            return Err(Error::NewerVersion {
+                name: CURSORS.into(),
+                found: u32_at(8),
+                supported: VERSION,
+            });
         }
         let slot_bytes = u32_at(20);
-        Ok(Reader(&whole[24..]).saved().map(|saved| (saved, slot_bytes)))
+        Ok(Reader(&whole[24..])
+            .saved()
+            .map(|saved| (saved, slot_bytes)))
     }
 }
 
@@ -168,22 +178,37 @@ impl Reader<'_> {
 
     fn saved(mut self) -> Option<Saved> {
         let (generation, log_id) = (self.u64()?, self.u64()?);
-        let hint = Hint { durable: self.number()?, segment: self.number()?, offset: self.number()? };
+        let hint = Hint {
+            durable: self.number()?,
+            segment: self.number()?,
+            offset: self.number()?,
+        };
         let dropped_below = self.number()?;
         let mut consumers = Vec::new();
         for _ in 0..self.u32()? {
             let name = self.name()?;
             let acknowledged = self.number()?;
             let dropped = self.u64()?;
-            let mut state =
-                ConsumerState { name, acknowledged, saved: acknowledged, dropped, ahead: BTreeMap::new() };
+            let mut state = ConsumerState {
+                name,
+                acknowledged,
+                saved: acknowledged,
+                dropped,
+                ahead: BTreeMap::new(),
+            };
             for _ in 0..self.u32()? {
                 let (start, end) = (self.number()?, self.number()?);
                 state.acknowledge(start..end);
             }
             consumers.push(state);
         }
-        Some(Saved { generation, log_id, hint, dropped_below, consumers })
+        Some(Saved {
+            generation,
+            log_id,
+            hint,
+            dropped_below,
+            consumers,
+        })
     }
 }
 
@@ -197,7 +222,11 @@ pub(crate) struct Contents {
 
 impl Contents {
     /// Reads a file of cursors. Returns `None` if there is no file.
-    pub(crate) fn read(storage: &dyn Storage, names: &[String], name: &str) -> Result<Option<Contents>> {
+    pub(crate) fn read(
+        storage: &dyn Storage,
+        names: &[String],
+        name: &str,
+    ) -> Result<Option<Contents>> {
         if !names.iter().any(|known| known == name) {
             return Ok(None);
         }
@@ -210,12 +239,18 @@ impl Contents {
         let mut newest: Option<(Saved, u32)> = None;
         for slot in [&content[..], &content[content.len() / 2..]] {
             if let Some((saved, slot_bytes)) = Saved::decode(slot)?
-                && newest.as_ref().is_none_or(|(known, _)| known.generation < saved.generation)
+                && newest
+                    .as_ref()
+                    .is_none_or(|(known, _)| known.generation < saved.generation)
             {
                 newest = Some((saved, slot_bytes));
             }
         }
-        Ok(Some(Contents { file, bytes: count as u64, newest }))
+        Ok(Some(Contents {
+            file,
+            bytes: count as u64,
+            newest,
+        }))
     }
 }
 
@@ -237,8 +272,16 @@ struct Place {
     synced: bool,
 }
 
-const CURSORS_PLACE: Place = Place { name: CURSORS, new_name: CURSORS_NEW, synced: true };
-const NOTES_PLACE: Place = Place { name: NOTES, new_name: NOTES_NEW, synced: false };
+const CURSORS_PLACE: Place = Place {
+    name: CURSORS,
+    new_name: CURSORS_NEW,
+    synced: true,
+};
+const NOTES_PLACE: Place = Place {
+    name: NOTES,
+    new_name: NOTES_NEW,
+    synced: false,
+};
 
 /// An open file of cursors or notes. Only one thread writes to it at a time.
 pub(crate) struct CursorFile {
@@ -265,19 +308,41 @@ enum Condition {
 impl CursorFile {
     /// Reads the newest intact slot of `CURSORS`, and makes sure that it is durable.
     pub(crate) fn find(storage: &dyn Storage, names: &[String]) -> Result<Found> {
-        let Some(Contents { file, bytes: length, newest }) = Contents::read(storage, names, CURSORS)? else {
+        let Some(Contents {
+            file,
+            bytes: length,
+            newest,
+        }) = Contents::read(storage, names, CURSORS)?
+        else {
             return Ok(Found::Missing);
         };
-        let Some((saved, slot_bytes)) = newest else { return Ok(Found::Damaged) };
+        let Some((saved, slot_bytes)) = newest else {
+            return Ok(Found::Damaged);
+        };
         let generation = saved.generation;
         // Write the slot again: the last process may have died before its sync, or after one that
         // failed.
         let bytes = saved.encode(slot_bytes);
-        let repeated = file.write_at(&bytes, offset(generation, slot_bytes)).and_then(|()| file.sync());
+        let repeated = file
+            .write_at(&bytes, offset(generation, slot_bytes))
+            .and_then(|()| file.sync());
         repeated.map_err(|error| Error::io("sync", CURSORS, error))?;
         let is_whole = length == 2 * u64::from(slot_bytes);
-        let condition = if is_whole { Condition::Sound } else { Condition::Outdated };
-        Ok(Found::Saved(saved, CursorFile { place: CURSORS_PLACE, file, slot_bytes, generation, condition }))
+        let condition = if is_whole {
+            Condition::Sound
+        } else {
+            Condition::Outdated
+        };
+        Ok(Found::Saved(
+            saved,
+            CursorFile {
+                place: CURSORS_PLACE,
+                file,
+                slot_bytes,
+                generation,
+                condition,
+            },
+        ))
     }
 
     /// Creates a new `CURSORS` with this content.
@@ -294,22 +359,34 @@ impl CursorFile {
     /// be.
     fn create_at(place: Place, storage: &dyn Storage, mut saved: Saved) -> Result<CursorFile> {
         let needed = saved.encode(0).len() as u64;
-        let slot_bytes = needed.next_power_of_two().clamp(SLOT_BYTES.into(), SLOT_BYTES_MAX.into()) as u32;
+        let slot_bytes = needed
+            .next_power_of_two()
+            .clamp(SLOT_BYTES.into(), SLOT_BYTES_MAX.into()) as u32;
         fit(&mut saved, slot_bytes);
         let io = |operation| move |error| Error::io(operation, place.new_name, error);
-        let file =
-            storage.create(place.new_name, 2 * u64::from(slot_bytes), Fill::Zeros).map_err(io("create"))?;
+        let file = storage
+            .create(place.new_name, 2 * u64::from(slot_bytes), Fill::Zeros)
+            .map_err(io("create"))?;
         let offset = offset(saved.generation, slot_bytes);
-        file.write_at(&saved.encode(slot_bytes), offset).map_err(io("write"))?;
+        file.write_at(&saved.encode(slot_bytes), offset)
+            .map_err(io("write"))?;
         if place.synced {
             file.sync().map_err(io("sync"))?;
         }
-        storage.rename(place.new_name, place.name).map_err(io("rename"))?;
+        storage
+            .rename(place.new_name, place.name)
+            .map_err(io("rename"))?;
         if place.synced {
             let synced = storage.sync_directory();
             synced.map_err(|error| Error::io("sync", storage.location(), error))?;
         }
-        Ok(CursorFile { place, file, slot_bytes, generation: saved.generation, condition: Condition::Sound })
+        Ok(CursorFile {
+            place,
+            file,
+            slot_bytes,
+            generation: saved.generation,
+            condition: Condition::Sound,
+        })
     }
 
     /// Saves the cursors; in `CURSORS` durably. If this fails, a later crash leaves either the last
@@ -328,8 +405,8 @@ impl CursorFile {
                 Err(error) => {
                     fit(&mut saved, self.slot_bytes);
                     bytes = saved.encode(self.slot_bytes);
-                    let can_take =
-                        self.condition != Condition::Outdated && bytes.len() <= self.slot_bytes as usize;
+                    let can_take = self.condition != Condition::Outdated
+                        && bytes.len() <= self.slot_bytes as usize;
                     if !error.is_full() || !can_take {
                         return Err(error);
                     }
@@ -339,9 +416,13 @@ impl CursorFile {
         let name = self.place.name;
         self.condition = Condition::HalfKnown;
         let offset = offset(saved.generation, self.slot_bytes);
-        self.file.write_at(&bytes, offset).map_err(|error| Error::io("write", name, error))?;
+        self.file
+            .write_at(&bytes, offset)
+            .map_err(|error| Error::io("write", name, error))?;
         if self.place.synced {
-            self.file.sync().map_err(|error| Error::io("sync", name, error))?;
+            self.file
+                .sync()
+                .map_err(|error| Error::io("sync", name, error))?;
         }
         // Update the generation only now: a failed save is repeated into the same slot, and the
         // other one stays intact.
@@ -368,10 +449,18 @@ fn offset(generation: u64, slot_bytes: u32) -> u64 {
 /// Removes ranges, the last ones first, until the rest fits into a slot.
 fn fit(saved: &mut Saved, slot_bytes: u32) {
     while saved.encode(0).len() > slot_bytes as usize {
-        let longest = saved.consumers.iter_mut().max_by_key(|consumer| consumer.ahead.len());
-        let Some(consumer) = longest.filter(|consumer| !consumer.ahead.is_empty()) else { return };
+        let longest = saved
+            .consumers
+            .iter_mut()
+            .max_by_key(|consumer| consumer.ahead.len());
+        let Some(consumer) = longest.filter(|consumer| !consumer.ahead.is_empty()) else {
+            return;
+        };
         let keep = consumer.ahead.len() / 2;
-        consumer.ahead = std::mem::take(&mut consumer.ahead).into_iter().take(keep).collect();
+        consumer.ahead = std::mem::take(&mut consumer.ahead)
+            .into_iter()
+            .take(keep)
+            .collect();
     }
 }
 
@@ -394,18 +483,39 @@ mod tests {
     use super::*;
 
     pub(super) fn saved() -> Saved {
-        let mut first =
-            ConsumerState { name: "first".into(), acknowledged: 5, saved: 5, ..Default::default() };
+        let mut first = ConsumerState {
+            name: "first".into(),
+            acknowledged: 5,
+            saved: 5,
+            ..Default::default()
+        };
         first.acknowledge(7..9);
-        let second = ConsumerState { name: "second".into(), dropped: 3, ..Default::default() };
-        let hint = Hint { durable: 10, segment: 2, offset: 4096 };
-        Saved { generation: 1, log_id: 9, hint, dropped_below: 4, consumers: vec![first, second] }
+        let second = ConsumerState {
+            name: "second".into(),
+            dropped: 3,
+            ..Default::default()
+        };
+        let hint = Hint {
+            durable: 10,
+            segment: 2,
+            offset: 4096,
+        };
+        Saved {
+            generation: 1,
+            log_id: 9,
+            hint,
+            dropped_below: 4,
+            consumers: vec![first, second],
+        }
     }
 
     #[test]
     fn a_slot_is_read_back_as_it_was_saved() {
         let bytes = saved().encode(SLOT_BYTES);
-        assert_eq!(Saved::decode(&bytes).expect("same version"), Some((saved(), SLOT_BYTES)));
+        assert_eq!(
+            Saved::decode(&bytes).expect("same version"),
+            Some((saved(), SLOT_BYTES))
+        );
     }
 
     #[test]
@@ -414,10 +524,18 @@ mod tests {
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Saved::decode(&bad).expect("same version"), None, "bit {bit}");
+            assert_eq!(
+                Saved::decode(&bad).expect("same version"),
+                None,
+                "bit {bit}"
+            );
         }
         for length in 0..good.len() {
-            assert_eq!(Saved::decode(&good[..length]).expect("same version"), None, "{length} bytes");
+            assert_eq!(
+                Saved::decode(&good[..length]).expect("same version"),
+                None,
+                "{length} bytes"
+            );
         }
     }
 

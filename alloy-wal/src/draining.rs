@@ -36,7 +36,10 @@ impl Log {
 
     fn poll_drained(&self, context: &Context<'_>, end: Position) -> Poll<Result<()>> {
         let mut state = self.lock();
-        let passed = state.consumers.lowest().unwrap_or(state.watermarks.released);
+        let passed = state
+            .consumers
+            .lowest()
+            .unwrap_or(state.watermarks.released);
         // Records that were withdrawn meanwhile are not written.
         if passed >= end.min(state.watermarks.written) {
             return Poll::Ready(Ok(()));

@@ -45,7 +45,9 @@ pub enum Error {
     },
     /// A file has the name of a file of this log, but belongs to another log. Nothing was changed.
     /// Move the file away.
-    #[error("{name:?} belongs to another log (its id is {found:016x}, this log's is {expected:016x})")]
+    #[error(
+        "{name:?} belongs to another log (its id is {found:016x}, this log's is {expected:016x})"
+    )]
     Foreign {
         /// The file.
         name: String,
@@ -159,7 +161,11 @@ impl std::fmt::Display for Limit {
 
 impl Error {
     pub(crate) fn io(operation: &'static str, name: impl Into<String>, source: io::Error) -> Error {
-        Error::Io { operation, name: name.into(), source }
+        Error::Io {
+            operation,
+            name: name.into(),
+            source,
+        }
     }
 
     /// Returns true if missing space is the reason: a limit of the log is reached, or the disk or a
@@ -169,7 +175,10 @@ impl Error {
         match self {
             Error::Full { .. } => true,
             Error::Io { source, .. } => {
-                matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+                matches!(
+                    source.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                )
             }
             _ => false,
         }

@@ -111,8 +111,14 @@ impl NameChange {
 impl FaultyStorage {
     /// Creates an empty disk. Its behaviour depends only on the seed.
     pub fn new(seed: u64) -> FaultyStorage {
-        let disk = Disk { random: seed, ..Disk::default() };
-        FaultyStorage { disk: Arc::new(Mutex::new(disk)), epoch: 0 }
+        let disk = Disk {
+            random: seed,
+            ..Disk::default()
+        };
+        FaultyStorage {
+            disk: Arc::new(Mutex::new(disk)),
+            epoch: 0,
+        }
     }
 
     /// Creates an empty disk with the same faults as [`new`](FaultyStorage::new), whose bytes are written
@@ -133,7 +139,10 @@ impl FaultyStorage {
         if crash == Crash::Power {
             disk.lose_power();
         }
-        FaultyStorage { disk: self.disk.clone(), epoch: disk.epoch }
+        FaultyStorage {
+            disk: self.disk.clone(),
+            epoch: disk.epoch,
+        }
     }
 
     /// Makes every call fail from the `call`-th one on (0 is the next one), as if the process had
@@ -182,20 +191,29 @@ impl FaultyStorage {
     /// Returns the names and lengths of all files.
     pub fn files(&self) -> Vec<(String, u64)> {
         let disk = self.lock();
-        disk.names.iter().map(|(name, &file)| (name.clone(), disk.files[file].now.len() as u64)).collect()
+        disk.names
+            .iter()
+            .map(|(name, &file)| (name.clone(), disk.files[file].now.len() as u64))
+            .collect()
     }
 
     /// Returns the bytes of a file.
     pub fn content(&self, name: &str) -> Option<Vec<u8>> {
         let disk = self.lock();
-        disk.names.get(name).map(|&file| disk.files[file].now.clone())
+        disk.names
+            .get(name)
+            .map(|&file| disk.files[file].now.clone())
     }
 
     /// Replaces the bytes of a file, also on the device. Creates the file if it is missing.
     pub fn put(&self, name: &str, bytes: Vec<u8>) {
         let mut disk = self.lock();
         let file = disk.files.len();
-        disk.files.push(Content { now: bytes.clone(), durable: bytes, ..Content::default() });
+        disk.files.push(Content {
+            now: bytes.clone(),
+            durable: bytes,
+            ..Content::default()
+        });
         disk.names.insert(name.into(), file);
         disk.durable_names.insert(name.into(), file);
     }
@@ -203,14 +221,20 @@ impl FaultyStorage {
     /// Flips one bit of a file, also on the device. Returns false if there is no such byte.
     pub fn flip_bit(&self, name: &str, offset: u64, bit: u8) -> bool {
         let mut disk = self.lock();
-        let Some(&file) = disk.names.get(name) else { return false };
+        let Some(&file) = disk.names.get(name) else {
+            return false;
+        };
         let content = &mut disk.files[file];
         content.backed = None;
         let at = offset as usize;
         if let Some(byte) = content.durable.get_mut(at) {
             *byte ^= 1 << (bit % 8);
         }
-        content.now.get_mut(at).map(|byte| *byte ^= 1 << (bit % 8)).is_some()
+        content
+            .now
+            .get_mut(at)
+            .map(|byte| *byte ^= 1 << (bit % 8))
+            .is_some()
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
@@ -224,7 +248,10 @@ impl FaultyStorage {
     }
 
     fn file(&self, file: usize) -> Box<dyn SegmentFile> {
-        Box::new(FaultyFile { storage: self.clone(), file })
+        Box::new(FaultyFile {
+            storage: self.clone(),
+            file,
+        })
     }
 }
 
@@ -326,7 +353,11 @@ impl Disk {
         let chance = [0, 50, 100][self.random(3) as usize];
         for index in 0..self.files.len() {
             let mut content = std::mem::take(&mut self.files[index]);
-            let length = if self.random(100) < chance { content.now.len() } else { content.durable.len() };
+            let length = if self.random(100) < chance {
+                content.now.len()
+            } else {
+                content.durable.len()
+            };
             content.durable.resize(length, 0);
             for block in std::mem::take(&mut content.dirty) {
                 if self.random(100) < chance {
@@ -344,7 +375,9 @@ impl Content {
     /// Copies the block to the device.
     fn keep(&mut self, block: usize) {
         let start = block * BLOCK_BYTES;
-        let end = (start + BLOCK_BYTES).min(self.now.len()).min(self.durable.len());
+        let end = (start + BLOCK_BYTES)
+            .min(self.now.len())
+            .min(self.durable.len());
         if start < end {
             self.durable[start..end].copy_from_slice(&self.now[start..end]);
         }
@@ -359,7 +392,8 @@ impl Content {
             self.now.resize(end, 0);
         }
         self.now[offset..end].copy_from_slice(bytes);
-        self.dirty.extend(offset / BLOCK_BYTES..=(end - 1) / BLOCK_BYTES);
+        self.dirty
+            .extend(offset / BLOCK_BYTES..=(end - 1) / BLOCK_BYTES);
     }
 }
 
@@ -376,12 +410,20 @@ impl Storage for FaultyStorage {
         let mut disk = self.call(Operation::Create)?;
         // A replaced file frees its space first.
         let others = disk.names.iter().filter(|(other, _)| *other != name);
-        let used: u64 = others.map(|(_, &file)| disk.files[file].now.len() as u64).sum();
-        if disk.capacity.is_some_and(|capacity| used + bytes > capacity) {
+        let used: u64 = others
+            .map(|(_, &file)| disk.files[file].now.len() as u64)
+            .sum();
+        if disk
+            .capacity
+            .is_some_and(|capacity| used + bytes > capacity)
+        {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = disk.files.len();
-        disk.files.push(Content { now: vec![0; bytes as usize], ..Content::default() });
+        disk.files.push(Content {
+            now: vec![0; bytes as usize],
+            ..Content::default()
+        });
         disk.change_name(NameChange::Link(name.into(), file));
         Ok(self.file(file))
     }
@@ -431,7 +473,9 @@ struct FaultyFile {
 
 impl SegmentFile for FaultyFile {
     fn bytes(&self) -> io::Result<u64> {
-        Ok(self.storage.call(Operation::Read)?.files[self.file].now.len() as u64)
+        Ok(self.storage.call(Operation::Read)?.files[self.file]
+            .now
+            .len() as u64)
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -442,7 +486,9 @@ impl SegmentFile for FaultyFile {
         if let Some(backed) = disk.backed(self.file)? {
             return backed.read_at(buffer, offset);
         }
-        let Some(rest) = disk.files[self.file].now.get(offset as usize..) else { return Ok(0) };
+        let Some(rest) = disk.files[self.file].now.get(offset as usize..) else {
+            return Ok(0);
+        };
         let count = rest.len().min(buffer.len());
         buffer[..count].copy_from_slice(&rest[..count]);
         Ok(count)
@@ -474,7 +520,10 @@ impl SegmentFile for FaultyFile {
         if result.is_ok() {
             content.durable.resize(length, 0);
             dirty.into_iter().for_each(|block| content.keep(block));
-            content.backed.as_ref().map_or(Ok(()), |backed| backed.sync())?;
+            content
+                .backed
+                .as_ref()
+                .map_or(Ok(()), |backed| backed.sync())?;
         }
         // After a failure the blocks count as clean: the next sync returns `Ok`, although they are
         // not on the device.
@@ -485,7 +534,10 @@ impl SegmentFile for FaultyFile {
         let mut disk = self.storage.call(Operation::Write)?;
         let content = &mut disk.files[self.file];
         content.now.truncate(bytes as usize);
-        content.backed.as_ref().map_or(Ok(()), |backed| backed.truncate(content.now.len() as u64))
+        content
+            .backed
+            .as_ref()
+            .map_or(Ok(()), |backed| backed.truncate(content.now.len() as u64))
     }
 
     fn window(&self, range: Range<u64>) -> Option<Bytes> {
@@ -497,10 +549,16 @@ impl SegmentFile for FaultyFile {
     }
 
     fn has_windows(&self) -> bool {
-        self.storage.lock().files[self.file].backed.as_ref().is_some_and(|backed| backed.has_windows())
+        self.storage.lock().files[self.file]
+            .backed
+            .as_ref()
+            .is_some_and(|backed| backed.has_windows())
     }
 
     fn is_mapped(&self) -> bool {
-        self.storage.lock().backed(self.file).is_ok_and(|backed| backed.is_some_and(SegmentFile::is_mapped))
+        self.storage
+            .lock()
+            .backed(self.file)
+            .is_ok_and(|backed| backed.is_some_and(SegmentFile::is_mapped))
     }
 }

@@ -86,7 +86,8 @@ impl Header {
 
     /// Returns the ordinal that follows this frame.
     pub(crate) fn next_ordinal(&self) -> u32 {
-        self.ordinal.wrapping_add(u32::from(self.kind != Kind::Mark))
+        self.ordinal
+            .wrapping_add(u32::from(self.kind != Kind::Mark))
     }
 }
 
@@ -97,7 +98,10 @@ pub(crate) fn frame_bytes(length: usize) -> usize {
 
 /// Fills in the header of the frame at the start of `frame`, whose payload is already in place.
 pub(crate) fn seal(frame: &mut [u8], salt: u64, offset: u64, header: Header) {
-    debug_assert!(header.length <= PAYLOAD_BYTES_MAX, "limits are checked when a batch is appended");
+    debug_assert!(
+        header.length <= PAYLOAD_BYTES_MAX,
+        "limits are checked when a batch is appended"
+    );
     let word = (header.length as u32) << 3 | header.kind as u32;
     let mut covered = [0; COVERED];
     covered[..4].copy_from_slice(&word.to_le_bytes());
@@ -112,11 +116,18 @@ pub(crate) fn seal(frame: &mut [u8], salt: u64, offset: u64, header: Header) {
 /// Reads the header at the start of `bytes` without checking the checksum. `None` if it cannot be a frame.
 pub(crate) fn peek(bytes: &[u8], salt: u64, offset: u64) -> Option<Header> {
     let header = bytes.first_chunk::<FRAME_HEADER>()?;
-    let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+    let word = |at: usize| {
+        u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
+    };
     let kind = Kind::from_bits(word(4) & 7)?;
     let length = (word(4) >> 3) as usize;
     let ordinal = word(8) ^ mask(salt, offset);
-    Some(Header { kind, length, ordinal, delta_ms: word(12) as i32 })
+    Some(Header {
+        kind,
+        length,
+        ordinal,
+        delta_ms: word(12) as i32,
+    })
 }
 
 /// Reads the frame at the start of `bytes` and verifies its checksum.
@@ -152,7 +163,12 @@ fn mask(salt: u64, offset: u64) -> u32 {
 mod tests {
     use super::*;
 
-    const HEADER: Header = Header { kind: Kind::First, length: 5, ordinal: 7, delta_ms: -3 };
+    const HEADER: Header = Header {
+        kind: Kind::First,
+        length: 5,
+        ordinal: 7,
+        delta_ms: -3,
+    };
 
     fn frame(salt: u64, offset: u64) -> Vec<u8> {
         let mut frame = vec![0; frame_bytes(5)];

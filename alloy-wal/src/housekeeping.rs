@@ -22,7 +22,12 @@ impl Log {
     /// a segment that is released meanwhile the chance to be reused: that saves writing a new one.
     pub fn segment_room(&self) -> u64 {
         let state = self.lock();
-        let room = |active: &Arc<Segment>| active.header.file_bytes.saturating_sub(active.extent().bytes);
+        let room = |active: &Arc<Segment>| {
+            active
+                .header
+                .file_bytes
+                .saturating_sub(active.extent().bytes)
+        };
         state.active.as_ref().map_or(0, room)
     }
 
@@ -60,7 +65,9 @@ impl Log {
     /// are removed for it.
     fn save_durable_cursors(&self) -> Result<()> {
         match self.try_save_durable_cursors() {
-            Err(error) if error.is_full() && self.remove_spares() => self.try_save_durable_cursors(),
+            Err(error) if error.is_full() && self.remove_spares() => {
+                self.try_save_durable_cursors()
+            }
             done => done,
         }
     }
@@ -68,18 +75,24 @@ impl Log {
     /// Removes the prepared segments. Returns true if any was removed.
     fn remove_spares(&self) -> bool {
         let spares = std::mem::take(&mut self.lock().spares);
-        let (removed, kept): (Vec<_>, Vec<_>) =
-            spares.into_iter().partition(|spare| self.storage().remove(&spare.name).is_ok());
+        let (removed, kept): (Vec<_>, Vec<_>) = spares
+            .into_iter()
+            .partition(|spare| self.storage().remove(&spare.name).is_ok());
         self.lock().spares.extend(kept);
         !removed.is_empty()
     }
 
     fn try_save_durable_cursors(&self) -> Result<()> {
         let mut file = lock(&self.cursor_file);
-        let Some(file) = file.as_mut() else { return Err(Error::Closed) };
+        let Some(file) = file.as_mut() else {
+            return Err(Error::Closed);
+        };
         let (snapshot, saved) = {
             let state = self.lock();
-            (state.consumers.clone(), self.cursors_up_to(&state, state.watermarks.durable))
+            (
+                state.consumers.clone(),
+                self.cursors_up_to(&state, state.watermarks.durable),
+            )
         };
         let durable = saved.hint.durable;
         file.save(&*self.storage(), saved)?;
@@ -126,7 +139,9 @@ impl Log {
     pub(crate) fn forget_notes(&self) -> Result<()> {
         let mut notes = lock(&self.notes);
         self.lock().check_not_closed()?;
-        let Some(file) = notes.as_mut() else { return Ok(()) };
+        let Some(file) = notes.as_mut() else {
+            return Ok(());
+        };
         // Until the file is removed for certain, it is kept but not written to.
         file.distrust();
         remove_notes(&*self.storage())?;
@@ -161,7 +176,11 @@ impl Log {
             state.drop_aged(now_ms, max_age_ms);
             seal = state.active_is_old(now_ms, max_age_ms);
         }
-        let woken = if state.watermarks == before { Vec::new() } else { state.wakers.take() };
+        let woken = if state.watermarks == before {
+            Vec::new()
+        } else {
+            state.wakers.take()
+        };
         drop(state);
         wakers::wake(woken);
         if seal && let Some(_held) = self.take_baton(Baton::Write, |_| false)? {
@@ -209,11 +228,17 @@ impl Log {
             // No reader uses the segment any more. Its old frames need no erasing, because they are
             // valid only with the old salt.
             Ok(segment)
-                if segment.file_bytes() == self.options.segment_bytes && !segment.file.has_windows() =>
+                if segment.file_bytes() == self.options.segment_bytes
+                    && !segment.file.has_windows() =>
             {
-                let Some(name) = self.begin_spare() else { return self.remove_segment(Arc::new(segment)) };
+                let Some(name) = self.begin_spare() else {
+                    return self.remove_segment(Arc::new(segment));
+                };
                 if self.storage().rename(&segment.name, &name).is_ok() {
-                    self.end_spare(Some(Spare { name, file: segment.file }));
+                    self.end_spare(Some(Spare {
+                        name,
+                        file: segment.file,
+                    }));
                     return Ok(());
                 }
                 self.end_spare(None);
@@ -272,7 +297,9 @@ impl Log {
     }
 
     fn create_spare(&self, name: &str, fill: Fill) -> Result<Box<dyn SegmentFile>> {
-        let created = self.storage().create(name, self.options.segment_bytes, fill);
+        let created = self
+            .storage()
+            .create(name, self.options.segment_bytes, fill);
         let file = created.map_err(|error| Error::io("prepare", name, error))?;
         if let Err(error) = file.sync() {
             // It is unknown how much of the file the device has kept, so free its space.

@@ -134,7 +134,9 @@ impl Inspection {
     /// # Errors
     /// The errors of [`Inspection::open`].
     pub fn on(storage: Arc<dyn Storage>) -> Result<Inspection> {
-        let names = storage.list().map_err(|error| Error::io("list", storage.location(), error))?;
+        let names = storage
+            .list()
+            .map_err(|error| Error::io("list", storage.location(), error))?;
         let contents = Contents::read(&*storage, &names, CURSORS)?;
         let cursors = match &contents {
             None => CursorsState::Missing,
@@ -144,14 +146,21 @@ impl Inspection {
         let saved = contents.and_then(|contents| contents.newest);
         let log_id = saved.as_ref().map(|(saved, _)| saved.log_id);
         let mut saved = saved.map_or_else(Saved::default, |(saved, _)| saved);
-        if let Ok(Some(Contents { newest: Some((notes, _)), .. })) = Contents::read(&*storage, &names, NOTES)
+        if let Ok(Some(Contents {
+            newest: Some((notes, _)),
+            ..
+        })) = Contents::read(&*storage, &names, NOTES)
         {
             saved.add_notes(&notes, Position::MAX);
         }
         let consumers = saved.consumers.into_iter().map(|state| ConsumerEntry {
             name: state.name,
             acknowledged: state.acknowledged,
-            ahead: state.ahead.into_iter().map(|(start, end)| start..end).collect(),
+            ahead: state
+                .ahead
+                .into_iter()
+                .map(|(start, end)| start..end)
+                .collect(),
             dropped: state.dropped,
         });
         let mut inspection = Inspection {
@@ -187,11 +196,19 @@ impl Inspection {
         let good = |entry: &&SegmentEntry| entry.state == SegmentState::Good;
         if self.log_id.is_none() {
             let first = self.segments.iter().find(good);
-            let header = first.map(|entry| self.header(&entry.name)).transpose()?.flatten();
+            let header = first
+                .map(|entry| self.header(&entry.name))
+                .transpose()?
+                .flatten();
             self.log_id = header.map(|header| header.log_id);
         }
         let mut limit = None;
-        for entry in self.segments.iter_mut().rev().filter(|entry| entry.state == SegmentState::Good) {
+        for entry in self
+            .segments
+            .iter_mut()
+            .rev()
+            .filter(|entry| entry.state == SegmentState::Good)
+        {
             if limit.is_some_and(|limit| entry.begins >= limit) {
                 entry.state = SegmentState::Superseded;
                 continue;
@@ -234,14 +251,21 @@ impl Inspection {
                     // A recycled file under its new name, whose own header was never written.
                     (false, false) => SegmentState::Empty,
                 };
-                SegmentEntry { begins: header.base, created_ms: header.created_ms, ..unreadable(state) }
+                SegmentEntry {
+                    begins: header.base,
+                    created_ms: header.created_ms,
+                    ..unreadable(state)
+                }
             }
         }))
     }
 
     fn header_block(&self, name: &str) -> Result<Vec<u8>> {
         let mut block = vec![0; HEADER_BLOCK as usize];
-        let read = self.storage.open(name).and_then(|file| file.read_at(&mut block, 0));
+        let read = self
+            .storage
+            .open(name)
+            .and_then(|file| file.read_at(&mut block, 0));
         let count = read.map_err(|error| Error::io("read", name, error))?;
         block.truncate(count);
         Ok(block)
@@ -266,21 +290,33 @@ impl Inspection {
         entry: &SegmentEntry,
         visit: &mut dyn FnMut(Item) -> ControlFlow<()>,
     ) -> Result<SegmentReport> {
-        let mut report = SegmentReport { positions: entry.begins..entry.begins, ..SegmentReport::default() };
-        let file = self.storage.open(&entry.name).map_err(|error| Error::io("open", &entry.name, error))?;
-        let Some(header) = self.header(&entry.name)?.filter(|header| header.number == entry.number) else {
+        let mut report = SegmentReport {
+            positions: entry.begins..entry.begins,
+            ..SegmentReport::default()
+        };
+        let file = self
+            .storage
+            .open(&entry.name)
+            .map_err(|error| Error::io("open", &entry.name, error))?;
+        let Some(header) = self
+            .header(&entry.name)?
+            .filter(|header| header.number == entry.number)
+        else {
             report.freed = entry.state == SegmentState::Good;
             return Ok(report);
         };
         let limit = entry.ends.unwrap_or(Position::MAX);
-        let bytes = file.bytes().map_err(|error| Error::io("measure", &entry.name, error))?;
+        let bytes = file
+            .bytes()
+            .map_err(|error| Error::io("measure", &entry.name, error))?;
         let segment = Segment::new(header, file, bytes, Extent { end: limit, bytes });
         let mut reader = SegmentReader::new(&segment, segment.find(header.base), bytes, false);
         loop {
             let (item, end) = match reader.step()? {
                 Step::Frame(_, header) if header.kind == Kind::Mark => continue,
                 Step::Frame(offset, header) => {
-                    let (position, stamp_ms) = (reader.position(&header), segment.stamp(header.delta_ms));
+                    let (position, stamp_ms) =
+                        (reader.position(&header), segment.stamp(header.delta_ms));
                     if position >= limit {
                         break;
                     }
@@ -290,13 +326,26 @@ impl Inspection {
                     report.stamps_ms = Some([first, stamp_ms]);
                     report.frame_bytes = offset + header.frame_bytes() as u64 - HEADER_BLOCK;
                     let payload = reader.payload(offset, &header);
-                    (Item::Record(Record { position, stamp_ms, payload }), position + 1)
+                    (
+                        Item::Record(Record {
+                            position,
+                            stamp_ms,
+                            payload,
+                        }),
+                        position + 1,
+                    )
                 }
                 Step::Damage(positions) => {
                     let positions = positions.start..positions.end.min(limit);
                     report.damaged.push(positions.clone());
                     let end = positions.end;
-                    (Item::Gap(Gap { positions, reason: GapReason::Damaged }), end)
+                    (
+                        Item::Gap(Gap {
+                            positions,
+                            reason: GapReason::Damaged,
+                        }),
+                        end,
+                    )
                 }
                 Step::End => break,
             };
@@ -309,7 +358,10 @@ impl Inspection {
             let positions = report.positions.end..limit;
             report.damaged.push(positions.clone());
             report.positions.end = limit;
-            let _ = visit(Item::Gap(Gap { positions, reason: GapReason::Damaged }));
+            let _ = visit(Item::Gap(Gap {
+                positions,
+                reason: GapReason::Damaged,
+            }));
         }
         if !report.damaged.is_empty() {
             // The file may have become another segment while it was being read.

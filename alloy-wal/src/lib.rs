@@ -157,7 +157,9 @@ mod faulty_storage;
 pub use error::{Error, Limit, Result};
 #[cfg(feature = "testing")]
 pub use faulty_storage::{Crash, FaultyStorage, Operation};
-pub use inspection::{ConsumerEntry, CursorsState, Inspection, SegmentEntry, SegmentReport, SegmentState};
+pub use inspection::{
+    ConsumerEntry, CursorsState, Inspection, SegmentEntry, SegmentReport, SegmentState,
+};
 pub use log::Log;
 pub use memory::MemoryLog;
 pub use options::{Options, Policy};
@@ -168,5 +170,6 @@ pub use storage::file::{Access, FileStorage};
 pub use storage::mapped::MappedStorage;
 pub use storage::{Fill, SegmentFile, Storage};
 pub use wal::{
-    Consumer, ConsumerId, Cursor, Gap, GapReason, Item, Position, Read, Record, Start, Stats, Wal, Watermarks,
+    Consumer, ConsumerId, Cursor, Gap, GapReason, Item, Position, Read, Record, Start, Stats, Wal,
+    Watermarks,
 };

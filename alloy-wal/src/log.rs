@@ -30,7 +30,8 @@ use crate::staging::{Recent, Staging};
 use crate::storage::{Fill, Storage, file::FileStorage};
 use crate::wakers::{self, Wakers};
 use crate::{
-    Consumer, ConsumerId, Cursor, Error, Item, Options, Position, Read, Result, Start, Stats, Wal, Watermarks,
+    Consumer, ConsumerId, Cursor, Error, Item, Options, Position, Read, Result, Start, Stats, Wal,
+    Watermarks,
 };
 
 /// A log in a directory.
@@ -131,18 +132,28 @@ impl State {
 
     /// Returns the number of bytes that are written but not durable.
     pub(crate) fn unsynced_bytes(&self) -> usize {
-        self.recent.unsynced(self.watermarks.durable).map(|part| part.bytes.len()).sum()
+        self.recent
+            .unsynced(self.watermarks.durable)
+            .map(|part| part.bytes.len())
+            .sum()
     }
 
     /// Discards records that need not be in memory any more.
     pub(crate) fn shrink_recent(&mut self, options: &Options) {
         let passed = self.consumers.lowest().unwrap_or(0);
-        self.recent.shrink(self.watermarks.durable, passed, options, &mut self.staging.pool);
+        self.recent.shrink(
+            self.watermarks.durable,
+            passed,
+            options,
+            &mut self.staging.pool,
+        );
     }
 
     /// Returns the segment that holds `position`, or the first one after it.
     pub(crate) fn segment_at(&self, position: Position) -> Option<&Arc<Segment>> {
-        let after = self.segments.partition_point(|segment| segment.extent().end <= position);
+        let after = self
+            .segments
+            .partition_point(|segment| segment.extent().end <= position);
         self.segments.get(after)
     }
 }
@@ -167,17 +178,41 @@ impl Log {
         let found = recovery::recover(&*storage, &options)?;
         let next = found.next;
         let released = found.segments.front().map_or(next, Segment::base);
-        let next_spare =
-            found.spares.iter().filter_map(|spare| spare_number(&spare.name)).max().unwrap_or(0) + 1;
-        let damaged = found.report.damaged.iter().map(|range| range.end - range.start).sum();
-        let last = found.segments.back().filter(|last| last.extent().end == next);
-        let hint = last.map_or(Hint { durable: next, ..Hint::default() }, |last| Hint {
-            durable: next,
-            segment: last.header.number,
-            offset: last.extent().bytes,
-        });
+        let next_spare = found
+            .spares
+            .iter()
+            .filter_map(|spare| spare_number(&spare.name))
+            .max()
+            .unwrap_or(0)
+            + 1;
+        let damaged = found
+            .report
+            .damaged
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum();
+        let last = found
+            .segments
+            .back()
+            .filter(|last| last.extent().end == next);
+        let hint = last.map_or(
+            Hint {
+                durable: next,
+                ..Hint::default()
+            },
+            |last| Hint {
+                durable: next,
+                segment: last.header.number,
+                offset: last.extent().bytes,
+            },
+        );
         let state = State {
-            watermarks: Watermarks { released, durable: next, written: next, staged: next },
+            watermarks: Watermarks {
+                released,
+                durable: next,
+                written: next,
+                staged: next,
+            },
             failed: None,
             closing: Closing::Open,
             staging: Staging::default(),
@@ -208,7 +243,10 @@ impl Log {
             next_number: found.next_number,
             version: 1,
             next_spare,
-            stats: Stats { damaged_records: damaged, ..Stats::default() },
+            stats: Stats {
+                damaged_records: damaged,
+                ..Stats::default()
+            },
             wakers: Wakers::default(),
             drain_wakers: Wakers::default(),
         };
@@ -237,7 +275,11 @@ impl Log {
     /// # Errors
     /// [`Error::InvalidOptions`] if the value is less than a log needs. Nothing has changed then.
     pub fn set_max_bytes(&self, max_bytes: u64) -> Result<()> {
-        Options { max_bytes, ..self.options.clone() }.check()?;
+        Options {
+            max_bytes,
+            ..self.options.clone()
+        }
+        .check()?;
         self.lock().max_bytes = max_bytes;
         Ok(())
     }
@@ -290,12 +332,18 @@ pub(crate) fn check_batch(batch: &[&[u8]], options: &Options) -> Result<usize> {
     let mut bytes = 0;
     for record in batch {
         if record.len() > largest {
-            return Err(Error::TooLarge { bytes: record.len() as u64, limit: largest as u64 });
+            return Err(Error::TooLarge {
+                bytes: record.len() as u64,
+                limit: largest as u64,
+            });
         }
         bytes += frame_bytes(record.len());
     }
     if bytes as u64 > options.segment_room() {
-        return Err(Error::TooLarge { bytes: bytes as u64, limit: options.segment_room() });
+        return Err(Error::TooLarge {
+            bytes: bytes as u64,
+            limit: options.segment_room(),
+        });
     }
     Ok(bytes)
 }
@@ -356,7 +404,9 @@ impl Wal for Log {
             Start::Newest if !self.recovery.cursors_lost => state.watermarks.staged,
             _ => state.watermarks.released,
         };
-        let (id, new) = state.consumers.find_or_create(name, begin, self.options.max_consumers)?;
+        let (id, new) = state
+            .consumers
+            .find_or_create(name, begin, self.options.max_consumers)?;
         wake_draining(state);
         if new && let Err(error) = self.save_cursors() {
             // The consumer may have been removed meanwhile; then there is nothing to undo.
@@ -369,7 +419,8 @@ impl Wal for Log {
 
     fn remove_consumer(&self, id: ConsumerId) -> Result<()> {
         let removed = self.lock().consumers.remove(id)?;
-        self.save_removal().inspect_err(|_| self.lock().consumers.put_back(id, removed))?;
+        self.save_removal()
+            .inspect_err(|_| self.lock().consumers.put_back(id, removed))?;
         wake_draining(self.lock());
         Ok(())
     }
@@ -388,7 +439,9 @@ impl Wal for Log {
         let mut state = self.lock();
         state.check_not_closed()?;
         let written = state.watermarks.written;
-        state.consumers.acknowledge(id, positions, written, self.options.window)?;
+        state
+            .consumers
+            .acknowledge(id, positions, written, self.options.window)?;
         wake_draining(state);
         Ok(())
     }
@@ -421,7 +474,11 @@ impl Wal for Log {
         let freed: u64 = state.freed.iter().map(|segment| segment.file_bytes()).sum();
         Stats {
             segments: state.segments.len() as u64,
-            disk_bytes: state.segment_bytes() + spares + freed + state.cursor_bytes + state.notes_bytes,
+            disk_bytes: state.segment_bytes()
+                + spares
+                + freed
+                + state.cursor_bytes
+                + state.notes_bytes,
             limit_bytes: state.max_bytes,
             memory_bytes: state.memory_bytes(),
             ..state.stats
@@ -438,7 +495,10 @@ impl State {
         let low = consumer.acknowledged;
         let written = self.watermarks.written;
         let ahead = consumer.ahead_count();
-        let unread = self.segments.iter().filter(|segment| segment.extent().end > low);
+        let unread = self
+            .segments
+            .iter()
+            .filter(|segment| segment.extent().end > low);
         let lag_bytes = unread
             .map(|segment| {
                 let entry = segment.find(low.max(segment.base()));
@@ -449,7 +509,8 @@ impl State {
         let stamp = || {
             let known = self.recent.stamp(low);
             known.or_else(|| {
-                self.segment_at(low).map(|segment| segment.find(low.max(segment.base())).stamp_ms)
+                self.segment_at(low)
+                    .map(|segment| segment.find(low.max(segment.base())).stamp_ms)
             })
         };
         Cursor {

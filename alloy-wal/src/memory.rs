@@ -16,8 +16,8 @@ use crate::read::wants;
 use crate::segment::lock;
 use crate::wakers::{self, Wakers};
 use crate::{
-    Consumer, ConsumerId, Cursor, Error, Gap, GapReason, Item, Options, Policy, Position, Read, Record,
-    Result, Start, Stats, Wal, Watermarks,
+    Consumer, ConsumerId, Cursor, Error, Gap, GapReason, Item, Options, Policy, Position, Read,
+    Record, Result, Start, Stats, Wal, Watermarks,
 };
 
 /// A log in memory. "Written" and "durable" only mean that the methods were called; nothing
@@ -48,7 +48,10 @@ impl MemoryLog {
     /// # Errors
     /// [`Error::InvalidOptions`].
     pub fn new(options: Options) -> Result<MemoryLog> {
-        Ok(MemoryLog { options: options.fitted()?, state: Mutex::default() })
+        Ok(MemoryLog {
+            options: options.fitted()?,
+            state: Mutex::default(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -60,7 +63,11 @@ impl MemoryLog {
         let mut state = self.lock();
         let before = state.watermarks;
         let result = change(&mut state);
-        let woken = if state.watermarks == before { Vec::new() } else { state.wakers.take() };
+        let woken = if state.watermarks == before {
+            Vec::new()
+        } else {
+            state.wakers.take()
+        };
         drop(state);
         wakers::wake(woken);
         result
@@ -70,7 +77,9 @@ impl MemoryLog {
 impl State {
     /// Removes the oldest record. Dropped records are counted.
     fn pop(&mut self, reason: GapReason) {
-        let Some(record) = self.records.pop_front() else { return };
+        let Some(record) = self.records.pop_front() else {
+            return;
+        };
         self.bytes -= frame_bytes(record.payload.len()) as u64;
         let end = record.position + 1;
         self.watermarks.released = end;
@@ -98,7 +107,9 @@ impl State {
             ahead,
             dropped: consumer.dropped,
             lag_records: written.saturating_sub(low).saturating_sub(ahead),
-            lag_bytes: unread().map(|record| frame_bytes(record.payload.len()) as u64).sum(),
+            lag_bytes: unread()
+                .map(|record| frame_bytes(record.payload.len()) as u64)
+                .sum(),
             oldest_stamp_ms: unread().next().map(|record| record.stamp_ms),
         }
     }
@@ -110,7 +121,10 @@ impl Wal for MemoryLog {
         self.change(|state| {
             while state.bytes + cost > self.options.max_bytes {
                 if self.options.policy == Policy::Refuse || !state.may_pop() {
-                    return Err(Error::Full { limit: Limit::Disk, bytes: self.options.max_bytes });
+                    return Err(Error::Full {
+                        limit: Limit::Disk,
+                        bytes: self.options.max_bytes,
+                    });
                 }
                 state.pop(GapReason::Dropped);
             }
@@ -162,18 +176,31 @@ impl Wal for MemoryLog {
 
     fn read(&self, from: Position, limit: Read) -> Result<Vec<Item>> {
         let state = self.lock();
-        let Watermarks { released, written, .. } = state.watermarks;
+        let Watermarks {
+            released, written, ..
+        } = state.watermarks;
         let mut items = Vec::new();
         let mut next = from;
-        for (end, reason) in [(state.dropped_below, GapReason::Dropped), (released, GapReason::Released)] {
+        for (end, reason) in [
+            (state.dropped_below, GapReason::Dropped),
+            (released, GapReason::Released),
+        ] {
             if next < end {
-                items.push(Item::Gap(Gap { positions: next..end, reason }));
+                items.push(Item::Gap(Gap {
+                    positions: next..end,
+                    reason,
+                }));
                 next = end;
             }
         }
         let mut bytes = 0;
         let count = written.saturating_sub(next) as usize;
-        for record in state.records.iter().skip((next - released) as usize).take(count) {
+        for record in state
+            .records
+            .iter()
+            .skip((next - released) as usize)
+            .take(count)
+        {
             if !wants(&limit, items.len(), bytes, record.payload.len()) {
                 break;
             }
@@ -189,7 +216,10 @@ impl Wal for MemoryLog {
             Start::Oldest => state.watermarks.released,
             Start::Newest => state.watermarks.staged,
         };
-        Ok(state.consumers.find_or_create(name, begin, self.options.max_consumers)?.0)
+        Ok(state
+            .consumers
+            .find_or_create(name, begin, self.options.max_consumers)?
+            .0)
     }
 
     fn remove_consumer(&self, id: ConsumerId) -> Result<()> {
@@ -209,7 +239,9 @@ impl Wal for MemoryLog {
     fn acknowledge(&self, id: ConsumerId, positions: Range<Position>) -> Result<()> {
         let mut state = self.lock();
         let written = state.watermarks.written;
-        state.consumers.acknowledge(id, positions, written, self.options.window)
+        state
+            .consumers
+            .acknowledge(id, positions, written, self.options.window)
     }
 
     fn next_unacknowledged(&self, id: ConsumerId, from: Position) -> Result<Position> {
@@ -244,7 +276,10 @@ impl Wal for MemoryLog {
             while state.may_pop() && state.watermarks.released < lowest {
                 state.pop(GapReason::Released);
             }
-            let oldest_kept = self.options.max_age_ms.map_or(0, |age| now_ms.saturating_sub(age));
+            let oldest_kept = self
+                .options
+                .max_age_ms
+                .map_or(0, |age| now_ms.saturating_sub(age));
             let aged = |record: &Record| record.stamp_ms < oldest_kept;
             while state.may_pop() && state.records.front().is_some_and(aged) {
                 state.pop(GapReason::Dropped);
@@ -259,6 +294,10 @@ impl Wal for MemoryLog {
 
     fn stats(&self) -> Stats {
         let state = self.lock();
-        Stats { limit_bytes: self.options.max_bytes, memory_bytes: state.bytes, ..state.stats }
+        Stats {
+            limit_bytes: self.options.max_bytes,
+            memory_bytes: state.bytes,
+            ..state.stats
+        }
     }
 }

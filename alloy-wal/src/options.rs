@@ -125,7 +125,9 @@ impl Options {
 
     /// Returns the smallest `max_bytes` that the other options allow.
     fn least_bytes(&self) -> u64 {
-        let segments = (self.spares as u64).saturating_add(3).saturating_mul(self.segment_bytes);
+        let segments = (self.spares as u64)
+            .saturating_add(3)
+            .saturating_mul(self.segment_bytes);
         segments.saturating_add(CURSOR_FILES_BYTES)
     }
 

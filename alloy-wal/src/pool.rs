@@ -46,7 +46,11 @@ impl Pool {
     /// Takes over the memory of a part that no reader uses any more, unless the pool would then
     /// exceed `limit` bytes.
     pub(crate) fn put(&mut self, part: Part, limit: usize) {
-        let Part { bytes, entries: mut list, .. } = part;
+        let Part {
+            bytes,
+            entries: mut list,
+            ..
+        } = part;
         let list_bytes = list.capacity() * size_of::<Entry>();
         if self.bytes + list_bytes <= limit {
             list.clear();
@@ -57,7 +61,9 @@ impl Pool {
             return;
         }
         // The parts of one chunk share its memory, which becomes free with the last of them.
-        let Ok(mut buffer) = bytes.try_into_mut() else { return };
+        let Ok(mut buffer) = bytes.try_into_mut() else {
+            return;
+        };
         buffer.clear();
         if buffer.try_reclaim(self.chunk_bytes) && buffer.capacity() <= 2 * self.chunk_bytes {
             self.bytes += buffer.capacity();
@@ -83,7 +89,9 @@ impl Pool {
     /// Returns an empty list.
     pub(crate) fn list(&mut self) -> Vec<Entry> {
         let list = self.lists.pop().unwrap_or_default();
-        self.bytes = self.bytes.saturating_sub(list.capacity() * size_of::<Entry>());
+        self.bytes = self
+            .bytes
+            .saturating_sub(list.capacity() * size_of::<Entry>());
         list
     }
 
@@ -104,7 +112,10 @@ impl Pool {
 
 /// Returns the capacity of buffers if so many bytes are written between two trims.
 fn chunk_bytes(written: usize) -> usize {
-    (written / 2).min(CHUNK_BYTES).next_power_of_two().max(SMALL_CHUNK_BYTES)
+    (written / 2)
+        .min(CHUNK_BYTES)
+        .next_power_of_two()
+        .max(SMALL_CHUNK_BYTES)
 }
 
 #[cfg(test)]
@@ -112,7 +123,11 @@ mod tests {
     use super::*;
 
     fn part(buffer: BytesMut) -> Part {
-        Part { first: 0, bytes: buffer.freeze(), entries: Vec::new() }
+        Part {
+            first: 0,
+            bytes: buffer.freeze(),
+            entries: Vec::new(),
+        }
     }
 
     #[test]
@@ -146,12 +161,18 @@ mod tests {
     fn what_is_not_needed_goes_at_the_second_trim() {
         let mut pool = Pool::default();
         let buffers = [pool.buffer(1), pool.buffer(1)];
-        buffers.into_iter().for_each(|buffer| pool.put(part(buffer), usize::MAX));
+        buffers
+            .into_iter()
+            .for_each(|buffer| pool.put(part(buffer), usize::MAX));
         pool.trim();
         let used = pool.buffer(1);
         pool.put(part(used), usize::MAX);
         pool.trim();
-        assert_eq!(pool.bytes(), SMALL_CHUNK_BYTES, "one was in use, one was not");
+        assert_eq!(
+            pool.bytes(),
+            SMALL_CHUNK_BYTES,
+            "one was in use, one was not"
+        );
         pool.trim();
         assert_eq!(pool.bytes(), 0);
     }
@@ -178,7 +199,9 @@ mod tests {
     fn the_limit_holds() {
         let mut pool = Pool::default();
         let buffers = [pool.buffer(1), pool.buffer(1), pool.buffer(1)];
-        buffers.into_iter().for_each(|buffer| pool.put(part(buffer), 2 * SMALL_CHUNK_BYTES));
+        buffers
+            .into_iter()
+            .for_each(|buffer| pool.put(part(buffer), 2 * SMALL_CHUNK_BYTES));
         assert_eq!(pool.bytes(), 2 * SMALL_CHUNK_BYTES);
     }
 }

@@ -34,7 +34,10 @@ impl Collected {
         {
             last.positions.end = positions.end;
         } else {
-            self.items.push(Item::Gap(Gap { positions: positions.clone(), reason }));
+            self.items.push(Item::Gap(Gap {
+                positions: positions.clone(),
+                reason,
+            }));
         }
         self.next = positions.end;
     }
@@ -92,7 +95,12 @@ impl Log {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn read_recent(&self, from: Position, limit: Read) -> Result<Option<Vec<Item>>> {
-        let mut collected = Collected { items: Vec::new(), limit, bytes: 0, next: from };
+        let mut collected = Collected {
+            items: Vec::new(),
+            limit,
+            bytes: 0,
+            next: from,
+        };
         let source = {
             let state = self.lock();
             state.check_not_closed()?;
@@ -110,7 +118,12 @@ impl Log {
     }
 
     fn collect(&self, from: Position, limit: Read, unreadable: Unreadable) -> Result<Vec<Item>> {
-        let mut collected = Collected { items: Vec::new(), limit, bytes: 0, next: from };
+        let mut collected = Collected {
+            items: Vec::new(),
+            limit,
+            bytes: 0,
+            next: from,
+        };
         loop {
             let source = {
                 let state = self.lock();
@@ -122,7 +135,8 @@ impl Log {
                 return Ok(collected.items);
             };
             let before = collected.next;
-            if !self.read_segment(&segment, end, map, unreadable, &mut collected)? || collected.next == before
+            if !self.read_segment(&segment, end, map, unreadable, &mut collected)?
+                || collected.next == before
             {
                 // Another log may have written over the segment since this one was closed.
                 self.lock().check_not_closed()?;
@@ -142,7 +156,9 @@ impl Log {
     ) -> Result<bool> {
         let bytes = segment.extent().bytes;
         let mut reader = match unreadable {
-            Unreadable::Error => SegmentReader::resume(segment, collected.next, bytes, map, &self.resumes),
+            Unreadable::Error => {
+                SegmentReader::resume(segment, collected.next, bytes, map, &self.resumes)
+            }
             Unreadable::Gap => SegmentReader::over_unreadable(segment, collected.next, bytes),
         };
         if collected.limit.items <= 1 {
@@ -174,9 +190,17 @@ impl Log {
                         return Ok(false);
                     }
                     let stamp_ms = segment.stamp(header.delta_ms);
-                    segment.note(IndexEntry { position, offset, stamp_ms });
+                    segment.note(IndexEntry {
+                        position,
+                        offset,
+                        stamp_ms,
+                    });
                     let payload = reader.payload(offset, &header);
-                    collected.items.push(Item::Record(Record { position, stamp_ms, payload }));
+                    collected.items.push(Item::Record(Record {
+                        position,
+                        stamp_ms,
+                        payload,
+                    }));
                     collected.next = position + 1;
                 }
                 Step::Damage(positions) => {
@@ -208,13 +232,17 @@ impl State {
     fn next_source(&self, collected: &mut Collected, map: bool) -> Source {
         let released = self.watermarks.released;
         if collected.next < self.dropped_below.min(released) {
-            collected.gap(collected.next..self.dropped_below.min(released), GapReason::Dropped);
+            collected.gap(
+                collected.next..self.dropped_below.min(released),
+                GapReason::Dropped,
+            );
         }
         if collected.next < released {
             collected.gap(collected.next..released, GapReason::Released);
         }
         let next = collected.next;
-        if next >= self.watermarks.written || collected.items.len() >= collected.limit.items.max(1) {
+        if next >= self.watermarks.written || collected.items.len() >= collected.limit.items.max(1)
+        {
             return Source::Nothing;
         }
         let mut items = std::mem::take(&mut collected.items);
@@ -240,10 +268,22 @@ impl State {
         if segment.file.is_mapped() {
             // IMPORTANT: after a failed sync, the kernel may discard pages that are not durable. Their
             // records are in memory.
-            return Source::Segment(segment.clone(), segment.extent().end.min(self.watermarks.durable), true);
+            return Source::Segment(
+                segment.clone(),
+                segment.extent().end.min(self.watermarks.durable),
+                true,
+            );
         }
-        let sealed = map && self.active.as_ref().is_none_or(|active| !Arc::ptr_eq(active, segment));
-        Source::Segment(segment.clone(), segment.extent().end.min(self.watermarks.written), sealed)
+        let sealed = map
+            && self
+                .active
+                .as_ref()
+                .is_none_or(|active| !Arc::ptr_eq(active, segment));
+        Source::Segment(
+            segment.clone(),
+            segment.extent().end.min(self.watermarks.written),
+            sealed,
+        )
     }
 }
 
@@ -255,18 +295,39 @@ mod tests {
     #[test]
     fn a_reader_that_continues_in_memory_keeps_no_window() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options =
-            Options { segment_bytes: 1 << 20, max_bytes: 8 << 20, cache_bytes: 0, ..Options::default() };
+        let options = Options {
+            segment_bytes: 1 << 20,
+            max_bytes: 8 << 20,
+            cache_bytes: 0,
+            ..Options::default()
+        };
         let log = Log::open(directory.path(), options).expect("opens");
         log.append(&[b"1", b"2"], 0).expect("has room");
         log.sync().expect("syncs");
         log.append(&[b"3"], 0).expect("has room");
         log.write().expect("writes");
-        let limit = Read { items: 2, ..Read::default() };
-        assert_eq!(log.read_recent(0, limit).expect("is open"), None, "not in memory");
+        let limit = Read {
+            items: 2,
+            ..Read::default()
+        };
+        assert_eq!(
+            log.read_recent(0, limit).expect("is open"),
+            None,
+            "not in memory"
+        );
         assert_eq!(log.read(0, limit).expect("reads").len(), 2);
-        assert_eq!(log.resumes.count(), 1, "the next record is on the disk, too");
-        assert_eq!(log.read_recent(2, limit).expect("is open").expect("in memory").len(), 1);
+        assert_eq!(
+            log.resumes.count(),
+            1,
+            "the next record is on the disk, too"
+        );
+        assert_eq!(
+            log.read_recent(2, limit)
+                .expect("is open")
+                .expect("in memory")
+                .len(),
+            1
+        );
         assert_eq!(log.resumes.count(), 0);
     }
 }

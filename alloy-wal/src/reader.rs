@@ -56,7 +56,13 @@ impl<W: Wal> Reader<W> {
     /// The errors of [`Wal::consumer`].
     pub fn new(log: W, consumer: &str, start: Start) -> Result<Reader<W>> {
         let consumer = log.consumer(consumer, start)?;
-        let mut reader = Reader { log, consumer, limit: Read::default(), next: 0, revisited: 0 };
+        let mut reader = Reader {
+            log,
+            consumer,
+            limit: Read::default(),
+            next: 0,
+            revisited: 0,
+        };
         reader.rewind()?;
         reader.revisited = reader.log.watermarks().written;
         Ok(reader)
@@ -77,7 +83,9 @@ impl<W: Wal> Reader<W> {
     pub fn next_batch(&mut self) -> Result<Option<Batch>> {
         loop {
             let mut items = self.log.read(self.next, self.limit)?;
-            let Some(last) = items.last() else { return Ok(None) };
+            let Some(last) = items.last() else {
+                return Ok(None);
+            };
             let positions = self.next..last.next();
             if positions.start < self.revisited {
                 let mut failed = Ok(());
@@ -99,8 +107,13 @@ impl<W: Wal> Reader<W> {
 
     /// Returns false for a record that the consumer has already acknowledged, out of order.
     fn is_wanted(&self, item: &Item) -> Result<bool> {
-        let Item::Record(record) = item else { return Ok(true) };
-        Ok(self.log.next_unacknowledged(self.consumer, record.position)? == record.position)
+        let Item::Record(record) = item else {
+            return Ok(true);
+        };
+        Ok(self
+            .log
+            .next_unacknowledged(self.consumer, record.position)?
+            == record.position)
     }
 
     /// Acknowledges the batch, and notes it on disk: it survives the death of the process, and a
@@ -112,7 +125,8 @@ impl<W: Wal> Reader<W> {
     /// After an error of the storage the batch is acknowledged, but may be delivered again after a
     /// restart.
     pub fn acknowledge(&self, batch: &Batch) -> Result<()> {
-        self.log.acknowledge(self.consumer, batch.positions.clone())?;
+        self.log
+            .acknowledge(self.consumer, batch.positions.clone())?;
         self.log.note_cursors()
     }
 
@@ -215,24 +229,42 @@ mod tests {
 
     fn positions<W: Wal>(reader: &mut Reader<W>) -> Vec<Position> {
         let batch = reader.next_batch().expect("readable");
-        batch.iter().flat_map(Batch::records).map(|record| record.position).collect()
+        batch
+            .iter()
+            .flat_map(Batch::records)
+            .map(|record| record.position)
+            .collect()
     }
 
     #[test]
     fn a_reader_hands_out_each_record_once_and_a_new_one_what_is_not_acknowledged() {
         let log = log(10);
-        let limit = Read { items: 4, ..Read::default() };
-        let mut reader = Reader::new(log.clone(), "c", Start::Oldest).expect("new").with_limit(limit);
+        let limit = Read {
+            items: 4,
+            ..Read::default()
+        };
+        let mut reader = Reader::new(log.clone(), "c", Start::Oldest)
+            .expect("new")
+            .with_limit(limit);
         let first = reader.next_batch().expect("readable").expect("a batch");
         let second = reader.next_batch().expect("readable").expect("a batch");
-        assert_eq!((first.positions.clone(), second.positions.clone()), (0..4, 4..8));
+        assert_eq!(
+            (first.positions.clone(), second.positions.clone()),
+            (0..4, 4..8)
+        );
         assert_eq!(positions(&mut reader), [8, 9]);
         assert_eq!(reader.next_batch().expect("readable"), None);
 
         reader.acknowledge(&second).expect("in the window");
-        let mut again = Reader::new(log.clone(), "c", Start::Oldest).expect("known").with_limit(limit);
+        let mut again = Reader::new(log.clone(), "c", Start::Oldest)
+            .expect("known")
+            .with_limit(limit);
         assert_eq!(positions(&mut again), [0, 1, 2, 3]);
-        assert_eq!(positions(&mut again), [8, 9], "what was acknowledged out of order is skipped");
+        assert_eq!(
+            positions(&mut again),
+            [8, 9],
+            "what was acknowledged out of order is skipped"
+        );
         again.rewind().expect("known");
         again.acknowledge(&first).expect("in the window");
         assert_eq!(again.position(), 0);
@@ -245,7 +277,10 @@ mod tests {
         let log = log(0);
         let mut reader = Reader::new(log.clone(), "c", Start::Oldest).expect("new");
         log.append(&[b"staged"], 0).expect("room");
-        assert!(!reader.wait_changed(Duration::from_millis(20)), "what is staged cannot be read");
+        assert!(
+            !reader.wait_changed(Duration::from_millis(20)),
+            "what is staged cannot be read"
+        );
         let writer = thread::spawn({
             let log = log.clone();
             move || {

@@ -15,9 +15,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::consumer::Consumers;
-use crate::cursors::{CURSORS, CURSORS_NEW, Contents, CursorFile, Found, Hint, NOTES, NOTES_NEW, Saved};
+use crate::cursors::{
+    CURSORS, CURSORS_NEW, Contents, CursorFile, Found, Hint, NOTES, NOTES_NEW, Saved,
+};
 use crate::frame::{ALIGNMENT, FRAME_HEADER, Kind};
-use crate::segment::{Extent, HEADER_BLOCK, IndexEntry, Segment, SegmentHeader, file_name, file_number};
+use crate::segment::{
+    Extent, HEADER_BLOCK, IndexEntry, Segment, SegmentHeader, file_name, file_number,
+};
 use crate::segment_reader::{SegmentReader, Step};
 use crate::storage::{SegmentFile, Storage, file::LOCK};
 use crate::{Error, Options, Position, Result};
@@ -100,7 +104,9 @@ struct Tail {
 
 pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recovered> {
     let mut report = Recovery::default();
-    let names = storage.list().map_err(|error| Error::io("list", storage.location(), error))?;
+    let names = storage
+        .list()
+        .map_err(|error| Error::io("list", storage.location(), error))?;
     let (saved, cursor_file) = match CursorFile::find(storage, &names)? {
         Found::Saved(saved, file) => (Some(saved), Some(file)),
         Found::Damaged => {
@@ -114,14 +120,20 @@ pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recove
     report.cursors_lost |= saved.is_none() && !found.is_empty();
     // Choose a number above all known ones, so that neither a saved hint nor a quarantined file is
     // mistaken for a new segment.
-    let numbers = names.iter().filter_map(|name| file_number(name.trim_end_matches(DAMAGED_SUFFIX)));
+    let numbers = names
+        .iter()
+        .filter_map(|name| file_number(name.trim_end_matches(DAMAGED_SUFFIX)));
     let hinted = saved.as_ref().map_or(0, |saved| saved.hint.segment);
     let next_number = numbers.max().unwrap_or(0).max(hinted) + 1;
     let mut segments = supersede(storage, found)?;
 
     let mut saved = saved.unwrap_or_default();
     let log_id = log_id.unwrap_or_else(|| storage.salt());
-    let newest_claim = segments.iter().map(|segment| segment.header.durable).max().unwrap_or(0);
+    let newest_claim = segments
+        .iter()
+        .map(|segment| segment.header.durable)
+        .max()
+        .unwrap_or(0);
     let acknowledged = Consumers::restore(saved.consumers.clone()).acknowledged_end();
     let durable = saved.hint.durable.max(newest_claim).max(acknowledged);
     let end = repair_tail(storage, &mut segments, saved.hint, durable, &mut report)?;
@@ -137,7 +149,14 @@ pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recove
         Some(file) => file,
         None => CursorFile::create(
             storage,
-            Saved { log_id, hint: Hint { durable: next, ..saved.hint }, ..saved.clone() },
+            Saved {
+                log_id,
+                hint: Hint {
+                    durable: next,
+                    ..saved.hint
+                },
+                ..saved.clone()
+            },
         )?,
     };
     // Everything below `next` is durable now, and no position from `next` on has been assigned.
@@ -146,7 +165,14 @@ pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recove
     if noted.is_some_and(|(noted, _)| saved.add_notes(noted, next)) {
         cursor_file.save(storage, saved.clone())?;
     }
-    let notes = CursorFile::begin_notes(storage, last_notes, &Saved { log_id, ..saved.clone() })?;
+    let notes = CursorFile::begin_notes(
+        storage,
+        last_notes,
+        &Saved {
+            log_id,
+            ..saved.clone()
+        },
+    )?;
     let consumers = Consumers::restore(saved.consumers);
     Ok(Recovered {
         log_id,
@@ -176,7 +202,9 @@ fn find_segments(
         match file_number(name) {
             Some(number) => numbered.push((number, name)),
             None if name == CURSORS_NEW || name == NOTES_NEW || name.ends_with(NEW_SUFFIX) => {
-                storage.remove(name).map_err(|error| Error::io("remove", name, error))?;
+                storage
+                    .remove(name)
+                    .map_err(|error| Error::io("remove", name, error))?;
             }
             None if [LOCK, CURSORS, NOTES].contains(&name.as_str())
                 || name.starts_with(SPARE_PREFIX)
@@ -187,25 +215,39 @@ fn find_segments(
     numbered.sort_unstable();
     let mut found: Vec<Candidate> = Vec::new();
     for (number, name) in numbered {
-        let file = storage.open(name).map_err(|error| Error::io("open", name, error))?;
+        let file = storage
+            .open(name)
+            .map_err(|error| Error::io("open", name, error))?;
         let mut block = vec![0; HEADER_BLOCK as usize];
-        let count = file.read_at(&mut block, 0).map_err(|error| Error::io("read", name, error))?;
+        let count = file
+            .read_at(&mut block, 0)
+            .map_err(|error| Error::io("read", name, error))?;
         block.truncate(count);
         match SegmentHeader::decode(&block, name)? {
             Some(header) if *log_id.get_or_insert(header.log_id) != header.log_id => {
                 let expected = log_id.unwrap_or_default();
-                return Err(Error::Foreign { name: name.clone(), found: header.log_id, expected });
+                return Err(Error::Foreign {
+                    name: name.clone(),
+                    found: header.log_id,
+                    expected,
+                });
             }
             Some(header) if header.number == number => found.push((header, file)),
             // A prepared or recycled file under its new name, whose header never reached the
             // device: no record in it was durable.
-            Some(_) => storage.remove(name).map_err(|error| Error::io("remove", name, error))?,
+            Some(_) => storage
+                .remove(name)
+                .map_err(|error| Error::io("remove", name, error))?,
             None if block.iter().all(|&byte| byte == 0) => {
-                storage.remove(name).map_err(|error| Error::io("remove", name, error))?;
+                storage
+                    .remove(name)
+                    .map_err(|error| Error::io("remove", name, error))?;
             }
             None => {
                 let kept = format!("{name}{DAMAGED_SUFFIX}");
-                storage.rename(name, &kept).map_err(|error| Error::io("rename", name, error))?;
+                storage
+                    .rename(name, &kept)
+                    .map_err(|error| Error::io("rename", name, error))?;
                 report.unreadable_segments.push(kept);
             }
         }
@@ -221,11 +263,20 @@ fn supersede(storage: &dyn Storage, found: Vec<Candidate>) -> Result<VecDeque<Se
     for (header, file) in found.into_iter().rev() {
         let name = file_name(header.number);
         if header.base >= limit {
-            storage.remove(&name).map_err(|error| Error::io("remove", name, error))?;
+            storage
+                .remove(&name)
+                .map_err(|error| Error::io("remove", name, error))?;
             continue;
         }
-        let bytes = file.bytes().map_err(|error| Error::io("measure", &name, error))?;
-        segments.push_front(Segment::new(header, file, bytes, Extent { end: limit, bytes }));
+        let bytes = file
+            .bytes()
+            .map_err(|error| Error::io("measure", &name, error))?;
+        segments.push_front(Segment::new(
+            header,
+            file,
+            bytes,
+            Extent { end: limit, bytes },
+        ));
         limit = header.base;
     }
     Ok(segments)
@@ -274,8 +325,11 @@ fn hinted(segment: &Segment, hint: Hint) -> Option<IndexEntry> {
         && (segment.base()..=segment.extent().end).contains(&hint.durable)
         && (HEADER_BLOCK..=segment.file_bytes()).contains(&hint.offset)
         && hint.offset.is_multiple_of(ALIGNMENT as u64);
-    let entry =
-        IndexEntry { position: hint.durable, offset: hint.offset, stamp_ms: segment.header.created_ms };
+    let entry = IndexEntry {
+        position: hint.durable,
+        offset: hint.offset,
+        stamp_ms: segment.header.created_ms,
+    };
     right.then_some(entry)
 }
 
@@ -289,8 +343,14 @@ fn settle(
 ) -> Result<()> {
     let erased = erase_torn(segment, tail, durable)?;
     report.cut_records += erased.len() as u64;
-    let kept = tail.frames.iter().rev().find(|seen| !erased.contains(&seen.offset));
-    let (end, bytes) = kept.map_or((start.position, start.offset), |seen| (seen.position + 1, seen.end));
+    let kept = tail
+        .frames
+        .iter()
+        .rev()
+        .find(|seen| !erased.contains(&seen.offset));
+    let (end, bytes) = kept.map_or((start.position, start.offset), |seen| {
+        (seen.position + 1, seen.end)
+    });
     for range in tail.damage.iter().filter(|range| range.end <= end) {
         segment.count_damage(range);
         report.damaged.push(range.clone());
@@ -304,15 +364,28 @@ fn settle(
 /// one that was read. A single remaining segment stays, because its header holds the beginning of
 /// the log.
 fn trim(storage: &dyn Storage, segments: &mut VecDeque<Segment>, first: usize) -> Result<()> {
-    while segments.len() > 1 && segments.back().is_some_and(|last| last.extent().end == last.base()) {
-        let Some(empty) = segments.pop_back() else { break };
-        storage.remove(&empty.name).map_err(|error| Error::io("remove", &empty.name, error))?;
+    while segments.len() > 1
+        && segments
+            .back()
+            .is_some_and(|last| last.extent().end == last.base())
+    {
+        let Some(empty) = segments.pop_back() else {
+            break;
+        };
+        storage
+            .remove(&empty.name)
+            .map_err(|error| Error::io("remove", &empty.name, error))?;
     }
     let walked = segments.len() > first;
-    if let Some(last) = segments.back().filter(|last| walked && last.file_bytes() > last.extent().bytes) {
+    if let Some(last) = segments
+        .back()
+        .filter(|last| walked && last.file_bytes() > last.extent().bytes)
+    {
         last.shorten()?;
     }
-    storage.sync_directory().map_err(|error| Error::io("sync", storage.location(), error))
+    storage
+        .sync_directory()
+        .map_err(|error| Error::io("sync", storage.location(), error))
 }
 
 /// Syncs a segment of the tail. Records that are not known to be durable are written again first.
@@ -332,7 +405,10 @@ fn make_durable(segment: &Segment, range: Range<u64>) -> Result<()> {
         written.map_err(|error| Error::io("write to", &segment.name, error))?;
         offset += count as u64;
     }
-    segment.file.sync().map_err(|error| Error::io("sync", &segment.name, error))
+    segment
+        .file
+        .sync()
+        .map_err(|error| Error::io("sync", &segment.name, error))
 }
 
 /// Reads all frames of this segment from `start` on.
@@ -344,7 +420,9 @@ fn walk(segment: &Segment, start: IndexEntry) -> Result<Tail> {
         match reader.step()? {
             Step::Frame(offset, header) if header.kind == Kind::Mark => {
                 let payload = reader.payload(offset, &header);
-                let durable = payload.first_chunk().map_or(0, |bytes| Position::from_le_bytes(*bytes));
+                let durable = payload
+                    .first_chunk()
+                    .map_or(0, |bytes| Position::from_le_bytes(*bytes));
                 tail.durable = tail.durable.max(durable);
             }
             Step::Frame(offset, header) => {
@@ -353,8 +431,17 @@ fn walk(segment: &Segment, start: IndexEntry) -> Result<Tail> {
                     return Ok(tail);
                 }
                 let end = offset + header.frame_bytes() as u64;
-                segment.note(IndexEntry { position, offset, stamp_ms: segment.stamp(header.delta_ms) });
-                tail.frames.push(Seen { position, offset, end, kind: header.kind });
+                segment.note(IndexEntry {
+                    position,
+                    offset,
+                    stamp_ms: segment.stamp(header.delta_ms),
+                });
+                tail.frames.push(Seen {
+                    position,
+                    offset,
+                    end,
+                    kind: header.kind,
+                });
             }
             Step::Damage(positions) => tail.damage.push(positions.start..positions.end.min(limit)),
             Step::End => return Ok(tail),
@@ -364,11 +451,17 @@ fn walk(segment: &Segment, start: IndexEntry) -> Result<Tail> {
 
 /// Overwrites the headers of frames from `durable` on whose batch is incomplete. Returns the
 /// offsets of these frames.
-fn erase_torn(segment: &Segment, tail: &Tail, durable: Position) -> Result<std::collections::HashSet<u64>> {
+fn erase_torn(
+    segment: &Segment,
+    tail: &Tail,
+    durable: Position,
+) -> Result<std::collections::HashSet<u64>> {
     let mut torn = Vec::new();
     let mut open: Vec<&Seen> = Vec::new();
     for seen in &tail.frames {
-        let follows = open.last().is_some_and(|last| last.position + 1 == seen.position);
+        let follows = open
+            .last()
+            .is_some_and(|last| last.position + 1 == seen.position);
         let starts = matches!(seen.kind, Kind::Single | Kind::First);
         if starts || !follows {
             torn.append(&mut open);
@@ -394,15 +487,27 @@ fn erase_torn(segment: &Segment, tail: &Tail, durable: Position) -> Result<std::
 fn find_spares(storage: &dyn Storage, names: &[String], options: &Options) -> Result<Vec<Spare>> {
     let mut spares = Vec::new();
     for name in names.iter().filter(|name| name.starts_with(SPARE_PREFIX)) {
-        let file = storage.open(name).map_err(|error| Error::io("open", name, error))?;
-        let bytes = file.bytes().map_err(|error| Error::io("measure", name, error))?;
+        let file = storage
+            .open(name)
+            .map_err(|error| Error::io("open", name, error))?;
+        let bytes = file
+            .bytes()
+            .map_err(|error| Error::io("measure", name, error))?;
         // A spare may have been a segment whose name did not survive. IMPORTANT: its old header
         // must not become valid again under its old number, which is free again.
-        let wipe = || file.write_at(&[0; HEADER_BLOCK as usize], 0).and_then(|()| file.sync());
+        let wipe = || {
+            file.write_at(&[0; HEADER_BLOCK as usize], 0)
+                .and_then(|()| file.sync())
+        };
         if bytes == options.segment_bytes && spares.len() < options.spares && wipe().is_ok() {
-            spares.push(Spare { name: name.clone(), file });
+            spares.push(Spare {
+                name: name.clone(),
+                file,
+            });
         } else {
-            storage.remove(name).map_err(|error| Error::io("remove", name, error))?;
+            storage
+                .remove(name)
+                .map_err(|error| Error::io("remove", name, error))?;
         }
     }
     Ok(spares)

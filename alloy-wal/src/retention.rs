@@ -25,15 +25,24 @@ impl Plan {
     /// Creates a plan that begins at the end of the active segment, or at the end of a full one if
     /// there is none.
     pub(crate) fn new(offset: Option<u64>, options: &Options) -> Plan {
-        Plan { offset: offset.unwrap_or(options.segment_bytes), segments: 0 }
+        Plan {
+            offset: offset.unwrap_or(options.segment_bytes),
+            segments: 0,
+        }
     }
 
     /// Returns the plan with one more batch, including its mark.
     pub(crate) fn add(self, batch_bytes: u64, options: &Options) -> Plan {
         if self.offset + batch_bytes <= options.segment_bytes {
-            return Plan { offset: self.offset + batch_bytes, ..self };
+            return Plan {
+                offset: self.offset + batch_bytes,
+                ..self
+            };
         }
-        Plan { offset: HEADER_BLOCK + batch_bytes, segments: self.segments + 1 }
+        Plan {
+            offset: HEADER_BLOCK + batch_bytes,
+            segments: self.segments + 1,
+        }
     }
 }
 
@@ -42,10 +51,12 @@ impl Log {
     /// records counts too, and a batch that does not fit into the rest of a segment leaves that rest unused.
     pub fn room_bytes(&self) -> u64 {
         let (state, options) = (self.lock(), &self.options);
-        let budget = options.segments_budget(state.max_bytes, state.cursor_bytes + state.notes_bytes);
+        let budget =
+            options.segments_budget(state.max_bytes, state.cursor_bytes + state.notes_bytes);
         let used = state.segment_bytes() + state.plan.segments * options.segment_bytes;
         let free_segments = budget.saturating_sub(used) / options.segment_bytes;
-        free_segments * options.segment_room() + options.segment_bytes.saturating_sub(state.plan.offset)
+        free_segments * options.segment_room()
+            + options.segment_bytes.saturating_sub(state.plan.offset)
     }
 }
 
@@ -55,7 +66,10 @@ impl State {
     pub(crate) fn make_room(&mut self, cost: u64, options: &Options) -> Result<()> {
         let staged = self.staging.bytes() as u64;
         if staged > 0 && staged + cost > options.max_staged_bytes as u64 {
-            return Err(Error::Full { limit: Limit::Staging, bytes: options.max_staged_bytes as u64 });
+            return Err(Error::Full {
+                limit: Limit::Staging,
+                bytes: options.max_staged_bytes as u64,
+            });
         }
         let plan = self.plan.add(cost, options);
         if plan.segments == self.plan.segments {
@@ -69,11 +83,17 @@ impl State {
             // The newest segment stays. Records that are not durable stay too, because they may
             // have to be written again.
             let droppable = self.segments.len() > 1
-                && self.segments.front().is_some_and(|oldest| oldest.extent().end <= self.watermarks.durable);
+                && self
+                    .segments
+                    .front()
+                    .is_some_and(|oldest| oldest.extent().end <= self.watermarks.durable);
             if options.policy == Policy::Refuse || !droppable {
                 // A single segment that was written under a larger limit may leave no room for another one.
                 self.lacks_space |= self.segments.len() == 1;
-                return Err(Error::Full { limit: Limit::Disk, bytes: self.max_bytes });
+                return Err(Error::Full {
+                    limit: Limit::Disk,
+                    bytes: self.max_bytes,
+                });
             }
             self.drop_oldest();
         }
@@ -83,18 +103,29 @@ impl State {
 
     /// Calculates the plan again for all staged batches.
     pub(crate) fn plan_anew(&mut self, options: &Options) {
-        let start = Plan::new(self.active.as_ref().map(|active| active.extent().bytes), options);
-        self.plan = self.staging.batch_sizes().fold(start, |plan, size| plan.add(size, options));
+        let start = Plan::new(
+            self.active.as_ref().map(|active| active.extent().bytes),
+            options,
+        );
+        self.plan = self
+            .staging
+            .batch_sizes()
+            .fold(start, |plan, size| plan.add(size, options));
     }
 
     /// Returns the bytes on disk of the segments that hold records.
     pub(crate) fn segment_bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.file_bytes()).sum()
+        self.segments
+            .iter()
+            .map(|segment| segment.file_bytes())
+            .sum()
     }
 
     /// Drops the oldest segment because of a limit, and counts the lost records for each consumer.
     fn drop_oldest(&mut self) {
-        let Some(end) = self.free_oldest() else { return };
+        let Some(end) = self.free_oldest() else {
+            return;
+        };
         self.stats.dropped_records += self.consumers.drop_below(end);
         self.dropped_below = end;
     }
@@ -103,7 +134,10 @@ impl State {
     /// of the log.
     fn free_oldest(&mut self) -> Option<Position> {
         let oldest = self.segments.pop_front()?;
-        let begins = self.segments.front().map_or(self.watermarks.written, |segment| segment.base());
+        let begins = self
+            .segments
+            .front()
+            .map_or(self.watermarks.written, |segment| segment.base());
         self.watermarks.released = begins;
         self.freed.push(oldest);
         Some(begins)
@@ -111,9 +145,16 @@ impl State {
 
     /// Frees the segments that every consumer has passed. Without a consumer, nothing is freed.
     pub(crate) fn free_passed(&mut self) {
-        let Some(lowest) = self.consumers.lowest() else { return };
+        let Some(lowest) = self.consumers.lowest() else {
+            return;
+        };
         let lowest = lowest.min(self.watermarks.durable);
-        while self.segments.len() > 1 && self.segments.get(1).is_some_and(|next| next.base() <= lowest) {
+        while self.segments.len() > 1
+            && self
+                .segments
+                .get(1)
+                .is_some_and(|next| next.base() <= lowest)
+        {
             self.free_oldest();
         }
     }
@@ -140,7 +181,10 @@ impl State {
         let aged = |next: &Arc<Segment>| next.header.created_ms < oldest_kept;
         while self.segments.len() > 1
             && self.segments.get(1).is_some_and(aged)
-            && self.segments.front().is_some_and(|oldest| oldest.extent().end <= self.watermarks.durable)
+            && self
+                .segments
+                .front()
+                .is_some_and(|oldest| oldest.extent().end <= self.watermarks.durable)
         {
             self.drop_oldest();
         }

@@ -26,7 +26,13 @@ impl Log {
         if !self.lock().rewrite_due {
             return Ok(());
         }
-        self.rewrite().map_err(|error| if error.is_directory_lost() { self.fail(error) } else { error })
+        self.rewrite().map_err(|error| {
+            if error.is_directory_lost() {
+                self.fail(error)
+            } else {
+                error
+            }
+        })
     }
 
     fn rewrite(&self) -> Result<()> {
@@ -35,10 +41,16 @@ impl Log {
             let base = state.watermarks.durable;
             let parts: Vec<Part> = state.recent.unsynced(base).cloned().collect();
             let frames: u64 = parts.iter().map(|part| part.bytes.len() as u64).sum();
-            let bytes =
-                (HEADER_BLOCK + frames).next_multiple_of(HEADER_BLOCK).max(self.options.segment_bytes);
+            let bytes = (HEADER_BLOCK + frames)
+                .next_multiple_of(HEADER_BLOCK)
+                .max(self.options.segment_bytes);
             let stamp_ms = parts.first().map_or_else(
-                || state.active.as_ref().map_or(0, |active| active.header.created_ms),
+                || {
+                    state
+                        .active
+                        .as_ref()
+                        .map_or(0, |active| active.header.created_ms)
+                },
                 |part| part.entries[0].stamp_ms,
             );
             (parts, self.next_header(&state, base, stamp_ms, bytes))
@@ -50,19 +62,30 @@ impl Log {
         state.lacks_space = false;
         state.has_torn_write = false;
         let mut superseded = Vec::new();
-        while state.segments.back().is_some_and(|newest| newest.base() >= fresh.base()) {
+        while state
+            .segments
+            .back()
+            .is_some_and(|newest| newest.base() >= fresh.base())
+        {
             superseded.extend(state.segments.pop_back());
         }
         if let Some(poisoned) = state.segments.back() {
             let extent = poisoned.extent();
-            poisoned.set_extent(Extent { end: extent.end.min(fresh.base()), ..extent });
+            poisoned.set_extent(Extent {
+                end: extent.end.min(fresh.base()),
+                ..extent
+            });
         }
         if state.segments.is_empty() {
             state.watermarks.released = fresh.base();
         }
         state.freed.append(&mut superseded);
         state.segments.push_back(fresh.clone());
-        state.hint = Hint { durable: written, segment: fresh.header.number, offset: fresh.extent().bytes };
+        state.hint = Hint {
+            durable: written,
+            segment: fresh.header.number,
+            offset: fresh.extent().bytes,
+        };
         state.active = Some(fresh);
         state.dirty.clear();
         state.names_synced = state.names;
@@ -80,14 +103,23 @@ impl Log {
     /// Creates a durable segment with these records.
     fn write_fresh(&self, header: SegmentHeader, parts: &[Part]) -> Result<Arc<Segment>> {
         let name = file_name(header.number);
-        let Spare { name: temporary, file } = self.file_for_rewrite(&header)?;
-        let start = Extent { end: header.base, bytes: HEADER_BLOCK };
+        let Spare {
+            name: temporary,
+            file,
+        } = self.file_for_rewrite(&header)?;
+        let start = Extent {
+            end: header.base,
+            bytes: HEADER_BLOCK,
+        };
         let segment = Segment::new(header, file, header.file_bytes, start);
         let filled = self.fill(&segment, parts, &temporary, &name);
         if filled.is_err() {
             // Free the space, whichever name the file has by now. If removing fails too, nothing
             // changes.
-            let _ = self.storage().remove(&temporary).or_else(|_| self.storage().remove(&name));
+            let _ = self
+                .storage()
+                .remove(&temporary)
+                .or_else(|_| self.storage().remove(&name));
         }
         filled?;
         Ok(Arc::new(segment))
@@ -101,7 +133,10 @@ impl Log {
         let Some(spare) = spare else {
             let created = self.create_segment(SEGMENT_NEW, header);
             self.lock().lacks_space = created.as_ref().is_err_and(Error::is_full);
-            return Ok(Spare { name: SEGMENT_NEW.to_owned(), file: created? });
+            return Ok(Spare {
+                name: SEGMENT_NEW.to_owned(),
+                file: created?,
+            });
         };
         spare.file.write_at(&header.encode(), 0).map_err(|error| {
             let _ = self.storage().remove(&spare.name);
@@ -115,14 +150,29 @@ impl Log {
         for part in parts {
             let buffer = BytesMut::from(&part.bytes[..]);
             let entries = part.entries.clone();
-            let mut chunk = Chunk { first: part.first, buffer, entries, stamps: [u64::MAX, 0] };
+            let mut chunk = Chunk {
+                first: part.first,
+                buffer,
+                entries,
+                stamps: [u64::MAX, 0],
+            };
             let offset = segment.extent().bytes;
             seal_chunk(&mut chunk, segment, offset, segment.base());
-            segment.file.write_at(&chunk.buffer, offset).map_err(io("write to"))?;
-            segment.set_extent(Extent { end: chunk.end(), bytes: offset + chunk.buffer.len() as u64 });
+            segment
+                .file
+                .write_at(&chunk.buffer, offset)
+                .map_err(io("write to"))?;
+            segment.set_extent(Extent {
+                end: chunk.end(),
+                bytes: offset + chunk.buffer.len() as u64,
+            });
         }
         segment.file.sync().map_err(io("sync"))?;
-        self.storage().rename(temporary, name).map_err(io("rename"))?;
-        self.storage().sync_directory().map_err(|error| Error::io("sync", self.storage().location(), error))
+        self.storage()
+            .rename(temporary, name)
+            .map_err(io("rename"))?;
+        self.storage()
+            .sync_directory()
+            .map_err(|error| Error::io("sync", self.storage().location(), error))
     }
 }

@@ -50,7 +50,10 @@ pub(crate) fn file_name(number: u64) -> String {
 /// Returns the number in a segment's file name.
 pub(crate) fn file_number(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(EXTENSION)?;
-    let number = digits.parse().ok().filter(|&number| number < NUMBER_LIMIT)?;
+    let number = digits
+        .parse()
+        .ok()
+        .filter(|&number| number < NUMBER_LIMIT)?;
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(number)
 }
 
@@ -73,8 +76,15 @@ impl SegmentHeader {
         copy[..8].copy_from_slice(MAGIC);
         copy[8..12].copy_from_slice(&self.version.to_le_bytes());
         copy[12..16].copy_from_slice(&(HEADER_BLOCK as u32).to_le_bytes());
-        let fields =
-            [self.log_id, self.number, self.base, self.created_ms, self.file_bytes, self.salt, self.durable];
+        let fields = [
+            self.log_id,
+            self.number,
+            self.base,
+            self.created_ms,
+            self.file_bytes,
+            self.salt,
+            self.durable,
+        ];
         for (index, field) in fields.iter().enumerate() {
             copy[16 + index * 8..24 + index * 8].copy_from_slice(&field.to_le_bytes());
         }
@@ -90,13 +100,19 @@ impl SegmentHeader {
     /// have moved.
     pub(crate) fn decode(block: &[u8], name: &str) -> Result<Option<SegmentHeader>> {
         for copy in block.chunks_exact(COPY_BYTES).take(2) {
-            let u32_at = |at: usize| u32::from_le_bytes([copy[at], copy[at + 1], copy[at + 2], copy[at + 3]]);
+            let u32_at = |at: usize| {
+                u32::from_le_bytes([copy[at], copy[at + 1], copy[at + 2], copy[at + 3]])
+            };
             let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
             if &copy[..8] != MAGIC || u32_at(CRC_AT) != crc32fast::hash(&copy[..CRC_AT]) {
                 continue;
             }
             if u32_at(8) > VERSION {
-                return Err(Error::NewerVersion { name: name.into(), found: u32_at(8), supported: VERSION });
+                return Err(Error::NewerVersion {
+                    name: name.into(),
+                    found: u32_at(8),
+                    supported: VERSION,
+                });
             }
             let header = SegmentHeader {
                 version: u32_at(8),
@@ -154,7 +170,11 @@ impl Segment {
         file_bytes: u64,
         extent: Extent,
     ) -> Segment {
-        let start = IndexEntry { position: header.base, offset: HEADER_BLOCK, stamp_ms: header.created_ms };
+        let start = IndexEntry {
+            position: header.base,
+            offset: HEADER_BLOCK,
+            stamp_ms: header.created_ms,
+        };
         Segment {
             name: file_name(header.number),
             header,
@@ -178,9 +198,13 @@ impl Segment {
     /// Frees the space after the last frame, durably. No other thread may write.
     pub(crate) fn shorten(&self) -> Result<()> {
         let bytes = self.extent().bytes;
-        self.file.truncate(bytes).map_err(|error| Error::io("shorten", &self.name, error))?;
+        self.file
+            .truncate(bytes)
+            .map_err(|error| Error::io("shorten", &self.name, error))?;
         self.file_bytes.store(bytes, Ordering::Relaxed);
-        self.file.sync().map_err(|error| Error::io("sync", &self.name, error))
+        self.file
+            .sync()
+            .map_err(|error| Error::io("sync", &self.name, error))
     }
 
     pub(crate) fn extent(&self) -> Extent {
@@ -203,7 +227,11 @@ impl Segment {
         let mut index = lock(&self.index);
         let after = index.partition_point(|known| known.position <= entry.position);
         let far = |known: &IndexEntry| known.offset.abs_diff(entry.offset) >= INDEX_STEP;
-        if after.checked_sub(1).is_none_or(|before| far(&index[before])) && index.get(after).is_none_or(far) {
+        if after
+            .checked_sub(1)
+            .is_none_or(|before| far(&index[before]))
+            && index.get(after).is_none_or(far)
+        {
             index.insert(after, entry);
         }
     }
@@ -218,7 +246,9 @@ impl Segment {
 
     /// Returns the stamp of a record with this delta.
     pub(crate) fn stamp(&self, delta_ms: i32) -> u64 {
-        self.header.created_ms.wrapping_add_signed(i64::from(delta_ms))
+        self.header
+            .created_ms
+            .wrapping_add_signed(i64::from(delta_ms))
     }
 
     /// Returns true if 32 bits can hold the distance of the stamp from the segment's first one: 24
@@ -230,22 +260,39 @@ impl Segment {
     /// Returns true if the segment can hold every stamp between the two. Deltas wrap around, so the
     /// two must not be far apart either.
     pub(crate) fn can_stamp_all(&self, [least, most]: [u64; 2]) -> bool {
-        most.saturating_sub(least) <= i32::MAX as u64 && self.can_stamp(least) && self.can_stamp(most)
+        most.saturating_sub(least) <= i32::MAX as u64
+            && self.can_stamp(least)
+            && self.can_stamp(most)
     }
 
     /// Returns the delta for a stamp. NOTE: a delta that does not fit is clamped. The log opens a
     /// new segment before that happens, except when records are rewritten after a failure.
     pub(crate) fn delta(&self, stamp_ms: u64) -> i32 {
         let delta = i32::try_from(stamp_ms.wrapping_sub(self.header.created_ms).cast_signed());
-        let farthest = if stamp_ms > self.header.created_ms { i32::MAX } else { i32::MIN };
+        let farthest = if stamp_ms > self.header.created_ms {
+            i32::MAX
+        } else {
+            i32::MIN
+        };
         delta.unwrap_or(farthest)
     }
 
     /// Fills in the mark at the beginning of a write.
-    pub(crate) fn seal_mark(&self, mark: &mut [u8], offset: u64, next: Position, durable: Position) {
+    pub(crate) fn seal_mark(
+        &self,
+        mark: &mut [u8],
+        offset: u64,
+        next: Position,
+        durable: Position,
+    ) {
         mark[frame::FRAME_HEADER..].copy_from_slice(&durable.to_le_bytes());
         let ordinal = self.ordinal(next);
-        let header = Header { kind: Kind::Mark, length: 8, ordinal, delta_ms: 0 };
+        let header = Header {
+            kind: Kind::Mark,
+            length: 8,
+            ordinal,
+            delta_ms: 0,
+        };
         frame::seal(mark, self.header.salt, offset, header);
     }
 
@@ -278,7 +325,10 @@ mod tests {
         for bit in 0..block.len() * 8 {
             let mut bad = block.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(SegmentHeader::decode(&bad, "x").expect("same version"), Some(HEADER));
+            assert_eq!(
+                SegmentHeader::decode(&bad, "x").expect("same version"),
+                Some(HEADER)
+            );
         }
     }
 
@@ -289,13 +339,21 @@ mod tests {
         let crc = crc32fast::hash(&block[..CRC_AT]);
         block[CRC_AT..COPY_BYTES].copy_from_slice(&crc.to_le_bytes());
         let error = SegmentHeader::decode(&block, "x").expect_err("version 9");
-        assert!(matches!(error, Error::NewerVersion { found: 9, supported: 2, .. }));
+        assert!(matches!(
+            error,
+            Error::NewerVersion {
+                found: 9,
+                supported: 2,
+                ..
+            }
+        ));
     }
 
     #[test]
     fn file_names_are_numbers_of_twenty_digits() {
         assert_eq!(file_name(42), "00000000000000000042.wal");
-        let check = |name: &str, number: Option<u64>| assert_eq!(file_number(name), number, "{name}");
+        let check =
+            |name: &str, number: Option<u64>| assert_eq!(file_number(name), number, "{name}");
         check("00000000000000000042.wal", Some(42));
         check("42.wal", None);
         check("+0000000000000000042.wal", None);

@@ -75,7 +75,9 @@ impl Resumes {
 
     fn take(&self, segment: u64, from: Position) -> Option<Resume> {
         let mut all = lock(&self.0);
-        let at = all.iter().position(|left| left.segment == segment && left.position == from)?;
+        let at = all
+            .iter()
+            .position(|left| left.segment == segment && left.position == from)?;
         Some(all.remove(at))
     }
 
@@ -109,7 +111,12 @@ pub(crate) struct SegmentReader<'a> {
 
 impl<'a> SegmentReader<'a> {
     /// Creates a reader that begins at a known frame.
-    pub(crate) fn new(segment: &'a Segment, start: IndexEntry, end: u64, map: bool) -> SegmentReader<'a> {
+    pub(crate) fn new(
+        segment: &'a Segment,
+        start: IndexEntry,
+        end: u64,
+        map: bool,
+    ) -> SegmentReader<'a> {
         SegmentReader {
             segment,
             end,
@@ -126,8 +133,15 @@ impl<'a> SegmentReader<'a> {
 
     /// Creates a reader like `new`, but one that treats bytes that the device cannot read as
     /// damage.
-    pub(crate) fn over_unreadable(segment: &'a Segment, from: Position, end: u64) -> SegmentReader<'a> {
-        SegmentReader { over_unreadable: true, ..SegmentReader::new(segment, segment.find(from), end, false) }
+    pub(crate) fn over_unreadable(
+        segment: &'a Segment,
+        from: Position,
+        end: u64,
+    ) -> SegmentReader<'a> {
+        SegmentReader {
+            over_unreadable: true,
+            ..SegmentReader::new(segment, segment.find(from), end, false)
+        }
     }
 
     /// Creates a reader that begins at `from`, or at a known frame before it. It takes over the
@@ -142,21 +156,37 @@ impl<'a> SegmentReader<'a> {
         let Some(left) = resumes.take(segment.header.number, from) else {
             return SegmentReader::new(segment, segment.find(from), end, map);
         };
-        let here = IndexEntry { position: left.position, offset: left.offset, stamp_ms: 0 };
+        let here = IndexEntry {
+            position: left.position,
+            offset: left.offset,
+            stamp_ms: 0,
+        };
         let reader = SegmentReader::new(segment, here, end, map);
         // A mapped window of a file that was shortened meanwhile must not be touched.
         let window_end = left.window_offset + left.window.len() as u64;
         if segment.file.bytes().is_ok_and(|bytes| bytes < window_end) {
             return reader;
         }
-        SegmentReader { window: left.window, window_offset: left.window_offset, used: left.used, ..reader }
+        SegmentReader {
+            window: left.window,
+            window_offset: left.window_offset,
+            used: left.used,
+            ..reader
+        }
     }
 
     /// Returns the reader for a caller that wants only one record. If the caller has read the record
     /// before this one, it probably wants the next ones too.
     pub(crate) fn for_one_record(self) -> SegmentReader<'a> {
-        let window_bytes = if self.window.is_empty() { SMALL_WINDOW_BYTES } else { WINDOW_BYTES };
-        SegmentReader { window_bytes, ..self }
+        let window_bytes = if self.window.is_empty() {
+            SMALL_WINDOW_BYTES
+        } else {
+            WINDOW_BYTES
+        };
+        SegmentReader {
+            window_bytes,
+            ..self
+        }
     }
 
     /// Saves the state of this reader for the next one, which will begin with the record at this
@@ -165,8 +195,21 @@ impl<'a> SegmentReader<'a> {
         if self.over_unreadable {
             return;
         }
-        let SegmentReader { segment, window, window_offset, used, .. } = self;
-        resumes.put(Resume { segment: segment.header.number, position, offset, window, window_offset, used });
+        let SegmentReader {
+            segment,
+            window,
+            window_offset,
+            used,
+            ..
+        } = self;
+        resumes.put(Resume {
+            segment: segment.header.number,
+            position,
+            offset,
+            window,
+            window_offset,
+            used,
+        });
     }
 
     /// Returns the next frame, or the damage or end found in its place.
@@ -212,7 +255,9 @@ impl<'a> SegmentReader<'a> {
             // Check whole blocks first: they are compared with vector instructions, five times as
             // fast as word by word.
             let blocks = rest.chunks_exact(ZEROS_BYTES);
-            let empty = blocks.take_while(|block| block.iter().fold(0, |all, byte| all | byte) == 0).count();
+            let empty = blocks
+                .take_while(|block| block.iter().fold(0, |all, byte| all | byte) == 0)
+                .count();
             if empty > 0 {
                 offset += (empty * ZEROS_BYTES) as u64;
                 continue;
@@ -238,8 +283,12 @@ impl<'a> SegmentReader<'a> {
     /// one.
     fn frame_at(&mut self, offset: u64, ahead: u64) -> Result<Option<Header>> {
         let salt = self.segment.header.salt;
-        let Some(start) = self.fetch(offset, FRAME_HEADER as u64)? else { return Ok(None) };
-        let Some(header) = frame::peek(&self.window[start..], salt, offset) else { return Ok(None) };
+        let Some(start) = self.fetch(offset, FRAME_HEADER as u64)? else {
+            return Ok(None);
+        };
+        let Some(header) = frame::peek(&self.window[start..], salt, offset) else {
+            return Ok(None);
+        };
         let position = self.position(&header);
         if position < self.expected || position - self.expected > ahead {
             return Ok(None);
@@ -247,7 +296,9 @@ impl<'a> SegmentReader<'a> {
         if header.kind == Kind::Mark && header.length != 8 {
             return Ok(None);
         }
-        let Some(start) = self.fetch(offset, (FRAME_HEADER + header.length) as u64)? else { return Ok(None) };
+        let Some(start) = self.fetch(offset, (FRAME_HEADER + header.length) as u64)? else {
+            return Ok(None);
+        };
         Ok(frame::open(&self.window[start..], salt, offset))
     }
 
@@ -271,7 +322,10 @@ impl<'a> SegmentReader<'a> {
             self.window_offset = offset;
         }
         // The file may be shorter than expected; the missing bytes then count as damage.
-        Ok(inside(&self.window, self.window_offset).then(|| (offset - self.window_offset) as usize))
+        Ok(
+            inside(&self.window, self.window_offset)
+                .then(|| (offset - self.window_offset) as usize),
+        )
     }
 
     /// Reads a window. It reuses the memory of an earlier window if no caller still holds a record

@@ -65,11 +65,20 @@ impl Chunk {
         let mut entries = self.entries.split_off(count);
         entries.iter_mut().for_each(|entry| entry.offset -= cut);
         let buffer = self.buffer.split_off(cut as usize);
-        Some(Chunk { first: self.end(), buffer, entries, stamps: self.stamps })
+        Some(Chunk {
+            first: self.end(),
+            buffer,
+            entries,
+            stamps: self.stamps,
+        })
     }
 
     pub(crate) fn freeze(self) -> Part {
-        Part { first: self.first, bytes: self.buffer.freeze(), entries: self.entries }
+        Part {
+            first: self.first,
+            bytes: self.buffer.freeze(),
+            entries: self.entries,
+        }
     }
 }
 
@@ -117,17 +126,32 @@ impl Staging {
 
     /// Returns the bytes that the batch adds, including a mark if it begins a new chunk.
     pub(crate) fn cost(&self, batch_bytes: usize) -> usize {
-        let opens = self.chunks.back().is_none_or(|chunk| !fits(chunk, batch_bytes));
+        let opens = self
+            .chunks
+            .back()
+            .is_none_or(|chunk| !fits(chunk, batch_bytes));
         batch_bytes + if opens { MARK_BYTES } else { 0 }
     }
 
     /// Copies the batch to the end of the staging area. `first` is its first position, and
     /// `batch_bytes` the total length of its frames.
-    pub(crate) fn push(&mut self, first: Position, batch: &[&[u8]], batch_bytes: usize, stamp_ms: u64) {
-        if self.chunks.back().is_none_or(|chunk| !fits(chunk, batch_bytes)) {
+    pub(crate) fn push(
+        &mut self,
+        first: Position,
+        batch: &[&[u8]],
+        batch_bytes: usize,
+        stamp_ms: u64,
+    ) {
+        if self
+            .chunks
+            .back()
+            .is_none_or(|chunk| !fits(chunk, batch_bytes))
+        {
             self.open_chunk(first, MARK_BYTES + batch_bytes);
         }
-        let Some(chunk) = self.chunks.back_mut() else { return };
+        let Some(chunk) = self.chunks.back_mut() else {
+            return;
+        };
         for (index, payload) in batch.iter().enumerate() {
             let offset = chunk.buffer.len();
             chunk.buffer.extend_from_slice(&[0; FRAME_HEADER]);
@@ -156,7 +180,12 @@ impl Staging {
         buffer.resize(MARK_BYTES, 0);
         self.bytes += MARK_BYTES;
         let entries = self.pool.list();
-        self.chunks.push_back(Chunk { first, buffer, entries, stamps: [u64::MAX, 0] });
+        self.chunks.push_back(Chunk {
+            first,
+            buffer,
+            entries,
+            stamps: [u64::MAX, 0],
+        });
     }
 
     /// Removes and returns all staged chunks.
@@ -202,11 +231,15 @@ impl Staging {
     pub(crate) fn batch_sizes(&self) -> impl Iterator<Item = u64> + '_ {
         self.chunks.iter().flat_map(|chunk| {
             let mut start = 0;
-            chunk.entries.iter().filter(|entry| entry.kind.ends_batch()).map(move |entry| {
-                let size = entry.frame_end() - start;
-                start = entry.frame_end();
-                size as u64
-            })
+            chunk
+                .entries
+                .iter()
+                .filter(|entry| entry.kind.ends_batch())
+                .map(move |entry| {
+                    let size = entry.frame_end() - start;
+                    start = entry.frame_end();
+                    size as u64
+                })
         })
     }
 }
@@ -238,13 +271,25 @@ impl Recent {
     /// Discards the oldest durable parts that exceed the size of the cache, and those that every
     /// consumer has acknowledged: `passed` is the end of these. Their memory is kept for new chunks,
     /// as long as the total is no more than these parts may use anyway.
-    pub(crate) fn shrink(&mut self, durable: Position, passed: Position, options: &Options, pool: &mut Pool) {
+    pub(crate) fn shrink(
+        &mut self,
+        durable: Position,
+        passed: Position,
+        options: &Options,
+        pool: &mut Pool,
+    ) {
         let most = options.cache_bytes + options.unsynced_bytes_max() as usize;
         let is_unneeded = |part: &Part, memory| {
             part.end() <= durable && (memory > options.cache_bytes || part.end() <= passed)
         };
-        while self.parts.front().is_some_and(|part| is_unneeded(part, self.memory)) {
-            let Some(part) = self.parts.pop_front() else { return };
+        while self
+            .parts
+            .front()
+            .is_some_and(|part| is_unneeded(part, self.memory))
+        {
+            let Some(part) = self.parts.pop_front() else {
+                return;
+            };
             self.memory -= part.memory();
             pool.put(part, most.saturating_sub(self.memory));
         }
@@ -252,7 +297,9 @@ impl Recent {
 
     /// Returns the parts that are not durable.
     pub(crate) fn unsynced(&self, durable: Position) -> impl Iterator<Item = &Part> {
-        self.parts.iter().skip(self.parts.partition_point(|part| part.end() <= durable))
+        self.parts
+            .iter()
+            .skip(self.parts.partition_point(|part| part.end() <= durable))
     }
 
     /// Returns the stamp of a record, if it is in memory.
@@ -275,7 +322,9 @@ impl Recent {
         items: &mut Vec<Item>,
         mut take: impl FnMut(usize) -> bool,
     ) -> bool {
-        let Some((first_part, first_index)) = self.locate(from) else { return false };
+        let Some((first_part, first_index)) = self.locate(from) else {
+            return false;
+        };
         let mut next = from;
         let mut index = first_index;
         for part in self.parts.range(first_part..) {
@@ -287,7 +336,11 @@ impl Recent {
                     return true;
                 }
                 let payload = part.payload(entry);
-                items.push(Item::Record(Record { position: next, stamp_ms: entry.stamp_ms, payload }));
+                items.push(Item::Record(Record {
+                    position: next,
+                    stamp_ms: entry.stamp_ms,
+                    payload,
+                }));
                 next += 1;
             }
             index = 0;

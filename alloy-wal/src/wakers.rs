@@ -56,7 +56,9 @@ pub(crate) fn thread_waker() -> Waker {
     let new = || Waker::from(Arc::new(Unpark(thread::current())));
     thread_local!(static WAKER: OnceCell<Waker> = const { OnceCell::new() });
     // A thread that is ending may have lost its variable.
-    WAKER.try_with(|waker| waker.get_or_init(new).clone()).unwrap_or_else(|_| new())
+    WAKER
+        .try_with(|waker| waker.get_or_init(new).clone())
+        .unwrap_or_else(|_| new())
 }
 
 /// Runs the future in the current thread. Returns `None` if it is not ready after `timeout`.
@@ -68,7 +70,9 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>, timeout: Duration) ->
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(output);
         }
-        let left = until.map_or(timeout, |until| until.saturating_duration_since(Instant::now()));
+        let left = until.map_or(timeout, |until| {
+            until.saturating_duration_since(Instant::now())
+        });
         if left.is_zero() {
             return None;
         }

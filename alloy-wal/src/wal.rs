@@ -96,7 +96,10 @@ pub struct Read {
 impl Default for Read {
     /// Returns limits of 256 items and 1 MiB.
     fn default() -> Self {
-        Read { items: 256, bytes: 1 << 20 }
+        Read {
+            items: 256,
+            bytes: 1 << 20,
+        }
     }
 }
 
@@ -224,7 +227,11 @@ pub trait Wal: Send + Sync + 'static {
     /// is already running it.
     fn wait_durable(&self, end: Position) -> Result<Watermarks> {
         let now = self.watermarks();
-        if now.durable >= end { Ok(now) } else { self.sync() }
+        if now.durable >= end {
+            Ok(now)
+        } else {
+            self.sync()
+        }
     }
 
     /// Appends, and waits for room if a limit refuses the batch. This is for threads that may
@@ -242,7 +249,10 @@ pub trait Wal: Send + Sync + 'static {
             match self.append(batch, stamp_ms) {
                 Err(Error::Full { .. }) => {
                     self.write()?;
-                    while self.poll_watermarks(&mut Context::from_waker(&waker), &seen).is_pending() {
+                    while self
+                        .poll_watermarks(&mut Context::from_waker(&waker), &seen)
+                        .is_pending()
+                    {
                         std::thread::park();
                     }
                 }

@@ -36,23 +36,38 @@ struct OnFaultyDisk {
 impl OnFaultyDisk {
     fn new(backend: Backend, seed: u64, crash: Crash) -> OnFaultyDisk {
         let (storage, _folder) = backend.faulty(seed);
-        OnFaultyDisk { backend, storage, crash, _folder }
+        OnFaultyDisk {
+            backend,
+            storage,
+            crash,
+            _folder,
+        }
     }
 }
 
 impl Subject for OnFaultyDisk {
     fn create(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
         *self = OnFaultyDisk::new(self.backend, self.storage.calls(), self.crash);
-        Ok(Arc::new(Log::open_on(Arc::new(self.storage.clone()), options)?))
+        Ok(Arc::new(Log::open_on(
+            Arc::new(self.storage.clone()),
+            options,
+        )?))
     }
 
     fn restart(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
         self.storage = self.storage.restart(self.crash);
-        Ok(Arc::new(Log::open_on(Arc::new(self.storage.clone()), options)?))
+        Ok(Arc::new(Log::open_on(
+            Arc::new(self.storage.clone()),
+            options,
+        )?))
     }
 
     fn survives(&self) -> Survives {
-        if self.crash == Crash::Power { Survives::Power } else { Survives::Process }
+        if self.crash == Crash::Power {
+            Survives::Power
+        } else {
+            Survives::Process
+        }
     }
 }
 

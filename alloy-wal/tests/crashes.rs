@@ -47,7 +47,11 @@ fn many_crashes_in_a_row_keep_every_promise() {
                 run.storage.crash_at(call);
             }
             (0..steps).for_each(|_| drop(run.step()));
-            let crash = if run.random.below(2) == 0 { Crash::Process } else { Crash::Power };
+            let crash = if run.random.below(2) == 0 {
+                Crash::Process
+            } else {
+                Crash::Power
+            };
             run.crash_and_check(crash);
         }
     }

@@ -23,11 +23,19 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
 
 /// Returns the ways to read a segment: each storage, and `Options::map`.
 fn readings() -> impl Iterator<Item = (Backend, bool)> {
-    Backend::all().iter().map(|&backend| (backend, false)).chain([(Backend::Plain, true)])
+    Backend::all()
+        .iter()
+        .map(|&backend| (backend, false))
+        .chain([(Backend::Plain, true)])
 }
 
 fn options() -> Options {
-    Options { segment_bytes: 4 << 20, cache_bytes: 0, max_staged_bytes: 64 << 20, ..Options::default() }
+    Options {
+        segment_bytes: 4 << 20,
+        cache_bytes: 0,
+        max_staged_bytes: 64 << 20,
+        ..Options::default()
+    }
 }
 
 /// Creates a log of `count` records, synced and closed, in a folder that every storage can open.
@@ -48,7 +56,10 @@ fn find(directory: &Path, position: Position) -> (PathBuf, u64) {
     let wanted = payload(position);
     for path in segments(directory) {
         let content = fs::read(&path).expect("readable");
-        if let Some(at) = content.windows(wanted.len()).position(|window| window == wanted) {
+        if let Some(at) = content
+            .windows(wanted.len())
+            .position(|window| window == wanted)
+        {
             return (path, at as u64);
         }
     }
@@ -56,7 +67,11 @@ fn find(directory: &Path, position: Position) -> (PathBuf, u64) {
 }
 
 fn flip(path: &Path, offset: u64) {
-    let file = OpenOptions::new().read(true).write(true).open(path).expect("opens");
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open(path)
+        .expect("opens");
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).expect("readable");
     file.write_all_at(&[byte[0] ^ 4], offset).expect("writable");
@@ -76,7 +91,13 @@ fn check(log: &Log, count: u64, lost: std::ops::Range<Position>) {
             Item::Gap(gap) => gaps.push(gap),
         }
     }
-    assert_eq!(gaps, [Gap { positions: lost.clone(), reason: GapReason::Damaged }]);
+    assert_eq!(
+        gaps,
+        [Gap {
+            positions: lost.clone(),
+            reason: GapReason::Damaged
+        }]
+    );
     assert_eq!(records, count - (lost.end - lost.start));
 }
 
@@ -90,8 +111,14 @@ fn one_flipped_bit_among_8192_records_costs_exactly_one_record() {
             let (path, offset) = find(directory.path(), 4000);
             let hit = offset.checked_add_signed(at).expect("inside of the file");
             flip(&path, hit);
-            let log = backend.open(directory.path(), Options { map, ..options() }).expect("opens");
-            assert_eq!(log.recovery().damaged, [], "no need to look at it when opening");
+            let log = backend
+                .open(directory.path(), Options { map, ..options() })
+                .expect("opens");
+            assert_eq!(
+                log.recovery().damaged,
+                [],
+                "no need to look at it when opening"
+            );
             check(&log, 8192, 4000..4001);
             assert_eq!(log.stats().damaged_records, 1);
             drop(log);
@@ -105,7 +132,8 @@ fn a_frame_whose_header_is_all_ones_costs_exactly_one_record() {
     let directory = filled(8192, &options());
     let (path, offset) = find(directory.path(), 4000);
     let file = OpenOptions::new().write(true).open(&path).expect("opens");
-    file.write_all_at(&[0xff; 16], offset - 16).expect("writable");
+    file.write_all_at(&[0xff; 16], offset - 16)
+        .expect("writable");
     let log = Log::open(directory.path(), options()).expect("opens");
     check(&log, 8192, 4000..4001);
 }
@@ -114,9 +142,18 @@ fn a_frame_whose_header_is_all_ones_costs_exactly_one_record() {
 fn a_last_file_that_was_cut_short_costs_the_records_that_are_cut_off() {
     let directory = filled(8192, &options());
     let (path, offset) = find(directory.path(), 8190);
-    OpenOptions::new().write(true).open(&path).expect("opens").set_len(offset + 4).expect("shortened");
+    OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .expect("opens")
+        .set_len(offset + 4)
+        .expect("shortened");
     let log = Log::open(directory.path(), options()).expect("opens");
-    assert_eq!(log.watermarks().staged, 8192, "they were durable, and their positions are not given again");
+    assert_eq!(
+        log.watermarks().staged,
+        8192,
+        "they were durable, and their positions are not given again"
+    );
     append(&log, 1).expect("room");
     log.sync().expect("the disk works");
     check(&log, 8193, 8190..8192);
@@ -133,7 +170,11 @@ fn a_zeroed_block_costs_the_records_in_it() {
         *end += (16 + payload(position).len() as u64).next_multiple_of(8);
         Some((position, here))
     });
-    let last = after.take_while(|(_, at)| *at < offset + 4096 + 16).last().expect("one at least").0;
+    let last = after
+        .take_while(|(_, at)| *at < offset + 4096 + 16)
+        .last()
+        .expect("one at least")
+        .0;
     let log = Log::open(directory.path(), options()).expect("opens");
     check(&log, 8192, 4000..last + 1);
 }
@@ -172,7 +213,13 @@ fn a_segment_without_a_readable_header_is_a_gap_and_kept_aside() {
     let log = Log::open(directory.path(), small_options()).expect("opens");
     assert_eq!(log.recovery().unreadable_segments.len(), 1);
     let items = read_all(&log, 0).expect("readable");
-    assert_eq!(items.iter().filter(|item| matches!(item, Item::Gap(_))).count(), 1);
+    assert_eq!(
+        items
+            .iter()
+            .filter(|item| matches!(item, Item::Gap(_)))
+            .count(),
+        1
+    );
     drop(log);
     let log = Log::open(directory.path(), small_options()).expect("opens");
     assert_eq!(log.recovery().unreadable_segments.len(), 0, "told once");
@@ -215,11 +262,30 @@ fn rot_of_acknowledged_records_at_the_end_is_told_from_a_torn_write() {
 fn a_file_shortened_while_the_log_is_open_is_a_gap_and_no_signal() {
     for (backend, map) in readings() {
         let directory = filled(320, &small_options());
-        let log = backend.open(directory.path(), Options { map, ..small_options() }).expect("opens");
+        let log = backend
+            .open(
+                directory.path(),
+                Options {
+                    map,
+                    ..small_options()
+                },
+            )
+            .expect("opens");
         let path = segments(directory.path())[1].clone();
-        OpenOptions::new().write(true).open(path).expect("opens").set_len(4096).expect("shortened");
+        OpenOptions::new()
+            .write(true)
+            .open(path)
+            .expect("opens")
+            .set_len(4096)
+            .expect("shortened");
         let items = read_all(&log, 0).expect("readable");
-        assert_eq!(items.iter().filter(|item| matches!(item, Item::Gap(_))).count(), 1);
+        assert_eq!(
+            items
+                .iter()
+                .filter(|item| matches!(item, Item::Gap(_)))
+                .count(),
+            1
+        );
     }
 }
 
@@ -227,7 +293,9 @@ fn a_file_shortened_while_the_log_is_open_is_a_gap_and_no_signal() {
 fn a_file_removed_while_the_log_is_open_stays_readable() {
     let directory = filled(320, &small_options());
     let log = Log::open(directory.path(), small_options()).expect("opens");
-    segments(directory.path()).iter().for_each(|path| fs::remove_file(path).expect("removable"));
+    segments(directory.path())
+        .iter()
+        .for_each(|path| fs::remove_file(path).expect("removable"));
     let items = read_all(&log, 0).expect("readable");
     assert!(items.len() == 320 && items.iter().all(|item| matches!(item, Item::Record(_))));
     append(&log, 1).expect("room");
@@ -259,12 +327,15 @@ fn records_outlive_their_segment() {
     let items = read_all(&log, 0).expect("readable");
     let keeper = log.consumer("keeper", Start::Oldest).expect("known");
     for start in (0..320).step_by(64) {
-        log.acknowledge(keeper, start..start + 64).expect("in the window");
+        log.acknowledge(keeper, start..start + 64)
+            .expect("in the window");
     }
     log.release(0).expect("the disk works");
     assert!(log.watermarks().released > 0);
     for item in &items {
-        let Item::Record(record) = item else { panic!("{item:?}") };
+        let Item::Record(record) = item else {
+            panic!("{item:?}")
+        };
         assert_genuine(record);
     }
 }

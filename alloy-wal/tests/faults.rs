@@ -60,7 +60,8 @@ fn a_failed_sync_is_survived_by_writing_the_records_elsewhere() {
     append(&*log, 10).expect("room");
     log.sync().expect("the disk works");
     append(&*log, 10).expect("room");
-    run.storage.fail_operation(Operation::Sync, ErrorKind::Other, 1);
+    run.storage
+        .fail_operation(Operation::Sync, ErrorKind::Other, 1);
     let watermarks = log.sync().expect("survived");
     assert_eq!(watermarks.durable, 20);
     assert_eq!(log.stats().storage_failures, 1);
@@ -83,7 +84,8 @@ fn a_failed_write_is_survived_by_writing_elsewhere() {
     append(&*log, 10).expect("room");
     log.write().expect("the disk works");
     append(&*log, 10).expect("room");
-    run.storage.fail_operation(Operation::Write, ErrorKind::Other, 1);
+    run.storage
+        .fail_operation(Operation::Write, ErrorKind::Other, 1);
     assert_eq!(log.write().expect("survived").written, 20);
     assert_records(&read_all(&*log, 0).expect("readable"), 0..20);
 }
@@ -124,7 +126,12 @@ fn without_space_for_a_spare_the_log_goes_on_until_it_needs_a_segment() {
     }
     run.storage.set_capacity(None);
     log.prepare().expect("there is space again");
-    assert!(run.storage.files().iter().any(|(name, _)| name.starts_with("spare-")));
+    assert!(
+        run.storage
+            .files()
+            .iter()
+            .any(|(name, _)| name.starts_with("spare-"))
+    );
 }
 
 #[test]
@@ -152,10 +159,19 @@ fn a_disk_that_stays_full_during_a_failed_sync_fails_nothing_for_good() {
     append(&*log, 10).expect("room");
     log.write().expect("the disk works");
     run.storage.set_capacity(Some(0));
-    run.storage.fail_operation(Operation::Sync, ErrorKind::StorageFull, 1);
-    assert!(log.sync().expect_err("no space to write elsewhere").is_full());
+    run.storage
+        .fail_operation(Operation::Sync, ErrorKind::StorageFull, 1);
+    assert!(
+        log.sync()
+            .expect_err("no space to write elsewhere")
+            .is_full()
+    );
     assert_eq!(log.watermarks().durable, 0);
-    assert!(log.sync().expect_err("the file that failed is not synced again").is_full());
+    assert!(
+        log.sync()
+            .expect_err("the file that failed is not synced again")
+            .is_full()
+    );
     run.storage.set_capacity(None);
     assert_eq!(log.sync().expect("there is space again").durable, 10);
     run.promises.appended = 10;
@@ -172,14 +188,18 @@ fn a_failed_save_of_cursors_is_repeated_in_a_new_file() {
     append(&*log, 10).expect("room");
     log.sync().expect("the disk works");
     log.acknowledge(consumer, 0..10).expect("written");
-    run.storage.fail_operation(Operation::Sync, ErrorKind::Other, 1);
+    run.storage
+        .fail_operation(Operation::Sync, ErrorKind::Other, 1);
     log.save_cursors().expect_err("the sync failed");
     assert_eq!(log.cursor(consumer).expect("known").saved, 0);
     log.save_cursors().expect("the disk works");
     assert_eq!(log.cursor(consumer).expect("known").saved, 10);
     let storage = run.storage.restart(Crash::Power);
-    let log = alloy_wal::Log::open_on(std::sync::Arc::new(storage), run.options.clone()).expect("opens");
-    let consumer = log.consumer("consumer", alloy_wal::Start::Oldest).expect("known");
+    let log =
+        alloy_wal::Log::open_on(std::sync::Arc::new(storage), run.options.clone()).expect("opens");
+    let consumer = log
+        .consumer("consumer", alloy_wal::Start::Oldest)
+        .expect("known");
     assert_eq!(log.cursor(consumer).expect("known").acknowledged, 10);
 }
 
@@ -199,12 +219,19 @@ fn a_note_counts_after_a_kill_and_never_for_positions_that_are_given_again() {
         run.log = None;
         run
     };
-    let stands = |run: &Run| run.log().cursor(run.consumer.expect("a consumer")).expect("known");
+    let stands = |run: &Run| {
+        run.log()
+            .cursor(run.consumer.expect("a consumer"))
+            .expect("known")
+    };
 
     let mut killed = noted(1);
     killed.storage = killed.storage.restart(Crash::Process);
     assert!(killed.open());
-    assert_eq!((stands(&killed).acknowledged, stands(&killed).ahead), (15, 3));
+    assert_eq!(
+        (stands(&killed).acknowledged, stands(&killed).ahead),
+        (15, 3)
+    );
 
     // Power fails, and of the unsynced data the device keeps only the notes.
     let mut lost = (0..100)
@@ -224,7 +251,11 @@ fn a_note_counts_after_a_kill_and_never_for_positions_that_are_given_again() {
         lost.log = None;
         lost.storage = lost.storage.restart(crash);
         assert!(lost.open());
-        assert_eq!((stands(&lost).acknowledged, stands(&lost).lag_records), (10, 10), "other records now");
+        assert_eq!(
+            (stands(&lost).acknowledged, stands(&lost).lag_records),
+            (10, 10),
+            "other records now"
+        );
     }
 }
 
@@ -238,7 +269,8 @@ fn a_consumer_made_again_does_not_begin_where_its_namesake_stood() {
     log.acknowledge(consumer, 0..10).expect("written");
     log.note_cursors().expect("the disk works");
     log.remove_consumer(consumer).expect("the disk works");
-    log.consumer("consumer", alloy_wal::Start::Oldest).expect("made again");
+    log.consumer("consumer", alloy_wal::Start::Oldest)
+        .expect("made again");
     drop(log);
     run.log = None;
     run.storage = run.storage.restart(Crash::Process);
@@ -250,7 +282,12 @@ fn a_consumer_made_again_does_not_begin_where_its_namesake_stood() {
 #[test]
 fn a_bad_sector_is_an_error_until_the_caller_gives_it_up_and_then_costs_its_records() {
     let storage = FaultyStorage::new(1);
-    let options = Options { segment_bytes: 256 << 10, max_bytes: 4 << 20, cache_bytes: 0, ..small_options() };
+    let options = Options {
+        segment_bytes: 256 << 10,
+        max_bytes: 4 << 20,
+        cache_bytes: 0,
+        ..small_options()
+    };
     let log = Log::open_on(Arc::new(storage.clone()), options).expect("opens");
     for _ in 0..20 {
         append(&log, 50).expect("room");
@@ -261,11 +298,28 @@ fn a_bad_sector_is_an_error_until_the_caller_gives_it_up_and_then_costs_its_reco
     for _ in 0..5 {
         assert!(read_all(&log, 0).is_err(), "it may be an outage");
     }
-    let items = log.read_over_unreadable(0, Read { items: usize::MAX, bytes: usize::MAX }).expect("given up");
-    let lost: Vec<_> = items.iter().filter(|item| matches!(item, Item::Gap(_))).collect();
-    let [Item::Gap(gap)] = lost[..] else { panic!("{lost:?}") };
+    let items = log
+        .read_over_unreadable(
+            0,
+            Read {
+                items: usize::MAX,
+                bytes: usize::MAX,
+            },
+        )
+        .expect("given up");
+    let lost: Vec<_> = items
+        .iter()
+        .filter(|item| matches!(item, Item::Gap(_)))
+        .collect();
+    let [Item::Gap(gap)] = lost[..] else {
+        panic!("{lost:?}")
+    };
     let block = storage.content(name).expect("there")[40_960..45_056].to_vec();
-    let inside = |position: &u64| block.windows(8).any(|bytes| bytes == &payload(*position)[..8]);
+    let inside = |position: &u64| {
+        block
+            .windows(8)
+            .any(|bytes| bytes == &payload(*position)[..8])
+    };
     assert!(
         gap.positions.clone().count() >= (0..1000).filter(inside).count()
             && gap.positions.end - gap.positions.start < 200
@@ -284,8 +338,10 @@ fn a_storage_that_fails_at_once_is_an_error_and_no_panic() {
         let storage = FaultyStorage::new(0);
         storage.fail_operation(Operation::Create, ErrorKind::PermissionDenied, 1);
         storage.crash_at(call);
-        let opened =
-            alloy_wal::Log::open_on(std::sync::Arc::new(storage), alloy_wal::conformance::small_options());
+        let opened = alloy_wal::Log::open_on(
+            std::sync::Arc::new(storage),
+            alloy_wal::conformance::small_options(),
+        );
         assert!(matches!(opened, Err(Error::Io { .. })));
     }
 }

@@ -61,13 +61,23 @@ fn version_1_is_read() {
     let items = read_all(&log, 0).expect("readable");
     assert_eq!(items.len(), 40);
     for (position, item) in (0..).zip(items) {
-        let Item::Record(record) = item else { panic!("{item:?}") };
+        let Item::Record(record) = item else {
+            panic!("{item:?}")
+        };
         assert_eq!(record.position, position);
         assert_eq!(record.payload, payload(position));
-        let stamp_ms = if (30..33).contains(&position) { 1030 } else { 1000 + position };
+        let stamp_ms = if (30..33).contains(&position) {
+            1030
+        } else {
+            1000 + position
+        };
         assert_eq!(record.stamp_ms, stamp_ms);
     }
-    let names: Vec<String> = log.consumers().into_iter().map(|consumer| consumer.name).collect();
+    let names: Vec<String> = log
+        .consumers()
+        .into_iter()
+        .map(|consumer| consumer.name)
+        .collect();
     assert_eq!(names, ["first", "second"]);
     let first = log.consumer("first", Start::Newest).expect("known");
     let cursor = log.cursor(first).expect("known");
@@ -88,23 +98,47 @@ fn version_1_is_written_on() {
 }
 
 /// Opens a log that release 0.1.0 has written, with the options that it had, and checks every record.
-fn check_released(name: &str, positions: Range<Position>, acknowledged: Position) -> (TempDir, Log) {
-    let directory = copy_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/0.1.0").join(name));
+fn check_released(
+    name: &str,
+    positions: Range<Position>,
+    acknowledged: Position,
+) -> (TempDir, Log) {
+    let directory = copy_of(
+        &Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("fixtures/0.1.0")
+            .join(name),
+    );
     let log = Log::open(directory.path(), released_options()).expect("opens");
     let recovery = log.recovery();
     assert_eq!(recovery.positions, positions, "{name}");
-    assert!(recovery.damaged.is_empty() && !recovery.cursors_lost, "{name}: {recovery:?}");
+    assert!(
+        recovery.damaged.is_empty() && !recovery.cursors_lost,
+        "{name}: {recovery:?}"
+    );
     assert_eq!(recovery.foreign_files, [""; 0], "{name}");
     let items = read_all(&log, positions.start).expect("readable");
-    assert_eq!(items.len() as u64, positions.end - positions.start, "{name}");
+    assert_eq!(
+        items.len() as u64,
+        positions.end - positions.start,
+        "{name}"
+    );
     for (position, item) in positions.clone().zip(items) {
-        let Item::Record(record) = item else { panic!("{name}: {item:?}") };
-        assert_eq!((record.position, &record.payload[..]), (position, &released_payload(position)[..]));
+        let Item::Record(record) = item else {
+            panic!("{name}: {item:?}")
+        };
+        assert_eq!(
+            (record.position, &record.payload[..]),
+            (position, &released_payload(position)[..])
+        );
         // A batch has the stamp of its first record, and at most three records.
         let delta_ms = 1_700_000_000_000 + position - record.stamp_ms;
         assert!(delta_ms < 3, "{name}: {record:?}");
     }
-    assert_eq!(log.consumers()[0].cursor.acknowledged, acknowledged, "{name}");
+    assert_eq!(
+        log.consumers()[0].cursor.acknowledged,
+        acknowledged,
+        "{name}"
+    );
     (directory, log)
 }
 
@@ -118,26 +152,38 @@ fn released_options() -> Options {
 }
 
 fn released_payload(position: Position) -> Vec<u8> {
-    format!("record {position} ").repeat(position as usize % 20 + 1).into_bytes()
+    format!("record {position} ")
+        .repeat(position as usize % 20 + 1)
+        .into_bytes()
 }
 
 #[test]
 fn logs_of_release_0_1_0_are_read_and_continued() {
     let (closed, log) = check_released("closed", 0..250, 250);
-    let cursors: Vec<_> =
-        log.consumers().into_iter().map(|consumer| (consumer.name, consumer.cursor)).collect();
+    let cursors: Vec<_> = log
+        .consumers()
+        .into_iter()
+        .map(|consumer| (consumer.name, consumer.cursor))
+        .collect();
     let progress = |index: usize| {
         let (name, cursor) = &cursors[index];
         (name.as_str(), cursor.acknowledged, cursor.ahead)
     };
-    assert_eq!([0, 1, 2].map(progress), [("done", 250, 0), ("behind", 100, 10), ("late", 250, 0)]);
+    assert_eq!(
+        [0, 1, 2].map(progress),
+        [("done", 250, 0), ("behind", 100, 10), ("late", 250, 0)]
+    );
     log.append(&[&released_payload(250)], 0).expect("room");
     log.close().expect("the disk works");
     let log = Log::open(closed.path(), released_options()).expect("opens");
     assert_eq!(read_all(&log, 0).expect("readable").len(), 251);
 
     let (_killed, log) = check_released("killed", 0..90, 70);
-    assert_eq!(log.consumers()[0].cursor.saved, 70, "a noted cursor is saved at the next start");
+    assert_eq!(
+        log.consumers()[0].cursor.saved,
+        70,
+        "a noted cursor is saved at the next start"
+    );
 
     let (_dropped, log) = check_released("dropped", 677..900, 677);
     assert_eq!(log.consumers()[0].cursor.dropped, 667);
@@ -154,8 +200,20 @@ fn a_newer_version_is_refused_and_left_as_it_is() {
         bytes[copy + 2044..copy + 2048].copy_from_slice(&crc.to_le_bytes());
     }
     fs::write(&path, &bytes).expect("writable");
-    let error = Log::open(directory.path(), small_options()).map(drop).expect_err("newer");
-    assert!(matches!(error, Error::NewerVersion { found: 3, supported: 2, .. }), "{error}");
+    let error = Log::open(directory.path(), small_options())
+        .map(drop)
+        .expect_err("newer");
+    assert!(
+        matches!(
+            error,
+            Error::NewerVersion {
+                found: 3,
+                supported: 2,
+                ..
+            }
+        ),
+        "{error}"
+    );
     assert_eq!(fs::read(&path).expect("readable"), bytes);
 }
 
@@ -164,12 +222,17 @@ fn a_newer_version_is_refused_and_left_as_it_is() {
 fn segments_that_version_1_must_refuse_have_version_2() {
     let directory = copy();
     let versions = || {
-        let names =
-            fs::read_dir(directory.path()).expect("readable").map(|entry| entry.expect("readable").path());
-        let mut segments: Vec<_> =
-            names.filter(|path| path.extension().is_some_and(|end| end == "wal")).collect();
+        let names = fs::read_dir(directory.path())
+            .expect("readable")
+            .map(|entry| entry.expect("readable").path());
+        let mut segments: Vec<_> = names
+            .filter(|path| path.extension().is_some_and(|end| end == "wal"))
+            .collect();
         segments.sort();
-        segments.iter().map(|path| fs::read(path).expect("readable")[8]).collect::<Vec<_>>()
+        segments
+            .iter()
+            .map(|path| fs::read(path).expect("readable")[8])
+            .collect::<Vec<_>>()
     };
     assert_eq!(versions(), [1, 1]);
     let log = Log::open(directory.path(), small_options()).expect("opens");

@@ -19,7 +19,10 @@ use backend::Backend;
 static ALONE: Mutex<()> = Mutex::new(());
 
 /// A mounted file system. It is unmounted on drop.
-struct Mounted(tempfile::TempDir, #[expect(dead_code)] MutexGuard<'static, ()>);
+struct Mounted(
+    tempfile::TempDir,
+    #[expect(dead_code)] MutexGuard<'static, ()>,
+);
 
 impl Mounted {
     fn new(bytes: u64) -> Mounted {
@@ -31,8 +34,11 @@ impl Mounted {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let options = format!("size={bytes}");
         let arguments = ["-t", name, "-o", &options, name];
-        let output =
-            Command::new("mount").args(arguments).arg(directory.path()).output().expect("there is mount");
+        let output = Command::new("mount")
+            .args(arguments)
+            .arg(directory.path())
+            .output()
+            .expect("there is mount");
         assert!(output.status.success(), "cannot mount a {name}: {output:?}");
         Mounted(directory, alone)
     }
@@ -47,7 +53,12 @@ impl Drop for Mounted {
 }
 
 fn options() -> Options {
-    Options { segment_bytes: 256 << 10, max_bytes: 64 << 20, spares: 0, ..Options::default() }
+    Options {
+        segment_bytes: 256 << 10,
+        max_bytes: 64 << 20,
+        spares: 0,
+        ..Options::default()
+    }
 }
 
 /// Asserts that all records from `released` to `written` are there and have the right content.
@@ -55,7 +66,9 @@ fn check(log: &Log, released: u64, written: u64) {
     let items = read_all(log, released).expect("readable");
     assert_eq!(items.len() as u64, written - released);
     for item in items {
-        let Item::Record(record) = item else { panic!("{item:?}") };
+        let Item::Record(record) = item else {
+            panic!("{item:?}")
+        };
         assert_eq!(record.payload, payload(record.position));
     }
 }
@@ -76,7 +89,11 @@ fn fill(log: &Log) -> u64 {
 
 /// Simulates another program that writes to the file system until it has no free byte.
 fn take_the_rest(path: &Path) {
-    let mut file = File::options().create(true).append(true).open(path).expect("a name needs no space");
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .expect("a name needs no space");
     while file.write_all(&[1; 4096]).is_ok() {}
 }
 
@@ -107,7 +124,9 @@ fn run(backend: Backend, directory: &Path) {
     take_the_rest(&directory.join("others"));
     let now = log.watermarks();
     drop(log);
-    let log = backend.open(directory, options()).expect("opening needs no space");
+    let log = backend
+        .open(directory, options())
+        .expect("opening needs no space");
     assert!(log.watermarks().written >= now.written);
     check(&log, log.watermarks().released, log.watermarks().written);
 
@@ -116,7 +135,8 @@ fn run(backend: Backend, directory: &Path) {
     let end = log.watermarks().written;
     while log.cursor(consumer).expect("known").acknowledged < end {
         let low = log.cursor(consumer).expect("known").acknowledged;
-        log.acknowledge(consumer, low..end.min(low + 50_000)).expect("in the window");
+        log.acknowledge(consumer, low..end.min(low + 50_000))
+            .expect("in the window");
     }
     log.note_cursors().expect("no space is needed");
     log.release(0).expect("no space is needed");
@@ -131,9 +151,14 @@ fn a_read_only_file_system_is_an_error_that_says_so() {
     let log = Log::open(mounted.0.path(), options()).expect("opens");
     append(&log, 10).expect("room");
     log.close().expect("the disk works");
-    let remounted = Command::new("mount").args(["-o", "remount,ro"]).arg(mounted.0.path()).status();
+    let remounted = Command::new("mount")
+        .args(["-o", "remount,ro"])
+        .arg(mounted.0.path())
+        .status();
     assert!(remounted.expect("there is mount").success());
-    let error = Log::open(mounted.0.path(), options()).map(drop).expect_err("read-only");
+    let error = Log::open(mounted.0.path(), options())
+        .map(drop)
+        .expect_err("read-only");
     assert!(
         error.to_string().contains("LOCK") && error.to_string().contains("Read-only file system"),
         "{error}"
@@ -158,13 +183,20 @@ fn a_full_file_system_refuses_without_a_signal_and_without_losing_anything() {
 fn a_segment_without_its_space_is_an_error_and_no_signal() {
     for &backend in Backend::all() {
         let mounted = Mounted::new(4 << 20);
-        let options = Options { spares: 1, ..options() };
+        let options = Options {
+            spares: 1,
+            ..options()
+        };
         let spare = File::create(mounted.0.path().join("spare-1")).expect("created");
-        spare.set_len(options.segment_bytes).expect("a hole needs no space");
+        spare
+            .set_len(options.segment_bytes)
+            .expect("a hole needs no space");
         let log = backend.open(mounted.0.path(), options).expect("opens");
         let others = mounted.0.path().join("others");
         take_the_rest(&others);
-        let error = log.append_written(&[&[7; 50_000]], 0).expect_err("no page has space");
+        let error = log
+            .append_written(&[&[7; 50_000]], 0)
+            .expect_err("no page has space");
         assert!(error.is_full(), "{backend:?}: {error}");
         std::fs::remove_file(others).expect("removable");
         append(&log, 100).expect("room");
@@ -176,7 +208,12 @@ fn a_segment_without_its_space_is_an_error_and_no_signal() {
 #[ignore = "needs root, to mount a file system"]
 fn mapping_is_refused_on_a_file_system_that_promises_no_space() {
     let mounted = Mounted::of_type("ramfs", 4 << 20);
-    let error = MappedStorage::open(mounted.0.path()).map(drop).expect_err("ramfs reserves nothing");
-    assert!(matches!(error, Error::CannotMap { .. }) && error.to_string().contains("ext4"), "{error}");
+    let error = MappedStorage::open(mounted.0.path())
+        .map(drop)
+        .expect_err("ramfs reserves nothing");
+    assert!(
+        matches!(error, Error::CannotMap { .. }) && error.to_string().contains("ext4"),
+        "{error}"
+    );
     Log::open(mounted.0.path(), options()).expect("the other storage works");
 }

@@ -13,9 +13,13 @@ mod wal_operations;
 mod wal_segment;
 
 fn replay(target: &str, check: fn(&[u8])) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(target);
-    let seeds: Vec<_> =
-        fs::read_dir(folder).expect("seeds").map(|entry| entry.expect("readable").path()).collect();
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../fuzz/seeds")
+        .join(target);
+    let seeds: Vec<_> = fs::read_dir(folder)
+        .expect("seeds")
+        .map(|entry| entry.expect("readable").path())
+        .collect();
     assert!(!seeds.is_empty());
     for seed in seeds {
         println!("{}", seed.display());

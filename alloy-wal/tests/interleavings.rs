@@ -19,7 +19,9 @@ use shuttle::thread;
 /// Runs the test under as many schedules as the environment variable asks for: half of them are
 /// random, the other half have few switches between threads.
 fn check(test: fn()) {
-    let wanted = std::env::var("ALLOY_WAL_INTERLEAVINGS").ok().and_then(|text| text.parse().ok());
+    let wanted = std::env::var("ALLOY_WAL_INTERLEAVINGS")
+        .ok()
+        .and_then(|text| text.parse().ok());
     let schedules = wanted.unwrap_or(2000);
     shuttle::check_random(test, schedules / 2);
     shuttle::check_pct(test, schedules / 2, 3);
@@ -53,7 +55,9 @@ fn commit(log: &Arc<Log>, threads: u64) -> Vec<thread::JoinHandle<()>> {
 fn every_commit_has_its_records_on_the_device() {
     check(|| {
         let (_, log) = open();
-        commit(&log, 3).into_iter().for_each(|writer| writer.join().expect("no panic"));
+        commit(&log, 3)
+            .into_iter()
+            .for_each(|writer| writer.join().expect("no panic"));
         assert_eq!(log.watermarks().written, 12);
         assert_eq!(read_all(&*log, 0).expect("readable").len(), 12);
     });
@@ -65,7 +69,9 @@ fn a_failed_sync_or_write_is_survived_by_all() {
         for operation in [Operation::Sync, Operation::Write] {
             let (storage, log) = open();
             storage.fail_operation(operation, ErrorKind::Other, 1);
-            commit(&log, 3).into_iter().for_each(|writer| writer.join().expect("no panic"));
+            commit(&log, 3)
+                .into_iter()
+                .for_each(|writer| writer.join().expect("no panic"));
             assert_eq!(log.sync().expect("the disk works").durable, 12);
             assert_eq!(read_all(&*log, 0).expect("readable").len(), 12);
         }
@@ -86,7 +92,9 @@ fn when_the_log_fails_everybody_is_told() {
                 })
             })
             .collect();
-        syncing.into_iter().for_each(|thread| thread.join().expect("no panic"));
+        syncing
+            .into_iter()
+            .for_each(|thread| thread.join().expect("no panic"));
     });
 }
 
@@ -102,7 +110,9 @@ fn committing_goes_on_while_the_house_is_kept() {
             log.release(0).expect("the disk works");
             log.prepare().expect("the disk works");
         }
-        writers.into_iter().for_each(|writer| writer.join().expect("no panic"));
+        writers
+            .into_iter()
+            .for_each(|writer| writer.join().expect("no panic"));
     });
 }
 
@@ -119,13 +129,19 @@ fn a_reader_sees_all_that_is_written_and_nothing_else() {
             let end = items.last().map_or(next, alloy_wal::Item::next);
             assert!(end >= written, "{written} were written, {end} are read");
             assert!(end <= log.watermarks().written && items.len() as u64 == end - next);
-            assert!(items.iter().all(|item| matches!(item, alloy_wal::Item::Record(_))));
+            assert!(
+                items
+                    .iter()
+                    .all(|item| matches!(item, alloy_wal::Item::Record(_)))
+            );
             log.acknowledge(consumer, next..end).expect("written");
             log.note_cursors().expect("the disk works");
             next = end;
             thread::yield_now();
         }
-        writers.into_iter().for_each(|writer| writer.join().expect("no panic"));
+        writers
+            .into_iter()
+            .for_each(|writer| writer.join().expect("no panic"));
         assert_eq!(log.cursor(consumer).expect("known").acknowledged, 8);
     });
 }
@@ -147,8 +163,10 @@ fn a_batch_is_in_the_log_exactly_if_its_caller_is_told_so() {
                 },
             })
         });
-        let accepted: Vec<_> =
-            writers.into_iter().filter_map(|writer| writer.join().expect("no panic")).collect();
+        let accepted: Vec<_> = writers
+            .into_iter()
+            .filter_map(|writer| writer.join().expect("no panic"))
+            .collect();
         storage.heal();
         log.write().expect("the disk works");
         let items = read_all(&*log, 0).expect("readable");
@@ -172,8 +190,14 @@ fn a_wait_for_the_consumers_ends_with_the_last_acknowledgement() {
             thread::spawn(move || log.acknowledge(consumer, 0..1).expect("written"))
         });
         shuttle::future::block_on(log.drained()).expect("open");
-        assert!(log.consumers().iter().all(|consumer| consumer.cursor.acknowledged == 1));
-        readers.into_iter().for_each(|reader| reader.join().expect("no panic"));
+        assert!(
+            log.consumers()
+                .iter()
+                .all(|consumer| consumer.cursor.acknowledged == 1)
+        );
+        readers
+            .into_iter()
+            .for_each(|reader| reader.join().expect("no panic"));
     });
 }
 

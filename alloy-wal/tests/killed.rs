@@ -42,17 +42,27 @@ impl Level {
 }
 
 fn options() -> Options {
-    Options { policy: Policy::DropOldest, max_bytes: 2 << 20, ..small_options() }
+    Options {
+        policy: Policy::DropOldest,
+        max_bytes: 2 << 20,
+        ..small_options()
+    }
 }
 
 #[test]
 fn a_killed_process_keeps_what_it_wrote_when_it_never_syncs() {
-    kill_at_random("a_killed_process_keeps_what_it_wrote_when_it_never_syncs", Level::None);
+    kill_at_random(
+        "a_killed_process_keeps_what_it_wrote_when_it_never_syncs",
+        Level::None,
+    );
 }
 
 #[test]
 fn a_killed_process_keeps_what_it_wrote_when_it_syncs_now_and_then() {
-    kill_at_random("a_killed_process_keeps_what_it_wrote_when_it_syncs_now_and_then", Level::Interval);
+    kill_at_random(
+        "a_killed_process_keeps_what_it_wrote_when_it_syncs_now_and_then",
+        Level::Interval,
+    );
 }
 
 #[test]
@@ -63,9 +73,19 @@ fn a_killed_process_keeps_what_it_committed() {
 fn kill_at_random(test: &str, level: Level) {
     if let Some(directory) = std::env::var_os(DIRECTORY) {
         let is_mapped = std::env::var(BACKEND).is_ok_and(|name| name == "Mapped");
-        return child(if is_mapped { Backend::Mapped } else { Backend::Plain }, directory.as_ref(), level);
+        return child(
+            if is_mapped {
+                Backend::Mapped
+            } else {
+                Backend::Plain
+            },
+            directory.as_ref(),
+            level,
+        );
     }
-    Backend::all().iter().for_each(|&backend| kill_children(test, backend));
+    Backend::all()
+        .iter()
+        .for_each(|&backend| kill_children(test, backend));
 }
 
 fn kill_children(test: &str, backend: Backend) {
@@ -74,7 +94,10 @@ fn kill_children(test: &str, backend: Backend) {
     // locked.
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = backend.folder();
-    let rounds = std::env::var(KILLS).ok().and_then(|text| text.parse().ok()).unwrap_or(ROUNDS);
+    let rounds = std::env::var(KILLS)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(ROUNDS);
     for round in 0..rounds {
         let mut child = Command::new(std::env::current_exe().expect("this test"))
             .args([test, "--exact", "--nocapture", "-q"])
@@ -106,9 +129,13 @@ fn child(backend: Backend, directory: &std::path::Path, level: Level) {
         let now = level.reach(&log, step).expect("the disk works");
         println!("written {}", now.written);
         let low = log.cursor(consumer).expect("known").acknowledged;
-        log.acknowledge(consumer, low..(low + step % 5).min(now.written)).expect("in the window");
+        log.acknowledge(consumer, low..(low + step % 5).min(now.written))
+            .expect("in the window");
         log.note_cursors().expect("the disk works");
-        println!("noted {}", log.cursor(consumer).expect("known").acknowledged);
+        println!(
+            "noted {}",
+            log.cursor(consumer).expect("known").acknowledged
+        );
         if step % 16 == 0 {
             log.save_cursors().expect("the disk works");
             println!("saved {}", log.cursor(consumer).expect("known").saved);
@@ -122,18 +149,32 @@ fn check(backend: Backend, directory: &std::path::Path, lines: &str, round: u64)
     // The last line may be incomplete.
     let complete = lines.rsplit_once('\n').map_or("", |(complete, _)| complete);
     let last = |word: &str| {
-        let numbers = complete.lines().filter_map(|line| line.strip_prefix(word)?.trim().parse::<u64>().ok());
+        let numbers = complete
+            .lines()
+            .filter_map(|line| line.strip_prefix(word)?.trim().parse::<u64>().ok());
         numbers.max().unwrap_or(0)
     };
     let (written, noted, saved) = (last("written"), last("noted"), last("saved"));
-    assert!(written > 0, "round {round}: the child came to nothing: {lines}");
+    assert!(
+        written > 0,
+        "round {round}: the child came to nothing: {lines}"
+    );
     let log = backend.open(directory, options()).expect("opens");
     let now = log.watermarks();
-    assert!(now.durable >= written, "round {round}: {now:?} but {written} was written");
+    assert!(
+        now.durable >= written,
+        "round {round}: {now:?} but {written} was written"
+    );
     let items = read_all(&log, now.released).expect("readable");
-    assert_eq!(items.len() as u64, now.written - now.released, "round {round}");
+    assert_eq!(
+        items.len() as u64,
+        now.written - now.released,
+        "round {round}"
+    );
     for item in items {
-        let Item::Record(record) = item else { panic!("round {round}: {item:?}") };
+        let Item::Record(record) = item else {
+            panic!("round {round}: {item:?}")
+        };
         assert_eq!(record.payload, payload(record.position), "round {round}");
     }
     let consumer = log.consumer("c", Start::Newest).expect("known");

@@ -9,14 +9,20 @@ use alloy_wal::{Error, FaultyStorage, GapReason, Item, Log, Options, Policy, Sta
 
 fn bytes_in(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).expect("readable");
-    entries.map(|entry| entry.expect("readable").metadata().expect("there").len()).sum()
+    entries
+        .map(|entry| entry.expect("readable").metadata().expect("there").len())
+        .sum()
 }
 
 #[test]
 fn the_directory_never_grows_beyond_max_bytes() {
     for policy in [Policy::Refuse, Policy::DropOldest] {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = Options { policy, spares: 2, ..small_options() };
+        let options = Options {
+            policy,
+            spares: 2,
+            ..small_options()
+        };
         let log = Log::open(directory.path(), options.clone()).expect("opens");
         log.consumer("slow", Start::Oldest).expect("created");
         let mut refused = 0;
@@ -29,11 +35,21 @@ fn the_directory_never_grows_beyond_max_bytes() {
             let used = bytes_in(directory.path());
             log.note_cursors().expect("the disk works");
             let used = used.max(bytes_in(directory.path()));
-            assert!(used <= options.max_bytes, "{policy:?}: {used} bytes in round {round}");
-            assert_eq!(log.stats().disk_bytes, used, "{policy:?}: as told, in round {round}");
+            assert!(
+                used <= options.max_bytes,
+                "{policy:?}: {used} bytes in round {round}"
+            );
+            assert_eq!(
+                log.stats().disk_bytes,
+                used,
+                "{policy:?}: as told, in round {round}"
+            );
         }
         assert_eq!(refused > 0, policy == Policy::Refuse);
-        assert_eq!(log.stats().dropped_records > 0, policy == Policy::DropOldest);
+        assert_eq!(
+            log.stats().dropped_records > 0,
+            policy == Policy::DropOldest
+        );
     }
 }
 
@@ -44,7 +60,9 @@ fn the_limit_of_an_open_log_can_change() {
     let log = Log::open(directory.path(), options.clone()).expect("opens");
     log.consumer("slow", Start::Oldest).expect("created");
     let fill = || {
-        (0..400).map_while(|_| append(&log, 5).and_then(|_| log.write()).ok()).count();
+        (0..400)
+            .map_while(|_| append(&log, 5).and_then(|_| log.write()).ok())
+            .count();
         bytes_in(directory.path())
     };
     let full = fill();
@@ -52,26 +70,34 @@ fn the_limit_of_an_open_log_can_change() {
 
     log.set_max_bytes(2 * options.max_bytes).expect("enough");
     let larger = fill();
-    assert!(larger > options.max_bytes && larger <= 2 * options.max_bytes, "{full}, then {larger} bytes");
+    assert!(
+        larger > options.max_bytes && larger <= 2 * options.max_bytes,
+        "{full}, then {larger} bytes"
+    );
 
     log.set_max_bytes(options.max_bytes).expect("enough");
     let refused = append(&log, 100).expect_err("it is larger than that");
     assert!(refused.is_full(), "{refused}");
     assert_eq!(bytes_in(directory.path()), larger, "nothing is taken away");
-    log.set_max_bytes(options.segment_bytes).expect_err("less than a log needs");
+    log.set_max_bytes(options.segment_bytes)
+        .expect_err("less than a log needs");
 }
 
 #[test]
 fn freed_segments_are_used_again() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = Options { spares: 2, ..small_options() };
+    let options = Options {
+        spares: 2,
+        ..small_options()
+    };
     let log = Log::open(directory.path(), options.clone()).expect("opens");
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     let mut files = std::collections::BTreeSet::new();
     for _ in 0..40 {
         append(&log, 30).expect("room");
         let written = log.sync().expect("the disk works").written;
-        log.acknowledge(consumer, 0..written).expect("from the start");
+        log.acknowledge(consumer, 0..written)
+            .expect("from the start");
         log.release(0).expect("the disk works");
         let entries = std::fs::read_dir(directory.path()).expect("readable");
         files.extend(entries.map(|entry| entry.expect("readable").ino()));
@@ -88,7 +114,10 @@ fn freed_segments_are_used_again() {
 #[test]
 fn old_records_are_dropped_by_age_and_counted() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = Options { max_age_ms: Some(100), ..small_options() };
+    let options = Options {
+        max_age_ms: Some(100),
+        ..small_options()
+    };
     let log = Log::open(directory.path(), options).expect("opens");
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     append(&log, 100).expect("room"); // The stamps are 1,000 to 1,099.
@@ -122,31 +151,63 @@ fn staging_is_bounded() {
 #[test]
 fn a_record_larger_than_a_segment_is_refused_and_the_largest_fits() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = Options { max_record_bytes: 1 << 20, ..small_options() };
+    let options = Options {
+        max_record_bytes: 1 << 20,
+        ..small_options()
+    };
     let log = Log::open(directory.path(), options.clone()).expect("opens");
     let largest = options.segment_bytes as usize - 4096 - 24 - 16;
-    let error = log.append(&[&vec![1; largest + 1]], 0).expect_err("too large");
+    let error = log
+        .append(&[&vec![1; largest + 1]], 0)
+        .expect_err("too large");
     assert!(matches!(error, Error::TooLarge { .. }));
     for _ in 0..3 {
         log.append(&[&vec![1; largest]], 0).expect("fits");
     }
     log.sync().expect("the disk works");
     assert_eq!(log.stats().segments, 3);
-    let items = log.read(0, alloy_wal::Read { items: 9, bytes: usize::MAX }).expect("readable");
+    let items = log
+        .read(
+            0,
+            alloy_wal::Read {
+                items: 9,
+                bytes: usize::MAX,
+            },
+        )
+        .expect("readable");
     assert_eq!(items.len(), 3);
 }
 
 #[test]
 fn stamps_far_apart_are_kept_exactly() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let log = Log::open(directory.path(), Options { cache_bytes: 0, ..small_options() }).expect("opens");
-    let stamps = [1_700_000_000_000, 0, u64::MAX, 1_700_000_000_000, 1_800_000_000_000];
+    let log = Log::open(
+        directory.path(),
+        Options {
+            cache_bytes: 0,
+            ..small_options()
+        },
+    )
+    .expect("opens");
+    let stamps = [
+        1_700_000_000_000,
+        0,
+        u64::MAX,
+        1_700_000_000_000,
+        1_800_000_000_000,
+    ];
     for stamp in stamps {
         log.append(&[b"x"], stamp).expect("room");
     }
     log.sync().expect("the disk works");
     let items = read_all(&log, 0).expect("readable");
-    let read = items.iter().map(|item| if let Item::Record(record) = item { record.stamp_ms } else { 1 });
+    let read = items.iter().map(|item| {
+        if let Item::Record(record) = item {
+            record.stamp_ms
+        } else {
+            1
+        }
+    });
     assert_eq!(read.collect::<Vec<_>>(), stamps);
 }
 
@@ -167,7 +228,10 @@ fn cursors_tell_how_far_behind_a_consumer_is() {
     assert!(part.oldest_stamp_ms.is_some_and(|stamp| stamp <= 1040));
     log.acknowledge(consumer, 40..60).expect("written");
     let done = log.cursor(consumer).expect("known");
-    assert_eq!((done.lag_records, done.lag_bytes, done.oldest_stamp_ms), (0, 0, None));
+    assert_eq!(
+        (done.lag_records, done.lag_bytes, done.oldest_stamp_ms),
+        (0, 0, None)
+    );
     assert_eq!(log.consumers().len(), 1);
 }
 
@@ -182,8 +246,9 @@ fn a_thread_that_blocks_on_a_full_log_goes_on_when_there_is_room() {
             for position in 0..2000 {
                 let appended = log.append(&[&[1; 200]], 0);
                 full.fetch_or(appended.is_err(), std::sync::atomic::Ordering::Relaxed);
-                let appended =
-                    appended.or_else(|_| log.append_blocking(&[&[1; 200]], 0)).expect("waits for room");
+                let appended = appended
+                    .or_else(|_| log.append_blocking(&[&[1; 200]], 0))
+                    .expect("waits for room");
                 assert_eq!(appended, position..position + 1);
             }
             log.wait_durable(2000).expect("the disk works")
@@ -216,7 +281,10 @@ fn records_that_everybody_has_acknowledged_leave_the_memory() {
     log.sync().expect("the disk works");
     log.acknowledge(one, positions.clone()).expect("known");
     log.release(0).expect("the disk works");
-    assert!(log.stats().memory_bytes >= 1000, "the other one will read it");
+    assert!(
+        log.stats().memory_bytes >= 1000,
+        "the other one will read it"
+    );
     log.acknowledge(other, positions).expect("known");
     // What was in use a moment ago is kept for new records, until the second call.
     for _ in 0..3 {
@@ -228,7 +296,13 @@ fn records_that_everybody_has_acknowledged_leave_the_memory() {
 #[test]
 fn max_bytes_alone_is_enough() {
     let open = |max_bytes| {
-        Log::open_on(Arc::new(FaultyStorage::new(1)), Options { max_bytes, ..Options::default() })
+        Log::open_on(
+            Arc::new(FaultyStorage::new(1)),
+            Options {
+                max_bytes,
+                ..Options::default()
+            },
+        )
     };
     let segment_bytes = |max_bytes| open(max_bytes).expect("opens").options().segment_bytes;
     assert_eq!(segment_bytes(100 << 20), (100 << 17) - 8192);
@@ -240,7 +314,10 @@ fn max_bytes_alone_is_enough() {
         log.prepare().expect("the disk works");
         while log.append_written(&[&[7; 1000]], 0).is_ok() {}
         let stats = log.stats();
-        assert!(stats.disk_bytes <= max_bytes && stats.appended_bytes > max_bytes / 4, "{stats:?}");
+        assert!(
+            stats.disk_bytes <= max_bytes && stats.appended_bytes > max_bytes / 4,
+            "{stats:?}"
+        );
     }
 }
 
@@ -251,9 +328,19 @@ fn a_log_goes_on_under_a_limit_that_is_smaller_than_its_last_segment() {
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     log.append_written(&[&[7; 300_000]], 0).expect("room");
     log.close().expect("the disk works");
-    let log =
-        Log::open(directory.path(), Options { max_bytes: 200_000, ..Options::default() }).expect("opens");
-    assert!(log.append_written(&[b"next"], 0).expect_err("the record is needed").is_full());
+    let log = Log::open(
+        directory.path(),
+        Options {
+            max_bytes: 200_000,
+            ..Options::default()
+        },
+    )
+    .expect("opens");
+    assert!(
+        log.append_written(&[b"next"], 0)
+            .expect_err("the record is needed")
+            .is_full()
+    );
     log.acknowledge(consumer, 0..1).expect("written");
     assert_eq!(log.append_written(&[b"next"], 0).expect("room"), 1..2);
 }

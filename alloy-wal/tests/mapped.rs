@@ -13,7 +13,10 @@ use backend::Backend;
 
 /// Returns options with which all durable records are read from the files.
 fn options() -> Options {
-    Options { cache_bytes: 0, ..small_options() }
+    Options {
+        cache_bytes: 0,
+        ..small_options()
+    }
 }
 
 fn records(log: &Log) -> Vec<Record> {
@@ -21,7 +24,11 @@ fn records(log: &Log) -> Vec<Record> {
         Item::Record(record) => record,
         Item::Gap(gap) => panic!("{gap:?}"),
     };
-    read_all(log, log.watermarks().released).expect("readable").into_iter().map(record).collect()
+    read_all(log, log.watermarks().released)
+        .expect("readable")
+        .into_iter()
+        .map(record)
+        .collect()
 }
 
 fn first_segment(directory: &Path) -> PathBuf {
@@ -32,11 +39,15 @@ fn first_segment(directory: &Path) -> PathBuf {
 fn is_mapped(bytes: &[u8], directory: &Path) -> bool {
     let maps = fs::read_to_string("/proc/self/maps").expect("Linux has it");
     let directory = format!("{}/", directory.display());
-    maps.lines().filter(|line| line.contains(&directory)).any(|line| {
-        let mut bounds =
-            line.split(['-', ' ']).map(|hex| usize::from_str_radix(hex, 16).expect("an address"));
-        (bounds.next().expect("a start")..bounds.next().expect("an end")).contains(&bytes.as_ptr().addr())
-    })
+    maps.lines()
+        .filter(|line| line.contains(&directory))
+        .any(|line| {
+            let mut bounds = line
+                .split(['-', ' '])
+                .map(|hex| usize::from_str_radix(hex, 16).expect("an address"));
+            (bounds.next().expect("a start")..bounds.next().expect("an end"))
+                .contains(&bytes.as_ptr().addr())
+        })
 }
 
 #[test]
@@ -49,8 +60,15 @@ fn reading_copies_nothing_from_sealed_segments_or_from_the_active_one() {
         append(&log, 1).expect("room");
         log.write().expect("the disk works");
         assert!(log.stats().segments > 1);
-        let mapped = records(&log).iter().filter(|record| is_mapped(&record.payload, folder.path())).count();
-        assert_eq!(mapped, if backend == Backend::Mapped { 100 } else { 0 }, "only durable records");
+        let mapped = records(&log)
+            .iter()
+            .filter(|record| is_mapped(&record.payload, folder.path()))
+            .count();
+        assert_eq!(
+            mapped,
+            if backend == Backend::Mapped { 100 } else { 0 },
+            "only durable records"
+        );
     }
 }
 
@@ -58,7 +76,9 @@ fn reading_copies_nothing_from_sealed_segments_or_from_the_active_one() {
 fn each_storage_continues_the_log_of_the_other() {
     let folder = Backend::Mapped.folder();
     for round in 0..6 {
-        let log = Backend::all()[round % 2].open(folder.path(), options()).expect("opens");
+        let log = Backend::all()[round % 2]
+            .open(folder.path(), options())
+            .expect("opens");
         append(&log, 50).expect("room");
         log.write().expect("the disk works");
         log.prepare().expect("the disk works");
@@ -75,7 +95,9 @@ fn each_storage_continues_the_log_of_the_other() {
 fn a_record_keeps_its_bytes_when_its_log_or_a_later_one_frees_the_segment() {
     for next in [None, Some(Backend::Mapped), Some(Backend::Plain)] {
         let folder = Backend::Mapped.folder();
-        let mut log = Backend::Mapped.open(folder.path(), options()).expect("opens");
+        let mut log = Backend::Mapped
+            .open(folder.path(), options())
+            .expect("opens");
         append(&log, 100).expect("room");
         log.sync().expect("the disk works");
         let held = records(&log);
@@ -86,7 +108,8 @@ fn a_record_keeps_its_bytes_when_its_log_or_a_later_one_frees_the_segment() {
         let consumer = log.consumer("c", Start::Oldest).expect("created");
         for _ in 0..5 {
             append(&log, 50).expect("room");
-            log.acknowledge(consumer, 0..log.sync().expect("the disk works").durable).expect("written");
+            log.acknowledge(consumer, 0..log.sync().expect("the disk works").durable)
+                .expect("written");
             log.release(0).expect("the disk works");
         }
         assert!(log.watermarks().released > 100);
@@ -99,9 +122,14 @@ fn a_write_to_a_segment_that_another_program_has_shortened_is_kept() {
     // With 6,000 bytes, the next record would lie in the rest of the last page.
     for length in [4096, 6000] {
         let folder = Backend::Mapped.folder();
-        let log = Backend::Mapped.open(folder.path(), options()).expect("opens");
+        let log = Backend::Mapped
+            .open(folder.path(), options())
+            .expect("opens");
         log.append_written(&[&[1; 2000]], 0).expect("room");
-        let segment = File::options().write(true).open(first_segment(folder.path())).expect("opens");
+        let segment = File::options()
+            .write(true)
+            .open(first_segment(folder.path()))
+            .expect("opens");
         segment.set_len(length).expect("shortened");
         log.append_written(&[b"after"], 0).expect("no signal");
         log.sync().expect("the disk works");

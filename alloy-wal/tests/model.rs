@@ -57,13 +57,21 @@ fn answer(log: &dyn Wal, ids: &[ConsumerId], call: &Call) -> Answer {
         Call::Release => log.sync().and_then(|_| log.release(0)).map(drop),
         Call::Prepare => log.prepare(),
         Call::Read(from) => {
-            let lowest = ids.iter().map(|&id| log.cursor(id).expect("known").acknowledged).min();
+            let lowest = ids
+                .iter()
+                .map(|&id| log.cursor(id).expect("known").acknowledged)
+                .min();
             read_all(log, from.max(lowest.unwrap_or(0))).map(|read| items = read)
         }
     };
     let cursor = |&id: &ConsumerId| {
         let cursor = log.cursor(id).expect("known");
-        (cursor.acknowledged, cursor.saved, cursor.ahead, cursor.lag_records)
+        (
+            cursor.acknowledged,
+            cursor.saved,
+            cursor.ahead,
+            cursor.lag_records,
+        )
     };
     let now = log.watermarks();
     Answer {

@@ -21,7 +21,11 @@ fn a_directory_is_opened_by_one_log_at_a_time() {
     let log = open(directory.path()).expect("opens");
     let error = open(directory.path()).map(drop).expect_err("locked");
     assert!(matches!(error, Error::Locked { .. }));
-    assert!(error.to_string().contains(&directory.path().display().to_string()));
+    assert!(
+        error
+            .to_string()
+            .contains(&directory.path().display().to_string())
+    );
     drop(log);
     open(directory.path()).map(drop).expect("free again");
 }
@@ -44,17 +48,28 @@ fn what_a_log_makes_only_its_user_may_read_unless_it_is_told_otherwise() {
         append(&log, 1).expect("room");
         log.prepare().expect("the disk works");
         log.sync().expect("the disk works");
-        let files = fs::read_dir(&directory).expect("readable").map(|entry| entry.expect("readable").path());
-        let paths: Vec<_> = files.chain([directory.clone(), folder.path().join(name)]).collect();
+        let files = fs::read_dir(&directory)
+            .expect("readable")
+            .map(|entry| entry.expect("readable").path());
+        let paths: Vec<_> = files
+            .chain([directory.clone(), folder.path().join(name)])
+            .collect();
         assert!(paths.len() > 5, "{paths:?}");
-        paths.iter().map(|path| fs::metadata(path).expect("there").mode() & 0o777).collect::<BTreeSet<_>>()
+        paths
+            .iter()
+            .map(|path| fs::metadata(path).expect("there").mode() & 0o777)
+            .collect::<BTreeSet<_>>()
     };
-    assert_eq!(rights(Access::default(), "own"), BTreeSet::from([0o600, 0o700]));
+    assert_eq!(
+        rights(Access::default(), "own"),
+        BTreeSet::from([0o600, 0o700])
+    );
     // The umask of the user who runs this test is unknown; usually it is 022.
     let made = folder.path().join("made");
     fs::create_dir(&made).expect("writable");
     fs::write(made.join("file"), "").expect("writable");
-    let usual = [made.join("file"), made].map(|path| fs::metadata(path).expect("there").mode() & 0o777);
+    let usual =
+        [made.join("file"), made].map(|path| fs::metadata(path).expect("there").mode() & 0o777);
     assert_eq!(rights(Access::Umask, "shared"), BTreeSet::from(usual));
 }
 
@@ -74,7 +89,10 @@ fn files_of_others_are_reported_and_left_alone() {
     fs::write(directory.path().join("notes.txt"), "mine").expect("writable");
     let log = open(directory.path()).expect("opens");
     assert_eq!(log.recovery().foreign_files, ["notes.txt"]);
-    assert_eq!(fs::read_to_string(directory.path().join("notes.txt")).expect("there"), "mine");
+    assert_eq!(
+        fs::read_to_string(directory.path().join("notes.txt")).expect("there"),
+        "mine"
+    );
 }
 
 #[test]
@@ -86,25 +104,63 @@ fn a_segment_of_another_log_is_refused() {
         log.close().expect("the disk works");
     }
     let name = "00000000000000000001.wal";
-    fs::copy(directories[0].path().join(name), directories[1].path().join("00000000000000000009.wal"))
-        .expect("copied");
+    fs::copy(
+        directories[0].path().join(name),
+        directories[1].path().join("00000000000000000009.wal"),
+    )
+    .expect("copied");
     let error = open(directories[1].path()).map(drop).expect_err("foreign");
-    assert!(matches!(&error, Error::Foreign { name, .. } if name.contains("9.wal")), "{error}");
+    assert!(
+        matches!(&error, Error::Foreign { name, .. } if name.contains("9.wal")),
+        "{error}"
+    );
 }
 
 #[test]
 fn contradicting_options_are_refused_with_their_names() {
     let check = |options: Options, word: &str| {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let error = Log::open(directory.path(), options).map(drop).expect_err("invalid");
+        let error = Log::open(directory.path(), options)
+            .map(drop)
+            .expect_err("invalid");
         assert!(matches!(error, Error::InvalidOptions { .. }));
         assert!(error.to_string().contains(word), "{error}");
     };
-    check(Options { segment_bytes: 5000, ..small_options() }, "segment_bytes");
-    check(Options { segment_bytes: 4096, ..small_options() }, "segment_bytes");
-    check(Options { segment_bytes: 4 << 30, ..small_options() }, "segment_bytes");
-    check(Options { max_bytes: 1000, ..small_options() }, "max_bytes");
-    check(Options { window: 0, ..small_options() }, "window");
+    check(
+        Options {
+            segment_bytes: 5000,
+            ..small_options()
+        },
+        "segment_bytes",
+    );
+    check(
+        Options {
+            segment_bytes: 4096,
+            ..small_options()
+        },
+        "segment_bytes",
+    );
+    check(
+        Options {
+            segment_bytes: 4 << 30,
+            ..small_options()
+        },
+        "segment_bytes",
+    );
+    check(
+        Options {
+            max_bytes: 1000,
+            ..small_options()
+        },
+        "max_bytes",
+    );
+    check(
+        Options {
+            window: 0,
+            ..small_options()
+        },
+        "window",
+    );
 }
 
 #[test]
@@ -116,7 +172,8 @@ fn positions_go_on_after_everything_was_released() {
         assert_eq!(log.watermarks().staged, round * 40);
         append(&log, 40).expect("room");
         log.write().expect("the disk works");
-        log.acknowledge(consumer, round * 40..round * 40 + 40).expect("in the window");
+        log.acknowledge(consumer, round * 40..round * 40 + 40)
+            .expect("in the window");
         log.release(0).expect("the disk works");
         assert_eq!(log.cursor(consumer).expect("known").lag_records, 0);
     }
@@ -125,14 +182,20 @@ fn positions_go_on_after_everything_was_released() {
 #[test]
 fn after_an_orderly_end_opening_reads_no_record() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let options = Options {
+        segment_bytes: 1 << 20,
+        ..Options::default()
+    };
     let mut records = 0;
     for written in [800, 0, 0, 10, 0] {
         let log = Log::open(directory.path(), options.clone()).expect("opens");
         assert_eq!(log.recovery().scanned_bytes, 0, "{:?}", log.recovery());
         append(&log, written).expect("room");
         records += written as usize;
-        assert_eq!(read_all(&log, 0).expect("readable").len(), records - written as usize);
+        assert_eq!(
+            read_all(&log, 0).expect("readable").len(),
+            records - written as usize
+        );
         log.finish().expect("the disk works");
         assert_eq!(read_all(&log, 0).expect("readable").len(), records);
     }
@@ -141,7 +204,10 @@ fn after_an_orderly_end_opening_reads_no_record() {
 #[test]
 fn opening_reads_the_tail_and_not_the_log() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let options = Options {
+        segment_bytes: 1 << 20,
+        ..Options::default()
+    };
     let log = Log::open(directory.path(), options.clone()).expect("opens");
     for _ in 0..20 {
         append(&log, 800).expect("room");
@@ -153,6 +219,10 @@ fn opening_reads_the_tail_and_not_the_log() {
     drop(log);
     let log = Log::open(directory.path(), options).expect("opens");
     assert!(log.stats().disk_bytes > 5 << 20);
-    assert!(log.recovery().scanned_bytes < 1 << 20, "{:?}", log.recovery());
+    assert!(
+        log.recovery().scanned_bytes < 1 << 20,
+        "{:?}",
+        log.recovery()
+    );
     assert_eq!(read_all(&log, 0).expect("readable").len(), 16_010);
 }

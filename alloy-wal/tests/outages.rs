@@ -31,7 +31,8 @@ fn acknowledge_all(run: &Run) {
     let end = log.watermarks().written;
     while log.cursor(consumer).expect("known").acknowledged < end {
         let start = log.cursor(consumer).expect("known").acknowledged;
-        log.acknowledge(consumer, start..end.min(start + 60)).expect("in the window");
+        log.acknowledge(consumer, start..end.min(start + 60))
+            .expect("in the window");
     }
 }
 
@@ -40,19 +41,33 @@ fn delivered_records_are_freed_while_others_wait_for_space() {
     for spares in [0, 1] {
         for segments in [1, 2, 7] {
             println!("{spares} spares, {segments} segments");
-            let mut run = Run::new(1, Options { spares, ..small_options() });
+            let mut run = Run::new(
+                1,
+                Options {
+                    spares,
+                    ..small_options()
+                },
+            );
             assert!(run.open());
             let log = run.log();
-            run.storage.set_capacity(Some(used(&run.storage) + segments * run.options.segment_bytes));
+            run.storage.set_capacity(Some(
+                used(&run.storage) + segments * run.options.segment_bytes,
+            ));
             for _ in 0..3 {
                 // The records are written but never synced: only the release can sync them.
                 let written = fill(&log);
-                assert!(log.watermarks().staged > written, "something waits for space");
+                assert!(
+                    log.watermarks().staged > written,
+                    "something waits for space"
+                );
                 acknowledge_all(&run);
                 log.release(0).expect("freeing needs no space");
                 let now = log.sync().expect("there is space again");
                 assert_eq!((now.written, now.durable), (now.staged, now.staged));
-                assert_records(&read_all(&*log, now.released).expect("readable"), now.released..now.staged);
+                assert_records(
+                    &read_all(&*log, now.released).expect("readable"),
+                    now.released..now.staged,
+                );
             }
             run.promises.appended = log.watermarks().staged;
             run.promises.durable = run.promises.appended;
@@ -69,7 +84,8 @@ fn a_log_opens_notes_and_frees_on_a_disk_without_a_free_byte() {
     for crash in [Crash::Process, Crash::Power] {
         let mut run = Run::small(1);
         assert!(run.open());
-        run.storage.set_capacity(Some(used(&run.storage) + 3 * run.options.segment_bytes));
+        run.storage
+            .set_capacity(Some(used(&run.storage) + 3 * run.options.segment_bytes));
         fill(&run.log());
         run.log().save_cursors().expect("the file is there");
         for _ in 0..3 {
@@ -90,7 +106,10 @@ fn a_log_opens_notes_and_frees_on_a_disk_without_a_free_byte() {
             run.storage = run.storage.restart(crash);
             run.storage.set_capacity(Some(0));
             assert!(run.open(), "opening needs no space");
-            let cursor = run.log().cursor(run.consumer.expect("a consumer")).expect("known");
+            let cursor = run
+                .log()
+                .cursor(run.consumer.expect("a consumer"))
+                .expect("known");
             assert_eq!(cursor.acknowledged, next + 20);
         }
         acknowledge_all(&run);
@@ -137,7 +156,12 @@ fn after_any_outage_the_log_goes_on_by_itself() {
                     run.step().expect("the disk works");
                 }
                 // Either all calls fail, or one kind of call.
-                let operations = [Operation::Create, Operation::Write, Operation::Sync, Operation::Name];
+                let operations = [
+                    Operation::Create,
+                    Operation::Write,
+                    Operation::Sync,
+                    Operation::Name,
+                ];
                 match operations.get(random.below(6) as usize) {
                     Some(&operation) => run.storage.fail_operation(operation, kind, u64::MAX),
                     None => run.storage.fail_every(1, kind),
@@ -155,8 +179,15 @@ fn after_any_outage_the_log_goes_on_by_itself() {
                 run.promises.released = run.log().watermarks().released;
             }
             let files = run.storage.files();
-            assert!(files.len() < 24, "nothing is left behind by attempts that failed: {files:?}");
-            run.crash_and_check(if seed % 2 == 0 { Crash::Power } else { Crash::Process });
+            assert!(
+                files.len() < 24,
+                "nothing is left behind by attempts that failed: {files:?}"
+            );
+            run.crash_and_check(if seed % 2 == 0 {
+                Crash::Power
+            } else {
+                Crash::Process
+            });
         }
     }
 }
@@ -171,8 +202,13 @@ fn a_failed_sync_on_a_full_disk_is_repeated_in_the_space_that_is_freed() {
     append(&*log, 10).expect("room");
     log.write().expect("the disk works");
     run.storage.set_capacity(Some(0));
-    run.storage.fail_operation(Operation::Sync, ErrorKind::StorageFull, 1);
-    assert!(log.sync().expect_err("no space to write elsewhere").is_full());
+    run.storage
+        .fail_operation(Operation::Sync, ErrorKind::StorageFull, 1);
+    assert!(
+        log.sync()
+            .expect_err("no space to write elsewhere")
+            .is_full()
+    );
     acknowledge_all(&run);
     run.storage.set_capacity(Some(used(&run.storage)));
     log.release(0).expect("freeing needs no space");
@@ -197,7 +233,11 @@ fn a_directory_that_is_gone_fails_the_log_for_good() {
     assert!(log.save_cursors().expect_err("failed").is_failed());
     assert_eq!(log.watermarks().durable, seen.durable);
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-    assert!(log.poll_watermarks(&mut context, &log.watermarks()).is_ready(), "waiters learn of it");
+    assert!(
+        log.poll_watermarks(&mut context, &log.watermarks())
+            .is_ready(),
+        "waiters learn of it"
+    );
     assert_records(&read_all(&*log, 0).expect("readable"), 0..10);
 }
 
@@ -208,7 +248,10 @@ fn what_is_withdrawn_was_never_there_and_its_positions_are_given_again() {
         let log = Log::open_on(Arc::new(storage.clone()), small_options()).expect("opens");
         log.append(&[b"first"], 0).expect("room");
         log.write().expect("the disk works");
-        assert!(log.withdraw_staged().expect("the log works").is_empty(), "what is written stays");
+        assert!(
+            log.withdraw_staged().expect("the log works").is_empty(),
+            "what is written stays"
+        );
         for _ in 0..20 {
             log.append(&[b"refused"], 0).expect("room");
         }
@@ -224,7 +267,13 @@ fn what_is_withdrawn_was_never_there_and_its_positions_are_given_again() {
         let payloads: Vec<_> = read_all(&log, 0)
             .expect("readable")
             .into_iter()
-            .map(|item| if let Item::Record(record) = item { record.payload } else { panic!("{item:?}") })
+            .map(|item| {
+                if let Item::Record(record) = item {
+                    record.payload
+                } else {
+                    panic!("{item:?}")
+                }
+            })
             .collect();
         assert_eq!(payloads, [&b"first"[..], b"another"], "seed {seed}");
     }
@@ -232,9 +281,16 @@ fn what_is_withdrawn_was_never_there_and_its_positions_are_given_again() {
 
 #[test]
 fn an_error_says_whether_space_is_the_reason() {
-    for (kind, is_full) in [(ErrorKind::QuotaExceeded, true), (ErrorKind::ReadOnlyFilesystem, false)] {
+    for (kind, is_full) in [
+        (ErrorKind::QuotaExceeded, true),
+        (ErrorKind::ReadOnlyFilesystem, false),
+    ] {
         let source = std::io::Error::from(kind);
-        let error = Error::Io { operation: "create", name: "segment.new".into(), source };
+        let error = Error::Io {
+            operation: "create",
+            name: "segment.new".into(),
+            source,
+        };
         assert_eq!(error.is_full(), is_full, "{kind:?}");
     }
 }

@@ -23,7 +23,9 @@ fn record(number: u64) -> Vec<u8> {
 
 fn numbers(items: &[Item]) -> Vec<u64> {
     let number = |item: &Item| match item {
-        Item::Record(record) => u64::from_le_bytes(*record.payload.first_chunk().expect("a number")),
+        Item::Record(record) => {
+            u64::from_le_bytes(*record.payload.first_chunk().expect("a number"))
+        }
         Item::Gap(gap) => panic!("{gap:?}"),
     };
     items.iter().map(number).collect()
@@ -38,11 +40,19 @@ fn a_batch_that_is_repeated_after_any_failure_is_in_the_log_once() {
         let log = open(&storage, small_options());
         for number in (0..200).step_by(2) {
             let kind = [ErrorKind::StorageFull, ErrorKind::Other][random.below(2) as usize];
-            let operation = [Operation::Write, Operation::Create, Operation::Sync, Operation::Name];
+            let operation = [
+                Operation::Write,
+                Operation::Create,
+                Operation::Sync,
+                Operation::Name,
+            ];
             if random.below(20) == 0 {
                 storage.fail_operation(operation[random.below(4) as usize], kind, random.below(8));
             }
-            while log.append_written(&[&record(number), &record(number + 1)], 0).is_err() {
+            while log
+                .append_written(&[&record(number), &record(number + 1)], 0)
+                .is_err()
+            {
                 assert_eq!(log.watermarks().staged, number);
                 errors += 1;
                 if random.below(4) == 0 {
@@ -53,7 +63,10 @@ fn a_batch_that_is_repeated_after_any_failure_is_in_the_log_once() {
         }
         assert_eq!(log.stats().appended_records, 200);
         let log = open(&storage.restart(Crash::Process), small_options());
-        assert_eq!(numbers(&read_all(&*log, 0).expect("readable")), Vec::from_iter(0..200));
+        assert_eq!(
+            numbers(&read_all(&*log, 0).expect("readable")),
+            Vec::from_iter(0..200)
+        );
     }
     assert!(errors > 100, "{errors}");
 }
@@ -77,10 +90,14 @@ fn a_full_log_or_disk_needs_only_a_consumer_that_acknowledges() {
         for number in 0..1000 {
             if let Err(error) = log.append_written(&[&record(number)], 0) {
                 assert!(error.is_full(), "{error}");
-                assert!(log.append_written(&[&record(number)], 0).is_err(), "nothing is acknowledged");
+                assert!(
+                    log.append_written(&[&record(number)], 0).is_err(),
+                    "nothing is acknowledged"
+                );
                 refusals += 1;
                 deliver();
-                log.append_written(&[&record(number)], 0).expect("the call frees space");
+                log.append_written(&[&record(number)], 0)
+                    .expect("the call frees space");
             }
         }
         deliver();
@@ -103,11 +120,22 @@ fn a_batch_that_another_append_follows_is_reported_as_staged() {
     let storage = FaultyStorage::new(1);
     let log = open(&storage, small_options());
     let waker = Waker::from(Arc::new(Intruder(log.clone())));
-    assert!(log.poll_watermarks(&mut Context::from_waker(&waker), &log.watermarks()).is_pending());
+    assert!(
+        log.poll_watermarks(&mut Context::from_waker(&waker), &log.watermarks())
+            .is_pending()
+    );
     storage.set_capacity(Some(0));
-    let error = log.append_written(&[&record(0)], 0).expect_err("the disk is full");
-    assert!(matches!(&error, Error::StillStaged { positions, .. } if *positions == (0..1)), "{error}");
-    assert!(!error.is_full(), "a caller that repeats after `is_full` would double the batch");
+    let error = log
+        .append_written(&[&record(0)], 0)
+        .expect_err("the disk is full");
+    assert!(
+        matches!(&error, Error::StillStaged { positions, .. } if *positions == (0..1)),
+        "{error}"
+    );
+    assert!(
+        !error.is_full(),
+        "a caller that repeats after `is_full` would double the batch"
+    );
     storage.heal();
     log.write().expect("the disk works");
     assert_eq!(numbers(&read_all(&*log, 0).expect("readable")), [0, 1]);
@@ -119,7 +147,11 @@ fn a_failure_leaves_the_records_of_other_callers_staged() {
     let log = open(&storage, small_options());
     append(&*log, 3).expect("room");
     storage.set_capacity(Some(0));
-    assert!(log.append_written(&[b"refused"], 0).expect_err("the disk is full").is_full());
+    assert!(
+        log.append_written(&[b"refused"], 0)
+            .expect_err("the disk is full")
+            .is_full()
+    );
     storage.heal();
     append(&*log, 1).expect("room");
     log.write().expect("the disk works");

@@ -28,7 +28,12 @@ fn run(log: &Log, rounds: u64) -> u64 {
                                 Err(error) => panic!("{error}"),
                             }
                         };
-                        let now = if round % 3 == 0 { log.sync() } else { log.write() }.expect("survived");
+                        let now = if round % 3 == 0 {
+                            log.sync()
+                        } else {
+                            log.write()
+                        }
+                        .expect("survived");
                         assert!(now.written >= appended.end);
                         assert!(round % 3 != 0 || now.durable >= appended.end);
                     }
@@ -42,12 +47,20 @@ fn run(log: &Log, rounds: u64) -> u64 {
                 let last = done.load(Ordering::SeqCst);
                 let items = read_all(log, next).expect("readable");
                 for item in &items {
-                    let Item::Record(record) = item else { panic!("{item:?}") };
-                    let value = u64::from_le_bytes(record.payload[..].try_into().expect("eight bytes"));
+                    let Item::Record(record) = item else {
+                        panic!("{item:?}")
+                    };
+                    let value =
+                        u64::from_le_bytes(record.payload[..].try_into().expect("eight bytes"));
                     let writer = (value >> 32) as usize;
-                    assert_eq!(value & 0xffff_ffff, seen[writer] / 2, "in the order of its writer");
+                    assert_eq!(
+                        value & 0xffff_ffff,
+                        seen[writer] / 2,
+                        "in the order of its writer"
+                    );
                     seen[writer] += 1;
-                    log.acknowledge(consumer, record.position..record.position + 1).expect("in order");
+                    log.acknowledge(consumer, record.position..record.position + 1)
+                        .expect("in order");
                     next = record.position + 1;
                 }
                 log.release(0).expect("survived");
@@ -58,7 +71,9 @@ fn run(log: &Log, rounds: u64) -> u64 {
                 thread::yield_now();
             }
         });
-        writers.into_iter().for_each(|writer| writer.join().expect("no panic"));
+        writers
+            .into_iter()
+            .for_each(|writer| writer.join().expect("no panic"));
         done.store(true, Ordering::SeqCst);
         reader.join().expect("no panic")
     })
@@ -123,7 +138,8 @@ impl Wake for Unpark {
 
 #[test]
 fn a_thread_waits_for_durability_with_a_waker_of_its_own() {
-    let log = Arc::new(Log::open_on(Arc::new(FaultyStorage::new(1)), Options::default()).expect("opens"));
+    let log =
+        Arc::new(Log::open_on(Arc::new(FaultyStorage::new(1)), Options::default()).expect("opens"));
     let waiter = {
         let log = log.clone();
         thread::spawn(move || {

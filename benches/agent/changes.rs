@@ -35,20 +35,33 @@ pub(crate) async fn kubernetes(rival: &Rival, run: &Run) -> anyhow::Result<Vec<C
         let page = |number| {
             let content = Content::new(kind, all.len() + number, series);
             let content = match kind {
-                Kind::Container => Content { churn: Churn::Containers, ..content },
-                Kind::Service => Content { format: Format::OpenMetrics, has_exemplars: true, ..content },
+                Kind::Container => Content {
+                    churn: Churn::Containers,
+                    ..content
+                },
+                Kind::Service => Content {
+                    format: Format::OpenMetrics,
+                    has_exemplars: true,
+                    ..content
+                },
                 Kind::Node => content,
             };
             Page::variants(content, variants)
         };
-        let pages = (0..distinct).map(page).collect::<anyhow::Result<Vec<_>>>()?;
+        let pages = (0..distinct)
+            .map(page)
+            .collect::<anyhow::Result<Vec<_>>>()?;
         all.extend(pages.into_iter().cycle().take(targets));
     }
     let count = all.len();
-    let (pages, receiver) =
-        (Pages::serve(all, 0).await?, Receiver::at_distance(Duration::from_millis(20)).await?);
-    let (targets, endpoint) =
-        (TlsPort::in_front_of(pages.address()(0))?, TlsPort::in_front_of(receiver.address())?);
+    let (pages, receiver) = (
+        Pages::serve(all, 0).await?,
+        Receiver::at_distance(Duration::from_millis(20)).await?,
+    );
+    let (targets, endpoint) = (
+        TlsPort::in_front_of(pages.address()(0))?,
+        TlsPort::in_front_of(receiver.address())?,
+    );
     let url = format!("https://127.0.0.1:{}/api/v1/write", endpoint.port);
     let work = Scrapes {
         targets: &|index| address(index, targets.port),
@@ -59,7 +72,11 @@ pub(crate) async fn kubernetes(rival: &Rival, run: &Run) -> anyhow::Result<Vec<C
     let mut agent = rival.scrape_with(
         &run.folder,
         &work,
-        Pipeline { has_tls: true, relabels: true, has_write_rule: false },
+        Pipeline {
+            has_tls: true,
+            relabels: true,
+            has_write_rule: false,
+        },
     )?;
     tokio::time::sleep(run.warm).await;
     let figures = || {
@@ -73,7 +90,11 @@ pub(crate) async fn kubernetes(rival: &Rival, run: &Run) -> anyhow::Result<Vec<C
     agent.kill()?;
     complain(&receiver.books())?;
     Ok(vec![
-        Cell::cost("CPU s per million scraped samples", watched.cpu_s / scraped * 1e6, 3),
+        Cell::cost(
+            "CPU s per million scraped samples",
+            watched.cpu_s / scraped * 1e6,
+            3,
+        ),
         Cell::cost("MiB, median", watched.rss_mib, 1),
         Cell::cost("MiB, private", watched.private_mib, 1),
         Cell::cost("MiB, peak", watched.peak_mib, 1),
@@ -89,13 +110,22 @@ type Change = fn(&mut Content, &mut Pipeline);
 
 const CHANGES: [(&str, Change); 8] = [
     ("steady", |_, _| {}),
-    ("1 % of the series change at each scrape, always at the same places", |page, _| {
-        page.churn = Churn::Same
+    (
+        "1 % of the series change at each scrape, always at the same places",
+        |page, _| page.churn = Churn::Same,
+    ),
+    ("1 % change, chosen at random", |page, _| {
+        page.churn = Churn::Random
     }),
-    ("1 % change, chosen at random", |page, _| page.churn = Churn::Random),
-    ("one series changes at every tenth scrape", |page, _| page.churn = Churn::Rare),
-    ("`write_relabel_config`", |_, pipeline| pipeline.has_write_rule = true),
-    ("`prometheus.relabel`", |_, pipeline| pipeline.relabels = true),
+    ("one series changes at every tenth scrape", |page, _| {
+        page.churn = Churn::Rare
+    }),
+    ("`write_relabel_config`", |_, pipeline| {
+        pipeline.has_write_rule = true
+    }),
+    ("`prometheus.relabel`", |_, pipeline| {
+        pipeline.relabels = true
+    }),
     ("new exemplars on 5 % of the series", |page, _| {
         (page.format, page.has_exemplars) = (Format::OpenMetrics, true)
     }),
@@ -142,11 +172,18 @@ pub(crate) async fn compare(rival: &Rival, run: &Run) -> anyhow::Result<String> 
             write_url: &receiver.write_url(),
         };
         let agent = rival.scrape_with(&run.folder.join(number.to_string()), &work, pipeline)?;
-        sides.push(Side { pages, receiver, agent });
+        sides.push(Side {
+            pages,
+            receiver,
+            agent,
+        });
     }
     tokio::time::sleep(WARM).await;
     let cpu = per_sample(&sides, run.window, |side| {
-        Ok((Usage::of(&side.agent)?.cpu_s * 1e6, side.pages.served() as f64))
+        Ok((
+            Usage::of(&side.agent)?.cpu_s * 1e6,
+            side.pages.served() as f64,
+        ))
     })
     .await?;
     let (mut log, load) = (Vec::new(), load());
@@ -169,7 +206,9 @@ pub(crate) async fn compare(rival: &Rival, run: &Run) -> anyhow::Result<String> 
         rival.name()
     );
     for (index, ((name, _), own)) in CHANGES.iter().zip(&cpu).enumerate() {
-        let log = log.get(index).map_or(String::new(), |bytes| format!("{bytes:.1}"));
+        let log = log
+            .get(index)
+            .map_or(String::new(), |bytes| format!("{bytes:.1}"));
         writeln!(table, "| {name} | {own:.2} | {:.2} | {log} |", own / cpu[0])?;
     }
     Ok(table)
@@ -181,14 +220,25 @@ async fn per_sample(
     time: Duration,
     figures: impl Fn(&Side) -> anyhow::Result<(f64, f64)>,
 ) -> anyhow::Result<Vec<f64>> {
-    let all = || sides.iter().map(&figures).collect::<anyhow::Result<Vec<_>>>();
+    let all = || {
+        sides
+            .iter()
+            .map(&figures)
+            .collect::<anyhow::Result<Vec<_>>>()
+    };
     let before = all()?;
     tokio::time::sleep(time).await;
-    Ok(all()?.iter().zip(before).map(|(after, before)| (after.0 - before.0) / (after.1 - before.1)).collect())
+    Ok(all()?
+        .iter()
+        .zip(before)
+        .map(|(after, before)| (after.0 - before.0) / (after.1 - before.1))
+        .collect())
 }
 
 fn metric(page: &str, name: &str) -> anyhow::Result<f64> {
-    let line =
-        page.lines().find(|line| line.starts_with(name)).with_context(|| format!("there is no {name}"))?;
+    let line = page
+        .lines()
+        .find(|line| line.starts_with(name))
+        .with_context(|| format!("there is no {name}"))?;
     Ok(line.rsplit(' ').next().unwrap_or_default().parse()?)
 }

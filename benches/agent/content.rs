@@ -72,26 +72,44 @@ impl Format {
 impl Content {
     /// Describes a page in Prometheus text that keeps its series.
     pub(crate) fn new(kind: Kind, number: usize, series: usize) -> Self {
-        Content { kind, number, series, format: Format::Text, churn: Churn::None, has_exemplars: false }
+        Content {
+            kind,
+            number,
+            series,
+            format: Format::Text,
+            churn: Churn::None,
+            has_exemplars: false,
+        }
     }
 
     /// Returns a variant of the page. In protobuf, each histogram also has a count and a sum.
     pub(crate) fn page(&self, variant: usize) -> Vec<u8> {
         /// The metrics of each container. Its labels are the same in all of them.
         const CONTAINER_METRICS: usize = 50;
-        let members =
-            if self.kind == Kind::Container { self.series.div_ceil(CONTAINER_METRICS) } else { BOUNDS.len() };
+        let members = if self.kind == Kind::Container {
+            self.series.div_ceil(CONTAINER_METRICS)
+        } else {
+            BOUNDS.len()
+        };
         let mut page = Vec::new();
         for (family, first) in (0..self.series).step_by(members).enumerate() {
             let name = match self.kind {
                 Kind::Node => {
-                    format!("node_{}_{}_{family}_total", SUBJECTS[family % 8], SUBJECTS[family / 8 % 8])
+                    format!(
+                        "node_{}_{}_{family}_total",
+                        SUBJECTS[family % 8],
+                        SUBJECTS[family / 8 % 8]
+                    )
                 }
                 Kind::Service => format!("http_{}_{family}_seconds", SUBJECTS[family % 8]),
-                Kind::Container => format!("container_{}_{family}_bytes_total", SUBJECTS[family % 8]),
+                Kind::Container => {
+                    format!("container_{}_{family}_bytes_total", SUBJECTS[family % 8])
+                }
             };
             let places = first..self.series.min(first + members);
-            let lines: Vec<Line> = places.map(|at| self.line(at, (family, at - first), variant)).collect();
+            let lines: Vec<Line> = places
+                .map(|at| self.line(at, (family, at - first), variant))
+                .collect();
             match self.format {
                 Format::Protobuf => self.put_protobuf(&mut page, &name, &lines),
                 _ => page.extend_from_slice(self.text(&name, &lines).as_bytes()),
@@ -111,7 +129,9 @@ impl Content {
             Churn::None => false,
             Churn::Random => is_one_of_100(at, *variant),
             Churn::Same => is_one_of_100(at, 0),
-            Churn::Rare => variant.is_multiple_of(10) && mix(*variant as u64) as usize % self.series == at,
+            Churn::Rare => {
+                variant.is_multiple_of(10) && mix(*variant as u64) as usize % self.series == at
+            }
             Churn::Containers => is_one_of_100(self.number << 20 | member, *variant),
         };
         (1..=variant).rfind(is_replaced).unwrap_or(0)
@@ -120,9 +140,16 @@ impl Content {
     fn line(&self, at: usize, (family, member): (usize, usize), variant: usize) -> Line {
         let revision = self.replaced_in(at, member, variant);
         let seed = mix((self.number * 1_000_003 + member + (revision << 32)) as u64);
-        let suffix = if revision == 0 { String::new() } else { format!("-{revision}") };
+        let suffix = if revision == 0 {
+            String::new()
+        } else {
+            format!("-{revision}")
+        };
         let labels = match self.kind {
-            Kind::Node => format!("device=\"sd{member}{suffix}\",mode=\"{}\"", SUBJECTS[member % 8]),
+            Kind::Node => format!(
+                "device=\"sd{member}{suffix}\",mode=\"{}\"",
+                SUBJECTS[member % 8]
+            ),
             Kind::Service => format!(
                 "method=\"GET\",path=\"/api/v1/item/{family}{suffix}\",status=\"200\",le=\"{}\"",
                 BOUNDS[member]
@@ -139,22 +166,48 @@ impl Content {
         };
         let seed = mix((self.number * 1_000_003 + at) as u64);
         let moves = seed % 100 < 45;
-        let value = (seed % 1_000_000 + if moves { (variant as u64 + 1) * (seed % 977) } else { 0 }) as f64;
+        let value = (seed % 1_000_000
+            + if moves {
+                (variant as u64 + 1) * (seed % 977)
+            } else {
+                0
+            }) as f64;
         // One of eight is a measured number with all its digits.
-        let value = if seed.is_multiple_of(8) { value / 977.0 } else { value };
-        let exemplar = (self.has_exemplars && at.is_multiple_of(20)).then(|| mix(seed ^ variant as u64));
-        Line { labels, value, exemplar }
+        let value = if seed.is_multiple_of(8) {
+            value / 977.0
+        } else {
+            value
+        };
+        let exemplar =
+            (self.has_exemplars && at.is_multiple_of(20)).then(|| mix(seed ^ variant as u64));
+        Line {
+            labels,
+            value,
+            exemplar,
+        }
     }
 
     fn text(&self, family: &str, lines: &[Line]) -> String {
-        let (kind, suffix) =
-            if self.kind == Kind::Service { ("histogram", "_bucket") } else { ("counter", "") };
+        let (kind, suffix) = if self.kind == Kind::Service {
+            ("histogram", "_bucket")
+        } else {
+            ("counter", "")
+        };
         let mut text = format!("# HELP {family} {HELP}\n# TYPE {family} {kind}\n");
-        for Line { labels, value, exemplar } in lines {
-            let exemplar =
-                exemplar.map(|trace| format!(" # {{trace_id=\"{trace:016x}{:016x}\"}} 0.25", mix(trace)));
-            writeln!(text, "{family}{suffix}{{{labels}}} {value}{}", exemplar.unwrap_or_default())
-                .expect("a String takes every write");
+        for Line {
+            labels,
+            value,
+            exemplar,
+        } in lines
+        {
+            let exemplar = exemplar
+                .map(|trace| format!(" # {{trace_id=\"{trace:016x}{:016x}\"}} 0.25", mix(trace)));
+            writeln!(
+                text,
+                "{family}{suffix}{{{labels}}} {value}{}",
+                exemplar.unwrap_or_default()
+            )
+            .expect("a String takes every write");
         }
         text
     }
@@ -166,7 +219,8 @@ impl Content {
             put_bytes(&mut field, delimited(number), content);
             field
         };
-        let double = |number: u8, value: f64| [&[number << 3 | 1], value.to_le_bytes().as_slice()].concat();
+        let double =
+            |number: u8, value: f64| [&[number << 3 | 1], value.to_le_bytes().as_slice()].concat();
         let labels = |line: &Line| -> Vec<u8> {
             let pairs = line
                 .labels
@@ -174,25 +228,37 @@ impl Content {
                 .filter_map(|pair| pair.split_once('='))
                 .filter(|(name, _)| *name != "le");
             let pair = |(name, value): (&str, &str)| {
-                [field(1, name.as_bytes()), field(2, value.trim_matches('"').as_bytes())].concat()
+                [
+                    field(1, name.as_bytes()),
+                    field(2, value.trim_matches('"').as_bytes()),
+                ]
+                .concat()
             };
             pairs.flat_map(|label| field(1, &pair(label))).collect()
         };
         let mut family = [field(1, name.as_bytes()), field(2, HELP.as_bytes())].concat();
         if self.kind == Kind::Service {
             let bucket = |(line, bound): (&Line, &str)| {
-                field(3, &[double(4, line.value), double(2, bound.parse().expect("a number"))].concat())
+                field(
+                    3,
+                    &[
+                        double(4, line.value),
+                        double(2, bound.parse().expect("a number")),
+                    ]
+                    .concat(),
+                )
             };
             let buckets: Vec<u8> = lines.iter().zip(BOUNDS).flat_map(bucket).collect();
             // The type is that of histograms.
             family.extend([3 << 3, 4]);
             family.extend(field(4, &[labels(&lines[0]), field(7, &buckets)].concat()));
         } else {
-            family.extend(
-                lines
-                    .iter()
-                    .flat_map(|line| field(4, &[labels(line), field(3, &double(1, line.value))].concat())),
-            );
+            family.extend(lines.iter().flat_map(|line| {
+                field(
+                    4,
+                    &[labels(line), field(3, &double(1, line.value))].concat(),
+                )
+            }));
         }
         put_varint(page, family.len() as u64);
         page.append(&mut family);
@@ -209,9 +275,17 @@ fn mix(seed: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-const SUBJECTS: [&str; 8] =
-    ["cpu", "disk", "memory", "network", "requests", "filesystem", "scheduler", "queue"];
+const SUBJECTS: [&str; 8] = [
+    "cpu",
+    "disk",
+    "memory",
+    "network",
+    "requests",
+    "filesystem",
+    "scheduler",
+    "queue",
+];
 const BOUNDS: [&str; 20] = [
-    "0.001", "0.0025", "0.005", "0.01", "0.025", "0.05", "0.075", "0.1", "0.15", "0.25", "0.5", "0.75", "1",
-    "1.5", "2.5", "5", "7.5", "10", "30", "+Inf",
+    "0.001", "0.0025", "0.005", "0.01", "0.025", "0.05", "0.075", "0.1", "0.15", "0.25", "0.5",
+    "0.75", "1", "1.5", "2.5", "5", "7.5", "10", "30", "+Inf",
 ];

@@ -22,7 +22,12 @@ impl LogFile {
     pub(crate) fn create(folder: &Path, name: usize, kind: Kind) -> anyhow::Result<LogFile> {
         std::fs::create_dir_all(folder)?;
         let file = File::create(path(folder, name))?;
-        Ok(LogFile { file, name, next: 0, kind })
+        Ok(LogFile {
+            file,
+            name,
+            next: 0,
+            kind,
+        })
     }
 
     /// Appends so many lines by one write; says how many bytes.

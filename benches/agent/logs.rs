@@ -27,8 +27,14 @@ pub(crate) async fn catch_up(rival: &Rival, run: &Run, kind: Kind) -> anyhow::Re
     let (lines, bytes) = fill(&logs, run.mib, kind)?;
     let receiver = Receiver::start().await?;
     let begun = Instant::now();
-    let mut agent =
-        rival.follow(&run.folder, &Follows { logs: &logs, kind, push_url: &receiver.push_url() })?;
+    let mut agent = rival.follow(
+        &run.folder,
+        &Follows {
+            logs: &logs,
+            kind,
+            push_url: &receiver.push_url(),
+        },
+    )?;
     let all = || receiver.books().different_lines() == lines;
     wait_for("every line has come", PATIENCE, all).await?;
     let (seconds, usage) = (begun.elapsed().as_secs_f64(), Usage::of(&agent)?);
@@ -36,11 +42,19 @@ pub(crate) async fn catch_up(rival: &Rival, run: &Run, kind: Kind) -> anyhow::Re
     let books = receiver.books();
     complain(&books)?;
     Ok(vec![
-        Cell::cost("CPU s per million lines", usage.cpu_s / lines as f64 * 1e6, 3),
+        Cell::cost(
+            "CPU s per million lines",
+            usage.cpu_s / lines as f64 * 1e6,
+            3,
+        ),
         Cell::plain("MB per CPU s", bytes as f64 / 1e6 / usage.cpu_s, 1),
         Cell::plain("MB/s", bytes as f64 / 1e6 / seconds, 1),
         Cell::cost("MiB, peak", usage.peak_mib, 1),
-        Cell::cost("bytes sent per line", books.body_bytes as f64 / books.lines as f64, 1),
+        Cell::cost(
+            "bytes sent per line",
+            books.body_bytes as f64 / books.lines as f64,
+            1,
+        ),
         Cell::plain("lines", lines as f64, 0),
         Cell::plain("doubled", books.lines_doubled as f64, 0),
         Cell::plain("load", load(), 1),
@@ -52,8 +66,9 @@ pub(crate) async fn tail(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
     const RATE: u64 = 20_000;
     const TICKS: u64 = 20;
     let logs = run.folder.join("logs");
-    let mut files =
-        (0..FILES).map(|name| LogFile::create(&logs, name, Kind::Plain)).collect::<Result<Vec<_>, _>>()?;
+    let mut files = (0..FILES)
+        .map(|name| LogFile::create(&logs, name, Kind::Plain))
+        .collect::<Result<Vec<_>, _>>()?;
     let time = run.warm + run.window + Duration::from_secs(2);
     let writer = std::thread::spawn(move || -> anyhow::Result<u64> {
         let (begun, mut written) = (Instant::now(), 0);
@@ -68,13 +83,19 @@ pub(crate) async fn tail(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
         Ok(written)
     });
     let receiver = Receiver::start().await?;
-    let follows = Follows { logs: &logs, kind: Kind::Plain, push_url: &receiver.push_url() };
+    let follows = Follows {
+        logs: &logs,
+        kind: Kind::Plain,
+        push_url: &receiver.push_url(),
+    };
     let mut agent = rival.follow(&run.folder, &follows)?;
     tokio::time::sleep(run.warm).await;
     let before = receiver.books().lines;
     let watched = watch(&agent, run.window).await?;
     let lines = (receiver.books().lines - before) as f64;
-    let written = writer.join().map_err(|_| anyhow::anyhow!("the writer has failed"))??;
+    let written = writer
+        .join()
+        .map_err(|_| anyhow::anyhow!("the writer has failed"))??;
     settled(PATIENCE, || receiver.books().lines).await;
     agent.terminate(PATIENCE)?;
     let books = receiver.books();
@@ -95,10 +116,16 @@ pub(crate) async fn kill(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
     let logs = run.folder.join("logs");
     let (lines, _) = fill(&logs, run.mib, Kind::Plain)?;
     let receiver = Receiver::start().await?;
-    let follows = Follows { logs: &logs, kind: Kind::Plain, push_url: &receiver.push_url() };
+    let follows = Follows {
+        logs: &logs,
+        kind: Kind::Plain,
+        push_url: &receiver.push_url(),
+    };
     let mut agent = rival.follow(&run.folder, &follows)?;
-    wait_for("half of the lines have come", PATIENCE, || receiver.books().different_lines() > lines / 2)
-        .await?;
+    wait_for("half of the lines have come", PATIENCE, || {
+        receiver.books().different_lines() > lines / 2
+    })
+    .await?;
     agent.kill()?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     agent.start_again()?;
@@ -110,7 +137,11 @@ pub(crate) async fn kill(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
         Cell::plain("lines", lines as f64, 0),
         Cell::plain("lost", lines as f64 - books.different_lines() as f64, 0),
         Cell::plain("came twice", books.lines_doubled as f64, 0),
-        Cell::plain("of these Loki keeps", (books.lines_doubled - books.lines_repeated) as f64, 0),
+        Cell::plain(
+            "of these Loki keeps",
+            (books.lines_doubled - books.lines_repeated) as f64,
+            0,
+        ),
         Cell::plain("load", load(), 1),
     ])
 }
@@ -123,7 +154,11 @@ pub(crate) async fn idle(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
     Ok(vec![
         Cell::cost("% of a core", watched.cpu_s / watched.seconds * 100.0, 2),
         Cell::cost("MiB, median", watched.rss_mib, 1),
-        Cell::cost("KiB per file", (watched.rss_mib - one.rss_mib) * 1024.0 / COUNT as f64, 2),
+        Cell::cost(
+            "KiB per file",
+            (watched.rss_mib - one.rss_mib) * 1024.0 / COUNT as f64,
+            2,
+        ),
         Cell::plain("load", load(), 1),
     ])
 }
@@ -135,7 +170,11 @@ async fn unchanged(rival: &Rival, run: &Run, name: &str, count: usize) -> anyhow
         LogFile::create(&logs, name, Kind::Plain)?.append(10)?;
     }
     let receiver = Receiver::start().await?;
-    let follows = Follows { logs: &logs, kind: Kind::Plain, push_url: &receiver.push_url() };
+    let follows = Follows {
+        logs: &logs,
+        kind: Kind::Plain,
+        push_url: &receiver.push_url(),
+    };
     let mut agent = rival.follow(&folder, &follows)?;
     let all = || receiver.books().different_lines() == 10 * count as u64;
     wait_for("every line has come", PATIENCE, all).await?;

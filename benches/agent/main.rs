@@ -96,7 +96,10 @@ fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let temporary = tempfile::tempdir()?;
     let run = Run {
-        folder: options.folder.clone().unwrap_or_else(|| temporary.path().to_owned()),
+        folder: options
+            .folder
+            .clone()
+            .unwrap_or_else(|| temporary.path().to_owned()),
         window: Duration::from_secs(options.window),
         warm: Duration::from_secs(options.warm),
         interval_s: options.interval,
@@ -104,13 +107,23 @@ fn main() -> anyhow::Result<()> {
         minutes: options.minutes,
     };
     // The helpers have one thread: what is left of the machine is the agent's.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
     let (mut is_bad, mut above) = (false, Vec::new());
     for scenario in &options.scenarios {
-        let agents: Vec<&Rival> = options.agents.iter().filter(|rival| rival.kind.can(scenario)).collect();
+        let agents: Vec<&Rival> = options
+            .agents
+            .iter()
+            .filter(|rival| rival.kind.can(scenario))
+            .collect();
         if scenario == "changes" {
             for rival in agents {
-                let run = Run { folder: run.folder.join(rival.name()), ..run };
+                let run = Run {
+                    folder: run.folder.join(rival.name()),
+                    ..run
+                };
                 println!("{}", runtime.block_on(changes::compare(rival, &run))?);
                 std::fs::remove_dir_all(&run.folder)?;
             }
@@ -129,14 +142,27 @@ fn main() -> anyhow::Result<()> {
             }
         }
         let mut table = Table::new(scenario);
-        for (rival, rounds) in agents.iter().zip(rounds).filter(|(_, rounds)| !rounds.is_empty()) {
+        for (rival, rounds) in agents
+            .iter()
+            .zip(rounds)
+            .filter(|(_, rounds)| !rounds.is_empty())
+        {
             table.add(rival, report::median(rounds));
         }
         println!("{table}");
-        above.extend(options.limit.map(|limit| table.above(limit)).unwrap_or_default());
+        above.extend(
+            options
+                .limit
+                .map(|limit| table.above(limit))
+                .unwrap_or_default(),
+        );
     }
     anyhow::ensure!(!is_bad, "not everything could be measured");
-    anyhow::ensure!(above.is_empty(), "the first agent takes too much:\n{}", above.join("\n"));
+    anyhow::ensure!(
+        above.is_empty(),
+        "the first agent takes too much:\n{}",
+        above.join("\n")
+    );
     Ok(())
 }
 
@@ -145,7 +171,8 @@ async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec
     if folder.exists() {
         std::fs::remove_dir_all(&folder)?;
     }
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    std::fs::create_dir_all(&folder)
+        .with_context(|| format!("cannot make {}", folder.display()))?;
     let run = &Run { folder, ..*run };
     let cells = match scenario {
         "kubernetes" => changes::kubernetes(rival, run).await,

@@ -38,7 +38,11 @@ pub(crate) async fn scrape(rival: &Rival, run: &Run, shape: &Shape) -> anyhow::R
     let books = receiver.books();
     complain(&books)?;
     Ok(vec![
-        Cell::cost("CPU s per million samples", watched.cpu_s / samples * 1e6, 3),
+        Cell::cost(
+            "CPU s per million samples",
+            watched.cpu_s / samples * 1e6,
+            3,
+        ),
         Cell::cost("MiB, median", watched.rss_mib, 1),
         Cell::cost("MiB, private", watched.private_mib, 1),
         Cell::cost("MiB, peak", watched.peak_mib, 1),
@@ -53,8 +57,13 @@ pub(crate) async fn scrape(rival: &Rival, run: &Run, shape: &Shape) -> anyhow::R
 /// The endpoint is away for a minute; in the middle the agent is killed, and started again after a second.
 pub(crate) async fn endpoint_away(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> {
     const AWAY: Duration = Duration::from_secs(60);
-    let shape =
-        Shape { targets: 100, series: 1000, distinct: 50, variants: 6, kinds: [Kind::Node, Kind::Service] };
+    let shape = Shape {
+        targets: 100,
+        series: 1000,
+        distinct: 50,
+        variants: 6,
+        kinds: [Kind::Node, Kind::Service],
+    };
     let (pages, receiver) = (Pages::start(&shape, 0).await?, Receiver::start().await?);
     let url = receiver.write_url();
     let work = Scrapes {
@@ -103,10 +112,18 @@ pub(crate) async fn backlog(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell
     let (pages, receiver) = (Pages::start(&shape, 0).await?, Receiver::start().await?);
     let url = receiver.write_url();
     receiver.down().await;
-    let work = Scrapes { targets: &pages.address(), count: shape.targets, interval_s: 1, write_url: &url };
+    let work = Scrapes {
+        targets: &pages.address(),
+        count: shape.targets,
+        interval_s: 1,
+        write_url: &url,
+    };
     let mut agent = rival.scrape(&run.folder, &work)?;
     let storage = run.folder.join("storage");
-    wait_for("the WAL has a gibibyte", Duration::from_secs(400), || used_bytes(&storage) >= BACKLOG).await?;
+    wait_for("the WAL has a gibibyte", Duration::from_secs(400), || {
+        used_bytes(&storage) >= BACKLOG
+    })
+    .await?;
     agent.kill()?;
     let size = used_bytes(&storage);
     let before = pages.served();
@@ -128,7 +145,9 @@ pub(crate) async fn backlog(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell
 /// What files of a folder take on the disk.
 fn used_bytes(folder: &std::path::Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
-    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return 0;
+    };
     let sizes = entries.flatten().map(|entry| match entry.file_type() {
         Ok(kind) if kind.is_dir() => used_bytes(&entry.path()),
         _ => entry.metadata().map_or(0, |data| data.blocks() * 512),

@@ -26,10 +26,20 @@ pub(crate) struct Shape {
     pub(crate) kinds: [Kind; 2],
 }
 
-pub(crate) const SMALL: Shape =
-    Shape { targets: 200, series: 1000, distinct: 50, variants: 6, kinds: [Kind::Node, Kind::Service] };
-pub(crate) const MID: Shape =
-    Shape { targets: 50, series: 5000, distinct: 25, variants: 4, kinds: [Kind::Service, Kind::Container] };
+pub(crate) const SMALL: Shape = Shape {
+    targets: 200,
+    series: 1000,
+    distinct: 50,
+    variants: 6,
+    kinds: [Kind::Node, Kind::Service],
+};
+pub(crate) const MID: Shape = Shape {
+    targets: 50,
+    series: 5000,
+    distinct: 25,
+    variants: 4,
+    kinds: [Kind::Service, Kind::Container],
+};
 pub(crate) const LARGE: Shape = Shape {
     targets: 20,
     series: 20_000,
@@ -65,7 +75,11 @@ impl Page {
         let page = |variant| {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             encoder.write_all(&content.page(variant))?;
-            Ok(Page { gzip: encoder.finish()?.into(), series: content.series as u64, format: content.format })
+            Ok(Page {
+                gzip: encoder.finish()?.into(),
+                series: content.series as u64,
+                format: content.format,
+            })
         };
         (0..count).map(page).collect()
     }
@@ -80,8 +94,15 @@ impl Pages {
     }
 
     /// Serves these pages. Further targets have the same ones again.
-    pub(crate) async fn serve(pages: Vec<Arc<[Page]>>, hangs_every: usize) -> anyhow::Result<Pages> {
-        let site = Arc::new(Site { pages, hangs_every, visits: Mutex::default() });
+    pub(crate) async fn serve(
+        pages: Vec<Arc<[Page]>>,
+        hangs_every: usize,
+    ) -> anyhow::Result<Pages> {
+        let site = Arc::new(Site {
+            pages,
+            hangs_every,
+            visits: Mutex::default(),
+        });
         let server = Server::start((Ipv4Addr::UNSPECIFIED, 0).into(), site.clone()).await?;
         Ok(Pages { server, site })
     }
@@ -99,19 +120,32 @@ impl Pages {
 
     /// Samples on all pages that were served.
     pub(crate) fn served(&self) -> u64 {
-        let visits = self.site.visits.lock().expect("no code panics while holding it");
+        let visits = self
+            .site
+            .visits
+            .lock()
+            .expect("no code panics while holding it");
         let answered = visits.iter().filter(|(index, _)| !self.site.hangs(**index));
         let pages = &self.site.pages;
-        answered.map(|(index, times)| times.len() as u64 * pages[index % pages.len()][0].series).sum()
+        answered
+            .map(|(index, times)| times.len() as u64 * pages[index % pages.len()][0].series)
+            .sum()
     }
 
     /// How many targets were scraped, and the longest time that one of those that answer was not, in seconds. The first
     /// `skip` scrapes of each do not count.
     pub(crate) fn longest_gap(&self, skip: usize) -> (usize, f64) {
-        let visits = self.site.visits.lock().expect("no code panics while holding it");
+        let visits = self
+            .site
+            .visits
+            .lock()
+            .expect("no code panics while holding it");
         let answering = visits.iter().filter(|(index, _)| !self.site.hangs(**index));
-        let gaps = answering
-            .flat_map(|(_, times)| times[skip.min(times.len())..].windows(2).map(|pair| pair[1] - pair[0]));
+        let gaps = answering.flat_map(|(_, times)| {
+            times[skip.min(times.len())..]
+                .windows(2)
+                .map(|pair| pair[1] - pair[0])
+        });
         (visits.len(), gaps.max().unwrap_or(0) as f64 / 1000.0)
     }
 }
@@ -123,9 +157,15 @@ impl Site {
 }
 
 impl Handler for Site {
-    async fn handle(&self, _peer: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _peer: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         let path = request.uri().path();
-        let index = path.strip_prefix("/t/").and_then(|rest| rest.strip_suffix("/metrics"));
+        let index = path
+            .strip_prefix("/t/")
+            .and_then(|rest| rest.strip_suffix("/metrics"));
         let Some(index) = index.and_then(|index| index.parse::<usize>().ok()) else {
             return Ok(answer(404, "there is no such target"));
         };
@@ -142,7 +182,10 @@ impl Handler for Site {
         let page = &variants[visit % variants.len()];
         let mut response = answer(200, page.gzip.clone());
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(page.format.content_type()));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static(page.format.content_type()),
+        );
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         Ok(response)
     }
@@ -155,5 +198,7 @@ pub(crate) fn address(index: usize, port: u16) -> SocketAddr {
 }
 
 pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_millis() as i64)
 }

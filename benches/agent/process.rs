@@ -26,9 +26,14 @@ impl Usage {
     /// Of that process.
     pub(crate) fn of(process: &Process) -> anyhow::Result<Usage> {
         let id = process.id();
-        let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).context("the agent has ended")?;
-        let fields: Vec<&str> =
-            stat.rsplit_once(')').context("no name in stat")?.1.split_whitespace().collect();
+        let stat =
+            std::fs::read_to_string(format!("/proc/{id}/stat")).context("the agent has ended")?;
+        let fields: Vec<&str> = stat
+            .rsplit_once(')')
+            .context("no name in stat")?
+            .1
+            .split_whitespace()
+            .collect();
         let ticks = fields[11].parse::<f64>()? + fields[12].parse::<f64>()?;
         let status = std::fs::read_to_string(format!("/proc/{id}/status"))?;
         let mib = |name: &str| -> Option<f64> {
@@ -112,5 +117,8 @@ pub(crate) async fn settled(within: Duration, mut figure: impl FnMut() -> u64) {
 /// The machine's load: what else ran says how far a figure can be trusted.
 pub(crate) fn load() -> f64 {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    text.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(f64::NAN)
+    text.split(' ')
+        .next()
+        .and_then(|load| load.parse().ok())
+        .unwrap_or(f64::NAN)
 }

@@ -120,12 +120,19 @@ impl Receiver {
     }
 
     pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
-        self.endpoint.0.lock().expect("no code panics while holding it")
+        self.endpoint
+            .0
+            .lock()
+            .expect("no code panics while holding it")
     }
 }
 
 impl Handler for Endpoint {
-    async fn handle(&self, _peer: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _peer: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(|_| HangUp)?.to_bytes();
         if !self.1.is_zero() {
@@ -144,7 +151,9 @@ impl Handler for Endpoint {
                 // Protocol 2.0 asks for all three.
                 let mut response = answer(204, "");
                 for (name, count) in [(WRITTEN[0], samples), (WRITTEN[1], 0), (WRITTEN[2], 0)] {
-                    response.headers_mut().insert(name, HeaderValue::from(count));
+                    response
+                        .headers_mut()
+                        .insert(name, HeaderValue::from(count));
                 }
                 response
             }
@@ -160,32 +169,56 @@ impl Handler for Endpoint {
 impl Books {
     /// Says how many samples there were.
     fn take_samples(&mut self, headers: &HeaderMap, body: &[u8]) -> anyhow::Result<u64> {
-        let content = headers.get("content-type").and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let content = headers
+            .get("content-type")
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
         let (plain, before) = (plain(body)?, self.all_samples);
         if content.contains("io.prometheus.write.v2") {
             let request = WriteRequest2::decode(plain.as_slice())?;
             let symbol = |place: &u32| request.symbols.get(*place as usize).map(String::as_str);
             for series in &request.timeseries {
-                let texts = series.labels_refs.iter().map(symbol).collect::<Option<Vec<&str>>>();
+                let texts = series
+                    .labels_refs
+                    .iter()
+                    .map(symbol)
+                    .collect::<Option<Vec<&str>>>();
                 let texts = texts.context("a reference leads to no symbol")?;
                 let labels = texts.chunks_exact(2).map(|pair| (pair[0], pair[1]));
                 self.take_series(labels.collect(), &series.samples)?;
             }
         } else {
             for series in &WriteRequest::decode(plain.as_slice())?.timeseries {
-                let labels = series.labels.iter().map(|label| (label.name.as_str(), label.value.as_str()));
+                let labels = series
+                    .labels
+                    .iter()
+                    .map(|label| (label.name.as_str(), label.value.as_str()));
                 self.take_series(labels.collect(), &series.samples)?;
             }
         }
         Ok(self.all_samples - before)
     }
 
-    fn take_series(&mut self, mut labels: Vec<(&str, &str)>, samples: &[Sample]) -> anyhow::Result<()> {
-        let value = |wanted: &str| labels.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
+    fn take_series(
+        &mut self,
+        mut labels: Vec<(&str, &str)>,
+        samples: &[Sample],
+    ) -> anyhow::Result<()> {
+        let value = |wanted: &str| {
+            labels
+                .iter()
+                .find(|(name, _)| *name == wanted)
+                .map(|(_, value)| *value)
+        };
         let name = value("__name__").context("a series has no name")?;
         let is_page = name != "up" && !name.starts_with("scrape_");
-        let target = value("instance").and_then(|instance| instance.strip_prefix("host-")?.parse().ok());
-        let new = Series { is_page, target: target.unwrap_or(usize::MAX), ..Series::default() };
+        let target =
+            value("instance").and_then(|instance| instance.strip_prefix("host-")?.parse().ok());
+        let new = Series {
+            is_page,
+            target: target.unwrap_or(usize::MAX),
+            ..Series::default()
+        };
         // Agents sort labels, or don't.
         labels.sort_unstable();
         let key = hash(&labels);
@@ -204,7 +237,12 @@ impl Books {
             return;
         }
         if time_ms <= series.newest_ms {
-            if let Some((_, other)) = series.samples.iter().rev().find(|(time, _)| *time == time_ms) {
+            if let Some((_, other)) = series
+                .samples
+                .iter()
+                .rev()
+                .find(|(time, _)| *time == time_ms)
+            {
                 self.doubled += 1;
                 self.conflicting += u64::from(*other != bits);
                 return;
@@ -218,7 +256,11 @@ impl Books {
 
     fn take_lines(&mut self, body: &[u8]) -> anyhow::Result<()> {
         let request = PushRequest::decode(plain(body)?.as_slice())?;
-        for entry in request.streams.into_iter().flat_map(|stream| stream.entries) {
+        for entry in request
+            .streams
+            .into_iter()
+            .flat_map(|stream| stream.entries)
+        {
             let time = entry.timestamp.context("a line has no time")?;
             let time_ns = time.seconds * 1_000_000_000 + i64::from(time.nanos);
             self.lines += 1;
@@ -253,7 +295,11 @@ impl Books {
         is_excused: impl Fn(i64) -> bool,
     ) -> Verdict {
         let mut verdict = Verdict::default();
-        for series in self.series.values().filter(|series| series.is_page && series.target < targets) {
+        for series in self
+            .series
+            .values()
+            .filter(|series| series.is_page && series.target < targets)
+        {
             let mut times: Vec<i64> = series.samples.iter().map(|(time, _)| *time).collect();
             times.sort_unstable();
             verdict.series += 1;
@@ -266,8 +312,11 @@ impl Books {
                 // A scrape that was late has a time of its own before the next slot.
                 let in_slot = times.get(times.partition_point(|time| *time < slot_ms));
                 if in_slot.is_none_or(|time| *time >= slot_ms + stretch.interval_ms) {
-                    let count =
-                        if is_excused(slot_ms) { &mut verdict.lost_at_crashes } else { &mut verdict.lost };
+                    let count = if is_excused(slot_ms) {
+                        &mut verdict.lost_at_crashes
+                    } else {
+                        &mut verdict.lost
+                    };
                     *count += 1;
                 }
                 slot_ms += stretch.interval_ms;

@@ -45,7 +45,9 @@ impl Kind {
             Kind::Ours => true,
             Kind::Ours2 => !scenario.starts_with("logs-") && scenario != "soak",
             Kind::Promtail => scenario.starts_with("logs-"),
-            Kind::Prometheus | Kind::Vmagent => !scenario.starts_with("logs-") && scenario != "soak",
+            Kind::Prometheus | Kind::Vmagent => {
+                !scenario.starts_with("logs-") && scenario != "soak"
+            }
         }
     }
 }
@@ -57,7 +59,11 @@ impl FromStr for Rival {
         let (name, program) = text.split_once('=').ok_or("expected KIND=PROGRAM")?;
         let kind = Kind::ALL.iter().find(|(known, _)| *known == name);
         let (name, kind) = kind.ok_or_else(|| format!("no agent is known as {name}"))?;
-        Ok(Rival { name, kind: *kind, program: PathBuf::from(program) })
+        Ok(Rival {
+            name,
+            kind: *kind,
+            program: PathBuf::from(program),
+        })
     }
 }
 
@@ -105,19 +111,33 @@ impl Rival {
         pipeline: Pipeline,
     ) -> anyhow::Result<Process> {
         let address = free_addresses(1)?[0];
-        let write_rules = if pipeline.has_write_rule { WRITE_RULES } else { "[]" };
+        let write_rules = if pipeline.has_write_rule {
+            WRITE_RULES
+        } else {
+            "[]"
+        };
         let storage = folder.join("storage");
         let arguments = match self.kind {
-            Kind::Ours => ours(folder, address, &alloy_scrapes(work, pipeline, "prometheus.WriteRequest"))?,
-            Kind::Ours2 => {
-                ours(folder, address, &alloy_scrapes(work, pipeline, "io.prometheus.write.v2.Request"))?
-            }
+            Kind::Ours => ours(
+                folder,
+                address,
+                &alloy_scrapes(work, pipeline, "prometheus.WriteRequest"),
+            )?,
+            Kind::Ours2 => ours(
+                folder,
+                address,
+                &alloy_scrapes(work, pipeline, "io.prometheus.write.v2.Request"),
+            )?,
             Kind::Prometheus => {
                 let write = format!(
                     "remote_write:\n- url: {}\n  tls_config: {{insecure_skip_verify: true}}\n  write_relabel_configs: {write_rules}\n",
                     work.write_url
                 );
-                let config = write_file(folder, "scrape.yml", &(yaml_scrapes(work, pipeline) + &write))?;
+                let config = write_file(
+                    folder,
+                    "scrape.yml",
+                    &(yaml_scrapes(work, pipeline) + &write),
+                )?;
                 vec![
                     format!("--config.file={config}"),
                     "--enable-feature=agent".to_owned(),
@@ -135,7 +155,10 @@ impl Rival {
                 format!("-remoteWrite.tmpDataPath={}", storage.display()),
                 "-remoteWrite.forcePromProto".to_owned(),
                 "-remoteWrite.tlsInsecureSkipVerify".to_owned(),
-                format!("-remoteWrite.urlRelabelConfig={}", write_file(folder, "write.yml", write_rules)?),
+                format!(
+                    "-remoteWrite.urlRelabelConfig={}",
+                    write_file(folder, "write.yml", write_rules)?
+                ),
                 "-promscrape.maxScrapeSize=64MB".to_owned(),
                 format!("-httpListenAddr={address}"),
             ],
@@ -173,7 +196,12 @@ impl Rival {
         self.start(folder, address, arguments)
     }
 
-    fn start(&self, folder: &Path, address: SocketAddr, arguments: Vec<String>) -> anyhow::Result<Process> {
+    fn start(
+        &self,
+        folder: &Path,
+        address: SocketAddr,
+        arguments: Vec<String>,
+    ) -> anyhow::Result<Process> {
         Process::start(Start {
             program: self.program.clone(),
             arguments: arguments.into_iter().map(Into::into).collect(),
@@ -201,8 +229,7 @@ fn write_file(folder: &Path, name: &str, text: &str) -> anyhow::Result<String> {
 
 /// The rules of [`Pipeline`], in YAML and in Alloy's language.
 const WRITE_RULES: &str = "[{action: drop, source_labels: [__name__], regex: nothing_.*}]";
-const RULES: &str =
-    "[{action: drop, source_labels: [__name__], regex: '[a-z]+_queue_.*'}, {action: labeldrop, regex: name}]";
+const RULES: &str = "[{action: drop, source_labels: [__name__], regex: '[a-z]+_queue_.*'}, {action: labeldrop, regex: name}]";
 const ALLOY_WRITE_RULES: &str = r#"write_relabel_config {
 			action        = "drop"
 			source_labels = ["__name__"]
@@ -222,10 +249,21 @@ const ALLOY_RULES: &str = r#"prometheus.relabel "bench" {
 }"#;
 
 fn alloy_scrapes(work: &Scrapes<'_>, pipeline: Pipeline, message: &str) -> String {
-    let (scheme, tls) =
-        if pipeline.has_tls { ("https", "tls_config { insecure_skip_verify = true }") } else { ("http", "") };
-    let (next, rules) = if pipeline.relabels { ("relabel", ALLOY_RULES) } else { ("remote_write", "") };
-    let write_rules = if pipeline.has_write_rule { ALLOY_WRITE_RULES } else { "" };
+    let (scheme, tls) = if pipeline.has_tls {
+        ("https", "tls_config { insecure_skip_verify = true }")
+    } else {
+        ("http", "")
+    };
+    let (next, rules) = if pipeline.relabels {
+        ("relabel", ALLOY_RULES)
+    } else {
+        ("remote_write", "")
+    };
+    let write_rules = if pipeline.has_write_rule {
+        ALLOY_WRITE_RULES
+    } else {
+        ""
+    };
     let mut targets = String::new();
     for index in 0..work.count {
         writeln!(
@@ -309,7 +347,11 @@ loki.source.file "bench" {{
 }
 
 fn promtail(folder: &Path, address: SocketAddr, work: &Follows<'_>) -> String {
-    let stages = if work.kind == logs::Kind::Cri { "  pipeline_stages: [{cri: {}}]\n" } else { "" };
+    let stages = if work.kind == logs::Kind::Cri {
+        "  pipeline_stages: [{cri: {}}]\n"
+    } else {
+        ""
+    };
     format!(
         "server: {{http_listen_address: {}, http_listen_port: {}, grpc_listen_port: 0, log_level: warn}}\n\
          positions: {{filename: {}/positions.yaml}}\nclients: [{{url: \"{}\"}}]\nscrape_configs:\n- job_name: bench\n{stages}  \

@@ -58,8 +58,10 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
     let mut memory = Vec::new();
     let (mut second, mut ends) = (0, 0);
     while begun.elapsed() < time {
-        tokio::time::sleep((begun + Duration::from_secs(second)).saturating_duration_since(Instant::now()))
-            .await;
+        tokio::time::sleep(
+            (begun + Duration::from_secs(second)).saturating_duration_since(Instant::now()),
+        )
+        .await;
         second += 1;
         if second % TARGETS_CHANGE_S == 0 {
             write_targets(&targets, &pages.address(), second / TARGETS_CHANGE_S)?;
@@ -89,7 +91,12 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
         }
         memory.push(Usage::of(&agents[0])?.rss_mib);
         if second.is_multiple_of(60) {
-            println!("soak: minute {}, {:.1} MiB, load {:.1}", second / 60, memory[memory.len() - 1], load());
+            println!(
+                "soak: minute {}, {:.1} MiB, load {:.1}",
+                second / 60,
+                memory[memory.len() - 1],
+                load()
+            );
         }
     }
     receiver.up().await?;
@@ -108,9 +115,15 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
 
     let books = receiver.books();
     complain(&books)?;
-    let stretch = Stretch { from_ms: begun_ms, to_ms: ended_ms, interval_ms: INTERVAL_S as i64 * 1000 };
+    let stretch = Stretch {
+        from_ms: begun_ms,
+        to_ms: ended_ms,
+        interval_ms: INTERVAL_S as i64 * 1000,
+    };
     let verdict = books.judge(STAY, &stretch, |at_ms| {
-        crashes.iter().any(|crash| (*crash - INTERVAL_S as i64 * 1000..crash + CRASH_MS).contains(&at_ms))
+        crashes
+            .iter()
+            .any(|crash| (*crash - INTERVAL_S as i64 * 1000..crash + CRASH_MS).contains(&at_ms))
     });
     let sixth = memory.len() / 6;
     let median = |part: &[f64]| {
@@ -118,13 +131,19 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
         part.sort_by(f64::total_cmp);
         part[part.len() / 2]
     };
-    let (early, late) = (median(&memory[sixth..2 * sixth]), median(&memory[memory.len() - sixth..]));
+    let (early, late) = (
+        median(&memory[sixth..2 * sixth]),
+        median(&memory[memory.len() - sixth..]),
+    );
     let is_good = verdict.series == STAY * shape.series
         && verdict.lost == 0
         && verdict.wrong_markers == 0
         && books.conflicting == 0
         && late < early * GROWTH_MAX;
-    println!("soak: the verdict is {}", if is_good { "good" } else { "BAD" });
+    println!(
+        "soak: the verdict is {}",
+        if is_good { "good" } else { "BAD" }
+    );
     Ok(vec![
         Cell::plain("million samples", books.samples as f64 / 1e6, 2),
         Cell::plain("series that stay", verdict.series as f64, 0),
@@ -156,7 +175,11 @@ fn cluster_agent(
         format!("--cluster.join-addresses={}", join.join(",")),
         "--cluster.advertise-address=127.0.0.1".to_owned(),
     ];
-    rival.ours_with(&folder.join(format!("agent-{index}")), addresses[index], (config, flags))
+    rival.ours_with(
+        &folder.join(format!("agent-{index}")),
+        addresses[index],
+        (config, flags),
+    )
 }
 
 fn config(targets: &Path, write_url: &str) -> String {
@@ -185,8 +208,13 @@ prometheus.remote_write "soak" {{
 }
 
 /// Those that stay, and a part of the others that moves on with each change.
-fn write_targets(path: &Path, pages: &dyn Fn(usize) -> SocketAddr, change: u64) -> anyhow::Result<()> {
-    let is_there = |index: &usize| *index < STAY || !(index + change as usize * 7).is_multiple_of(3);
+fn write_targets(
+    path: &Path,
+    pages: &dyn Fn(usize) -> SocketAddr,
+    change: u64,
+) -> anyhow::Result<()> {
+    let is_there =
+        |index: &usize| *index < STAY || !(index + change as usize * 7).is_multiple_of(3);
     let mut text = String::from("[");
     for index in (0..STAY + COME_AND_GO).filter(is_there) {
         let comma = if index == 0 { "" } else { "," };

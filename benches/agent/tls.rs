@@ -19,10 +19,11 @@ impl TlsPort {
     pub(crate) fn in_front_of(server: SocketAddr) -> anyhow::Result<TlsPort> {
         let made = rcgen::generate_simple_self_signed(["bench".to_owned()])?;
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let config = ServerConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key)?;
+        let config =
+            ServerConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_single_cert(vec![made.cert.der().clone()], key)?;
         let (acceptor, socket) = (TlsAcceptor::from(Arc::new(config)), TcpSocket::new_v4()?);
         socket.bind_device(Some(b"lo"))?;
         socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
@@ -38,12 +39,17 @@ impl TlsPort {
     }
 }
 
-async fn relay(acceptor: TlsAcceptor, client: TcpStream, server: SocketAddr) -> std::io::Result<(u64, u64)> {
+async fn relay(
+    acceptor: TlsAcceptor,
+    client: TcpStream,
+    server: SocketAddr,
+) -> std::io::Result<(u64, u64)> {
     /// Two records of TLS.
     const BUFFER_BYTES: usize = 32 << 10;
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let mut client = acceptor.accept(client).await?;
-    tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER_BYTES, BUFFER_BYTES).await
+    tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER_BYTES, BUFFER_BYTES)
+        .await
 }

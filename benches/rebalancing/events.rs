@@ -42,7 +42,10 @@ impl Script {
             restart.push(step(&mut network, |network| network.start(&member)));
         }
         let leave = vec![step(&mut network, |network| network.leave(&name(1)))];
-        Script { first, events: [join, crash, restart, leave] }
+        Script {
+            first,
+            events: [join, crash, restart, leave],
+        }
     }
 
     /// Returns all views in their order.
@@ -57,16 +60,27 @@ fn step(network: &mut Network, change: impl FnOnce(&mut Network)) -> Step {
     let witness = network.names().remove(0);
     let view = |network: &Network| network.view(witness.as_str()).clone();
     run_until(network, |network| {
-        network.agrees() && view(network).members().iter().all(|member| member.phase == Phase::Active)
+        network.agrees()
+            && view(network)
+                .members()
+                .iter()
+                .all(|member| member.phase == Phase::Active)
     });
-    Step { view: view(network), time: network.now() - begin, bytes: network.bytes_sent() - bytes }
+    Step {
+        view: view(network),
+        time: network.now() - begin,
+        bytes: network.bytes_sent() - bytes,
+    }
 }
 
 /// Checks the condition every 50 ms of virtual time, because a check looks at all members.
 pub(crate) fn run_until(network: &mut Network, is_done: impl Fn(&Network) -> bool) {
     let deadline = network.now() + Duration::from_secs(60);
     while !is_done(network) {
-        assert!(network.now() < deadline, "the cluster has not settled within a minute");
+        assert!(
+            network.now() < deadline,
+            "the cluster has not settled within a minute"
+        );
         network.run_for(Duration::from_millis(50), |_| ());
     }
 }

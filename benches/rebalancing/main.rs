@@ -33,22 +33,34 @@ const COST_MAX: usize = 1_000;
 const WATCHED: Duration = Duration::from_secs(90);
 
 fn main() -> std::io::Result<()> {
-    let plot = std::env::args().skip_while(|argument| argument != "--plot").nth(1);
+    let plot = std::env::args()
+        .skip_while(|argument| argument != "--plot")
+        .nth(1);
     println!(
         "Each cell: keys moved / the fewest possible, busiest / mean, time until settled, bytes exchanged.\n"
     );
-    println!("| members | keys | costs | method | {} |", EVENTS.join(" | "));
+    println!(
+        "| members | keys | costs | method | {} |",
+        EVENTS.join(" | ")
+    );
     println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
     let whole = thread::spawn(whole::table);
     let mut plotted = Vec::new();
     for (members, count) in SIZES {
-        let (script, keys) = (Script::new(members), Vec::from_iter((1..=count as u64).map(mix)));
+        let (script, keys) = (
+            Script::new(members),
+            Vec::from_iter((1..=count as u64).map(mix)),
+        );
         let mut rows = [("equal", Vec::new()), ("Zipf", Vec::new())];
-        let costs = [vec![1.0; count], Vec::from_iter((0..count).map(|index| zipf(index, count)))];
+        let costs = [
+            vec![1.0; count],
+            Vec::from_iter((0..count).map(|index| zipf(index, count))),
+        ];
         for (methods, owners) in Method::groups(&script, &keys) {
             thread::scope(|scope| {
                 for ((_, rows), costs) in rows.iter_mut().zip(&costs) {
-                    let run = |method: &Method| (*method, Model::run(*method, &script, &owners, costs));
+                    let run =
+                        |method: &Method| (*method, Model::run(*method, &script, &owners, costs));
                     scope.spawn(move || rows.extend(methods.iter().map(run)));
                 }
             });
@@ -56,7 +68,11 @@ fn main() -> std::io::Result<()> {
         for (kind, rows) in &rows {
             for (method, outcomes) in rows {
                 let cells: Vec<String> = outcomes.iter().map(Outcome::to_string).collect();
-                println!("| {members} | {count} | {kind} | {} | {} |", method.name(), cells.join(" | "));
+                println!(
+                    "| {members} | {count} | {kind} | {} | {} |",
+                    method.name(),
+                    cells.join(" | ")
+                );
             }
         }
         if members == PLOTTED {

@@ -50,14 +50,23 @@ impl Method {
     }
 
     /// Returns the methods, grouped by their hashing, with the owners that it gives.
-    pub(crate) fn groups(script: &Script, keys: &[Key]) -> impl Iterator<Item = (&'static [Method], Owners)> {
-        let groups: [&[Method]; 3] =
-            [&[Method::Rendezvous, Method::RendezvousWithLoad], &[Method::Ring], &[Method::Modulo]];
+    pub(crate) fn groups(
+        script: &Script,
+        keys: &[Key],
+    ) -> impl Iterator<Item = (&'static [Method], Owners)> {
+        let groups: [&[Method]; 3] = [
+            &[Method::Rendezvous, Method::RendezvousWithLoad],
+            &[Method::Ring],
+            &[Method::Modulo],
+        ];
         groups.into_iter().map(move |methods| {
             // The members are the same after each restart.
             let mut known = BTreeMap::new();
             let owners = script.views().map(|view| {
-                known.entry(numbers(view)).or_insert_with(|| methods[0].hash(view, keys)).clone()
+                known
+                    .entry(numbers(view))
+                    .or_insert_with(|| methods[0].hash(view, keys))
+                    .clone()
             });
             (methods, owners.collect())
         })
@@ -72,15 +81,29 @@ impl Method {
             }
             Method::Ring => {
                 // A ring has 256 tokens for a weight of 100.
-                let members = view.members().iter().map(|member| Member { weight: 200, ..member.clone() });
-                Ring::new().assign(keys, &View::new(1, members.collect()), &mut owners, &mut draws);
+                let members = view.members().iter().map(|member| Member {
+                    weight: 200,
+                    ..member.clone()
+                });
+                Ring::new().assign(
+                    keys,
+                    &View::new(1, members.collect()),
+                    &mut owners,
+                    &mut draws,
+                );
             }
             Method::Modulo => {
                 numbers.sort_unstable();
-                owners = keys.iter().map(|key| (key % numbers.len() as u64) as u32).collect();
+                owners = keys
+                    .iter()
+                    .map(|key| (key % numbers.len() as u64) as u32)
+                    .collect();
             }
         }
-        owners.into_iter().map(|index| numbers[index as usize]).collect()
+        owners
+            .into_iter()
+            .map(|index| numbers[index as usize])
+            .collect()
     }
 }
 
@@ -104,7 +127,13 @@ impl Outcome {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.time.as_secs_f64();
-        write!(f, "{:.2}, {:.2}, {seconds:.1} s, {}", self.moves_ratio(), self.busiest, bytes(self.bytes))
+        write!(
+            f,
+            "{:.2}, {:.2}, {seconds:.1} s, {}",
+            self.moves_ratio(),
+            self.busiest,
+            bytes(self.bytes)
+        )
     }
 }
 
@@ -134,7 +163,12 @@ struct Table<'a> {
 
 impl<'a> Model<'a> {
     /// Returns the outcome of each event.
-    pub(crate) fn run(method: Method, script: &Script, owners: &'a Owners, costs: &'a [f64]) -> Vec<Outcome> {
+    pub(crate) fn run(
+        method: Method,
+        script: &Script,
+        owners: &'a Owners,
+        costs: &'a [f64],
+    ) -> Vec<Outcome> {
         let numbers = script.first.members().len() + 1;
         let table = Table {
             costs,
@@ -148,26 +182,49 @@ impl<'a> Model<'a> {
             bytes: 0,
         };
         let (now, view) = (Instant::now(), script.first.clone());
-        let mut model = Model { method, now, view, balancers: BTreeMap::new(), table };
+        let mut model = Model {
+            method,
+            now,
+            view,
+            balancers: BTreeMap::new(),
+            table,
+        };
         let mut owners = owners.iter();
         model.set_view(&script.first, owners.next().expect("each view has owners"));
         model.balance(WATCHED, &mut Outcome::default());
-        script.events.iter().map(|steps| model.event(steps, &mut owners)).collect()
+        script
+            .events
+            .iter()
+            .map(|steps| model.event(steps, &mut owners))
+            .collect()
     }
 
-    fn event(&mut self, steps: &[Step], owners: &mut impl Iterator<Item = &'a Vec<u16>>) -> Outcome {
+    fn event(
+        &mut self,
+        steps: &[Step],
+        owners: &mut impl Iterator<Item = &'a Vec<u16>>,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
         (self.table.moved, self.table.bytes) = (0, 0);
         let begin = self.now;
         for (index, step) in steps.iter().enumerate() {
-            let (before, after) =
-                (BTreeSet::from_iter(numbers(&self.view)), BTreeSet::from_iter(numbers(&step.view)));
+            let (before, after) = (
+                BTreeSet::from_iter(numbers(&self.view)),
+                BTreeSet::from_iter(numbers(&step.view)),
+            );
             outcome.fewest += self.table.count(before.difference(&after));
             self.now += step.time + HANDOVER_TIME;
             self.table.bytes += step.bytes;
             self.set_view(&step.view, owners.next().expect("each view has owners"));
             (outcome.time, outcome.bytes) = (self.now - begin, self.table.bytes);
-            self.balance(if index + 1 == steps.len() { WATCHED } else { RESTART_PAUSE }, &mut outcome);
+            self.balance(
+                if index + 1 == steps.len() {
+                    WATCHED
+                } else {
+                    RESTART_PAUSE
+                },
+                &mut outcome,
+            );
             outcome.fewest += self.table.count(after.difference(&before));
         }
         let loads = &self.table.loads;
@@ -181,7 +238,8 @@ impl<'a> Model<'a> {
 
     fn set_view(&mut self, view: &Arc<View>, hashed: &'a [u16]) {
         self.view = view.clone();
-        self.table.set_members(&BTreeSet::from_iter(numbers(view)), hashed);
+        self.table
+            .set_members(&BTreeSet::from_iter(numbers(view)), hashed);
         if self.method == Method::RendezvousWithLoad {
             self.balancers.retain(|name, _| view.member(name).is_some());
             for name in view.members().iter().map(|member| &member.node.name) {
@@ -202,10 +260,21 @@ impl<'a> Model<'a> {
         while self.now < (begin + duration).min(quiet_from + QUIET) {
             self.now += TICK;
             let (now, moved) = (self.now, self.table.moved);
-            for (name, balancer) in self.balancers.iter_mut().filter(|(_, one)| one.poll_deadline() <= now) {
-                balancer.handle_timeout(now, &mut Share { table: &mut self.table, member: number(name) });
-                messages
-                    .extend(std::iter::from_fn(|| balancer.poll_message()).map(|sent| (name.clone(), sent)));
+            for (name, balancer) in self
+                .balancers
+                .iter_mut()
+                .filter(|(_, one)| one.poll_deadline() <= now)
+            {
+                balancer.handle_timeout(
+                    now,
+                    &mut Share {
+                        table: &mut self.table,
+                        member: number(name),
+                    },
+                );
+                messages.extend(
+                    std::iter::from_fn(|| balancer.poll_message()).map(|sent| (name.clone(), sent)),
+                );
             }
             while let Some((from, (to, message))) = messages.pop() {
                 self.table.bytes += message.len() as u64;
@@ -214,14 +283,18 @@ impl<'a> Model<'a> {
                     now,
                     &from,
                     &message,
-                    &mut Share { table: &mut self.table, member: number(&to) },
+                    &mut Share {
+                        table: &mut self.table,
+                        member: number(&to),
+                    },
                 );
                 let answers: Vec<_> = std::iter::from_fn(|| balancer.poll_message()).collect();
                 messages.extend(answers.into_iter().rev().map(|sent| (to.clone(), sent)));
             }
             if self.table.moved > moved {
                 quiet_from = quiet_from.max(now);
-                (outcome.time, outcome.bytes) = (before + (now - begin) + HANDOVER_TIME, self.table.bytes);
+                (outcome.time, outcome.bytes) =
+                    (before + (now - begin) + HANDOVER_TIME, self.table.bytes);
             }
         }
     }
@@ -229,10 +302,17 @@ impl<'a> Model<'a> {
 
 impl<'a> Table<'a> {
     fn set_members(&mut self, members: &BTreeSet<u16>, hashed: &'a [u16]) {
-        self.pins.retain(|key, member| members.contains(member) && hashed[*key] != *member);
+        self.pins
+            .retain(|key, member| members.contains(member) && hashed[*key] != *member);
         let mut owners = hashed.to_vec();
-        self.pins.iter().for_each(|(key, member)| owners[*key] = *member);
-        let moved = owners.iter().zip(&self.owners).filter(|(new, old)| new != old).count();
+        self.pins
+            .iter()
+            .for_each(|(key, member)| owners[*key] = *member);
+        let moved = owners
+            .iter()
+            .zip(&self.owners)
+            .filter(|(new, old)| new != old)
+            .count();
         self.moved += moved;
         self.bytes += moved as u64 * HANDOVER_BYTES;
         self.keys.iter_mut().for_each(Vec::clear);
@@ -245,7 +325,9 @@ impl<'a> Table<'a> {
     }
 
     fn count<'b>(&self, members: impl Iterator<Item = &'b u16>) -> usize {
-        members.map(|member| self.keys[usize::from(*member)].len()).sum()
+        members
+            .map(|member| self.keys[usize::from(*member)].len())
+            .sum()
     }
 }
 
@@ -262,7 +344,8 @@ impl Workload for Share<'_, '_> {
 
     fn movable(&self) -> Vec<KeyCost> {
         let keys = self.table.keys[usize::from(self.member)].iter();
-        keys.map(|key| KeyCost::steady(*key as Key, self.table.costs[*key])).collect()
+        keys.map(|key| KeyCost::steady(*key as Key, self.table.costs[*key]))
+            .collect()
     }
 
     fn take(&mut self, _now: Instant, from: &NodeName, keys: &[KeyCost]) -> f64 {
@@ -283,17 +366,26 @@ impl Workload for Share<'_, '_> {
         table.loads[usize::from(to)] += cost;
         table.moved += keys.len();
         if !keys.is_empty() {
-            let pins = table.keys[usize::from(to)].iter().filter(|key| table.hashed[**key] != to).count();
-            table.bytes += keys.len() as u64 * HANDOVER_BYTES + pins as u64 * PIN_BYTES * (table.members - 1);
+            let pins = table.keys[usize::from(to)]
+                .iter()
+                .filter(|key| table.hashed[**key] != to)
+                .count();
+            table.bytes +=
+                keys.len() as u64 * HANDOVER_BYTES + pins as u64 * PIN_BYTES * (table.members - 1);
         }
         cost
     }
 }
 
 fn numbers(view: &View) -> Vec<u16> {
-    view.members().iter().map(|member| number(&member.node.name)).collect()
+    view.members()
+        .iter()
+        .map(|member| number(&member.node.name))
+        .collect()
 }
 
 fn number(name: &NodeName) -> u16 {
-    name.as_str()["alloy-".len()..].parse().expect("names end in a number")
+    name.as_str()["alloy-".len()..]
+        .parse()
+        .expect("names end in a number")
 }

@@ -16,11 +16,21 @@ pub(crate) fn draw(rows: &[(Method, Vec<Outcome>)]) -> String {
     for (row, (method, outcomes)) in rows.iter().enumerate() {
         let (top, baseline, outcome) = (58 + 26 * row, 72 + 26 * row, outcomes[0]);
         let _ = writeln!(svg, "<text x='10' y='{baseline}'>{}</text>", method.name());
-        let moves = (160.0, 10.0 + 110.0 * outcome.moves_ratio().log10(), outcome.moves_ratio());
+        let moves = (
+            160.0,
+            10.0 + 110.0 * outcome.moves_ratio().log10(),
+            outcome.moves_ratio(),
+        );
         for (left, width, value) in [moves, (480.0, 120.0 * outcome.busiest, outcome.busiest)] {
-            let _ =
-                writeln!(svg, "<rect x='{left}' y='{top}' width='{width:.0}' height='18' fill='#3274a1'/>");
-            let _ = writeln!(svg, "<text x='{:.0}' y='{baseline}'>{value:.2}</text>", left + width + 6.0);
+            let _ = writeln!(
+                svg,
+                "<rect x='{left}' y='{top}' width='{width:.0}' height='18' fill='#3274a1'/>"
+            );
+            let _ = writeln!(
+                svg,
+                "<text x='{:.0}' y='{baseline}'>{value:.2}</text>",
+                left + width + 6.0
+            );
         }
     }
     svg + "</svg>\n"

@@ -35,8 +35,9 @@ pub(crate) fn table() -> String {
             join(network, &name(1));
         });
         let left = measure(&mut network, |network| leave(network, &name(1)));
-        table +=
-            &format!("| {members} | {keys} | {steady} | {joined} | {crashed} | {restarted} | {left} |\n");
+        table += &format!(
+            "| {members} | {keys} | {steady} | {joined} | {crashed} | {restarted} | {left} |\n"
+        );
     }
     table
 }
@@ -45,22 +46,33 @@ fn measure(network: &mut Network, change: impl FnOnce(&mut Network)) -> String {
     let (begin, before) = (network.now(), network.bytes_sent());
     change(network);
     settle(network);
-    let (owned, sent) = ((network.now() - begin).as_secs_f64(), bytes(network.bytes_sent() - before));
+    let (owned, sent) = (
+        (network.now() - begin).as_secs_f64(),
+        bytes(network.bytes_sent() - before),
+    );
     network.run_for(WATCHED, |_| ());
-    let last = network.started().last().map_or(0.0, |started| (started.at - begin).as_secs_f64());
+    let last = network
+        .started()
+        .last()
+        .map_or(0.0, |started| (started.at - begin).as_secs_f64());
     let (names, actors) = (network.names(), network.actors());
     let mut loads = vec![0.0; names.len()];
     for (key, owners) in &actors {
-        loads[names.binary_search(&owners[0]).expect("it runs")] += zipf(*key as usize, actors.len());
+        loads[names.binary_search(&owners[0]).expect("it runs")] +=
+            zipf(*key as usize, actors.len());
     }
-    let busiest = loads.iter().copied().fold(0.0, f64::max) * names.len() as f64 / loads.iter().sum::<f64>();
+    let busiest =
+        loads.iter().copied().fold(0.0, f64::max) * names.len() as f64 / loads.iter().sum::<f64>();
     format!("{owned:.1} s, {sent}, {last:.1} s, {busiest:.2}")
 }
 
 fn join(network: &mut Network, name: &str) {
     network.start(name);
     run_until(network, |network| {
-        network.view(name).member(&name.into()).is_some_and(|me| me.phase == Phase::Active)
+        network
+            .view(name)
+            .member(&name.into())
+            .is_some_and(|me| me.phase == Phase::Active)
     });
 }
 

@@ -17,22 +17,36 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts this program as an agent of each name.
-    pub(crate) fn start(names: &[&'static str], folder: &Path, world: &World) -> anyhow::Result<Self> {
+    pub(crate) fn start(
+        names: &[&'static str],
+        folder: &Path,
+        world: &World,
+    ) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find this program's file")?;
         let config = folder.join("config.alloy");
         std::fs::write(&config, configuration(world)).context("cannot write the configuration")?;
         let addresses = free_addresses(names.len())?;
         let mut agents = BTreeMap::new();
         for (name, address) in names.iter().copied().zip(addresses.iter().copied()) {
-            let flags =
-                Flags { config: config.clone(), folder: folder.to_owned(), name, address, join: &addresses };
+            let flags = Flags {
+                config: config.clone(),
+                folder: folder.to_owned(),
+                name,
+                address,
+                join: &addresses,
+            };
             agents.insert(name, Process::start(Start::new(program.clone(), &flags))?);
         }
-        Ok(Cluster { agents, folder: folder.to_owned() })
+        Ok(Cluster {
+            agents,
+            folder: folder.to_owned(),
+        })
     }
 
     pub(crate) fn agent(&mut self, name: &str) -> &mut Process {
-        self.agents.get_mut(name).expect("the steps name only agents that were started")
+        self.agents
+            .get_mut(name)
+            .expect("the steps name only agents that were started")
     }
 
     pub(crate) fn remove_storage(&self, name: &str) -> anyhow::Result<()> {
@@ -55,7 +69,10 @@ impl Cluster {
     fn share(&self, name: &str) -> Option<(usize, usize)> {
         let answer = self.agents[name].get("/api/v0/cluster/ownership").ok()?;
         let list: Value = serde_json::from_str(&answer).ok()?;
-        let own = list["keys"].as_array()?.iter().filter(|key| key["here"] == "acting");
+        let own = list["keys"]
+            .as_array()?
+            .iter()
+            .filter(|key| key["here"] == "acting");
         let (targets, files): (Vec<_>, Vec<_>) =
             own.partition(|key| key["component"] == "prometheus.scrape.demo");
         Some((targets.len(), files.len()))
@@ -64,7 +81,8 @@ impl Cluster {
     /// The end of each agent's output, for a run that failed.
     pub(crate) fn last_words(&self) -> String {
         let agents = self.agents.iter();
-        let texts = agents.map(|(name, agent)| format!("--- the log of {name}\n{}", agent.last_words(12)));
+        let texts =
+            agents.map(|(name, agent)| format!("--- the log of {name}\n{}", agent.last_words(12)));
         texts.collect::<Vec<_>>().join("\n")
     }
 }

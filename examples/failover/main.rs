@@ -48,8 +48,12 @@ fn main() -> ExitCode {
 }
 
 fn demonstrate() -> anyhow::Result<()> {
-    let folder = tempfile::Builder::new().prefix("alloy-failover-").tempdir()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let folder = tempfile::Builder::new()
+        .prefix("alloy-failover-")
+        .tempdir()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
     let interrupted = Arc::new(AtomicBool::new(false));
     let flag = interrupted.clone();
     runtime.spawn(async move {
@@ -64,7 +68,12 @@ fn demonstrate() -> anyhow::Result<()> {
     });
     let world = World::start(&runtime, &folder.path().join("logs"))?;
     let cluster = Cluster::start(&NAMES, folder.path(), &world)?;
-    let mut run = Run { world, cluster, started: Instant::now(), interrupted };
+    let mut run = Run {
+        world,
+        cluster,
+        started: Instant::now(),
+        interrupted,
+    };
     let outcome = run.steps().and_then(|period| run.compare(period));
     if outcome.is_err() && !run.interrupted.load(Ordering::Relaxed) {
         println!("{}", run.cluster.last_words());
@@ -82,10 +91,19 @@ struct Run {
 
 impl Run {
     fn steps(&mut self) -> anyhow::Result<Period> {
-        println!("Three agents share 60 targets, which are scraped every 5 s, and 12 growing log files.");
-        println!("The receiver refuses samples that are out of order, as Prometheus does by default.\n");
-        println!("{:66}targets + files of\n{:62}{:>8}{:>8}{:>8}", "", "", NAMES[0], NAMES[1], NAMES[2]);
-        self.until("every target has a sample", |run| run.world.has_all_targets())?;
+        println!(
+            "Three agents share 60 targets, which are scraped every 5 s, and 12 growing log files."
+        );
+        println!(
+            "The receiver refuses samples that are out of order, as Prometheus does by default.\n"
+        );
+        println!(
+            "{:66}targets + files of\n{:62}{:>8}{:>8}{:>8}",
+            "", "", NAMES[0], NAMES[1], NAMES[2]
+        );
+        self.until("every target has a sample", |run| {
+            run.world.has_all_targets()
+        })?;
         let begin = now();
         self.step("all three run", &NAMES)?;
 
@@ -103,10 +121,17 @@ impl Run {
         self.step("the receiver is down, so the agents' WALs grow", &NAMES)?;
         self.stop("carl")?;
         self.cluster.remove_storage("carl")?;
-        self.step("carl leaves for good, and its folder is removed", &["anna", "bert"])?;
+        self.step(
+            "carl leaves for good, and its folder is removed",
+            &["anna", "bert"],
+        )?;
         self.world.receiver.answer(Answer::Accept);
         self.step("the receiver is back", &["anna", "bert"])?;
-        Ok(Period { begin, kill, end: now() })
+        Ok(Period {
+            begin,
+            kill,
+            end: now(),
+        })
     }
 
     /// Waits until these members share the work, prints their shares, and lets them work.
@@ -120,7 +145,9 @@ impl Run {
         let shares = shares.unwrap_or_default();
         print!("{:4.0} s  {what:54}", (began - self.started).as_secs_f64());
         for name in NAMES {
-            let share = shares.get(name).map(|(targets, files)| format!("{targets}+{files}"));
+            let share = shares
+                .get(name)
+                .map(|(targets, files)| format!("{targets}+{files}"));
             print!("{:>8}", share.as_deref().unwrap_or("-"));
         }
         println!();
@@ -161,13 +188,16 @@ impl Run {
 /// An agent of this demonstration does not outlive it, however it ends.
 fn end_with_the_parent() {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
+    if let Err(error) =
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
     {
         eprintln!("this agent will stay if the demonstration is killed: {error}");
     }
 }
 
 fn now() -> Millis {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since_epoch = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     since_epoch.as_millis() as Millis
 }

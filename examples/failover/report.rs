@@ -77,13 +77,19 @@ impl Report {
     }
 
     fn add_target(&mut self, period: Period, target: &Target) {
-        let phase = most_frequent(target.stored.iter().map(|at| at.rem_euclid(INTERVAL_MS))).unwrap_or(0);
+        let phase =
+            most_frequent(target.stored.iter().map(|at| at.rem_euclid(INTERVAL_MS))).unwrap_or(0);
         let first = period.begin + (phase - period.begin).rem_euclid(INTERVAL_MS);
         let last_second = period.kill - LAST_MS..=period.kill + LAST_MS / 10;
         for begin in (first..period.end).step_by(INTERVAL_MS as usize) {
             let slot = begin..begin + INTERVAL_MS;
             let copies = target.stored.iter().filter(|at| slot.contains(at)).count();
-            if copies != 1 && target.answered.iter().any(|at| slot.contains(at) && last_second.contains(at)) {
+            if copies != 1
+                && target
+                    .answered
+                    .iter()
+                    .any(|at| slot.contains(at) && last_second.contains(at))
+            {
                 self.in_last_second += 1;
             } else {
                 self.scrapes.add(copies);
@@ -95,7 +101,9 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "{:18}{:>8}{:>8}{:>8}", "", "due", "lost", "doubled")?;
-        for (name, Counts { due, lost, doubled }) in [("scrapes", self.scrapes), ("log lines", self.lines)] {
+        for (name, Counts { due, lost, doubled }) in
+            [("scrapes", self.scrapes), ("log lines", self.lines)]
+        {
             writeln!(out, "{:8}{name:10}{due:8}{lost:8}{doubled:8}", "")?;
         }
         match (self.is_clean(), self.in_last_second) {
@@ -114,7 +122,10 @@ fn most_frequent(values: impl Iterator<Item = Millis>) -> Option<Millis> {
     for value in values {
         *counts.entry(value).or_default() += 1;
     }
-    counts.into_iter().max_by_key(|(_, count)| *count).map(|(value, _)| value)
+    counts
+        .into_iter()
+        .max_by_key(|(_, count)| *count)
+        .map(|(value, _)| value)
 }
 
 #[cfg(test)]
@@ -123,9 +134,24 @@ mod tests {
 
     /// The target answers at 1000, 6000, 11000 and 16000, and the kill is at 6500.
     fn check(stored: &[Millis], lost: u64, doubled: u64) {
-        let target = Target { answered: vec![1_000, 6_000, 11_000, 16_000], stored: stored.to_vec() };
-        let report = Report::new(Period { begin: 0, kill: 6_500, end: 20_000 }, &[target], &[1]);
-        assert_eq!((report.scrapes.lost, report.scrapes.doubled), (lost, doubled), "{stored:?}");
+        let target = Target {
+            answered: vec![1_000, 6_000, 11_000, 16_000],
+            stored: stored.to_vec(),
+        };
+        let report = Report::new(
+            Period {
+                begin: 0,
+                kill: 6_500,
+                end: 20_000,
+            },
+            &[target],
+            &[1],
+        );
+        assert_eq!(
+            (report.scrapes.lost, report.scrapes.doubled),
+            (lost, doubled),
+            "{stored:?}"
+        );
         assert_eq!(report.is_clean(), lost + doubled == 0);
     }
 
@@ -141,8 +167,23 @@ mod tests {
 
     #[test]
     fn each_line_needs_one_copy() {
-        let report = Report::new(Period { begin: 0, kill: 0, end: 0 }, &[], &[1, 0, 2, 1]);
-        assert_eq!(report.lines, Counts { due: 4, lost: 1, doubled: 1 });
+        let report = Report::new(
+            Period {
+                begin: 0,
+                kill: 0,
+                end: 0,
+            },
+            &[],
+            &[1, 0, 2, 1],
+        );
+        assert_eq!(
+            report.lines,
+            Counts {
+                due: 4,
+                lost: 1,
+                doubled: 1
+            }
+        );
         assert!(!report.is_clean());
     }
 }

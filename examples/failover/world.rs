@@ -34,35 +34,61 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn start(runtime: &Runtime, logs: &Path) -> anyhow::Result<Self> {
-        let receiver = runtime.block_on(Receiver::start()).context("cannot start the receiver")?;
+        let receiver = runtime
+            .block_on(Receiver::start())
+            .context("cannot start the receiver")?;
         receiver.refuse_out_of_order();
-        let targets =
-            runtime.block_on(Targets::start(TARGETS, GAUGES)).context("cannot start the targets")?;
+        let targets = runtime
+            .block_on(Targets::start(TARGETS, GAUGES))
+            .context("cannot start the targets")?;
         std::fs::create_dir_all(logs)?;
-        let files = (0..FILES).map(|index| LogWriter::create(logs.join(format!("app-{index:02}.log"))));
+        let files =
+            (0..FILES).map(|index| LogWriter::create(logs.join(format!("app-{index:02}.log"))));
         let files = files.collect::<Result<_, _>>()?;
         let (stop, stopped) = mpsc::channel();
-        let writer = Some((stop, std::thread::spawn(move || write_lines(files, &stopped))));
-        Ok(World { receiver, targets, logs: logs.to_owned(), writer })
+        let writer = Some((
+            stop,
+            std::thread::spawn(move || write_lines(files, &stopped)),
+        ));
+        Ok(World {
+            receiver,
+            targets,
+            logs: logs.to_owned(),
+            writer,
+        })
     }
 
     /// Ends the growth of the log files, and returns all their lines.
     pub(crate) fn stop_writing(&mut self) -> anyhow::Result<Vec<String>> {
-        let (stop, thread) = self.writer.take().context("the log files have stopped growing already")?;
+        let (stop, thread) = self
+            .writer
+            .take()
+            .context("the log files have stopped growing already")?;
         drop(stop);
-        let lines = thread.join().map_err(|_| anyhow!("the thread that writes log files panicked"))?;
+        let lines = thread
+            .join()
+            .map_err(|_| anyhow!("the thread that writes log files panicked"))?;
         lines.context("cannot write a log file")
     }
 
     pub(crate) fn has_all_targets(&self) -> bool {
-        self.scrapes().iter().all(|target| !target.stored.is_empty())
+        self.scrapes()
+            .iter()
+            .all(|target| !target.stored.is_empty())
     }
 
     /// Returns what each target has answered, and what the receiver has of it.
     pub(crate) fn scrapes(&self) -> Vec<Target> {
         let targets = (0..TARGETS).map(|index| Target {
-            answered: self.targets.scrapes(index).iter().map(|scrape| scrape.arrived_unix_ms).collect(),
-            stored: self.receiver.inspect(|recorded| timestamps(recorded, index)),
+            answered: self
+                .targets
+                .scrapes(index)
+                .iter()
+                .map(|scrape| scrape.arrived_unix_ms)
+                .collect(),
+            stored: self
+                .receiver
+                .inspect(|recorded| timestamps(recorded, index)),
         });
         targets.collect()
     }
@@ -71,10 +97,20 @@ impl World {
     pub(crate) fn copies(&self, lines: &[String]) -> Vec<usize> {
         self.receiver.inspect(|recorded| {
             let mut times: HashMap<&str, BTreeSet<i64>> = HashMap::new();
-            for arrival in recorded.streams.values().flat_map(|stream| &stream.arrivals) {
-                times.entry(&arrival.line).or_default().insert(arrival.timestamp_ns);
+            for arrival in recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals)
+            {
+                times
+                    .entry(&arrival.line)
+                    .or_default()
+                    .insert(arrival.timestamp_ns);
             }
-            lines.iter().map(|line| times.get(line.as_str()).map_or(0, BTreeSet::len)).collect()
+            lines
+                .iter()
+                .map(|line| times.get(line.as_str()).map_or(0, BTreeSet::len))
+                .collect()
         })
     }
 }
@@ -93,9 +129,18 @@ fn write_lines(mut files: Vec<LogWriter>, stopped: &mpsc::Receiver<()>) -> io::R
 /// Returns the times at which a series of the target's page has a value.
 fn timestamps(recorded: &Recorded, target: usize) -> Vec<Millis> {
     let instance = format!("target-{target}");
-    let labels = [("__name__", "test_scrapes_total"), ("instance", instance.as_str())];
-    let arrivals = recorded.series_with(&labels).flat_map(|(_, series)| &series.arrivals);
+    let labels = [
+        ("__name__", "test_scrapes_total"),
+        ("instance", instance.as_str()),
+    ];
+    let arrivals = recorded
+        .series_with(&labels)
+        .flat_map(|(_, series)| &series.arrivals);
     // Staleness markers are NaN.
     let values = arrivals.filter(|arrival| !arrival.value().is_nan());
-    values.map(|arrival| arrival.timestamp_ms).collect::<BTreeSet<_>>().into_iter().collect()
+    values
+        .map(|arrival| arrival.timestamp_ms)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }

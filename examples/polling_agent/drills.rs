@@ -29,11 +29,15 @@ fn start_sink() -> (SocketAddr, Taken) {
     let all = taken.clone();
     thread::spawn(move || {
         for (number, stream) in listener.incoming().enumerate() {
-            let (Ok(mut stream), mut text) = (stream, String::new()) else { continue };
+            let (Ok(mut stream), mut text) = (stream, String::new()) else {
+                continue;
+            };
             if stream.read_to_string(&mut text).is_err() || number % 2 == 1 {
                 continue;
             }
-            all.lock().expect("nobody panics").extend(text.lines().map(str::to_owned));
+            all.lock()
+                .expect("nobody panics")
+                .extend(text.lines().map(str::to_owned));
             if number % 8 != 0 {
                 let _gone = stream.write_all(b"ok");
             }
@@ -73,7 +77,9 @@ fn agent() {
     let arguments = std::env::var(ARGUMENTS).expect("the other test starts this one");
     let arguments: Vec<String> = arguments.split(' ').map(str::to_owned).collect();
     let runtime = tokio::runtime::Runtime::new().expect("threads");
-    runtime.block_on(super::run(&arguments)).expect("it runs and leaves");
+    runtime
+        .block_on(super::run(&arguments))
+        .expect("it runs and leaves");
 }
 
 /// An address on which nobody listens, neither for packets nor for connections.
@@ -130,8 +136,10 @@ fn account(directory: &Path, taken: &HashSet<String>, killed: u32) -> Account {
                     Item::Gap(gap) => panic!("{gap:?}"),
                 };
                 let line = String::from_utf8(record.payload.to_vec()).expect("text");
-                let is_delivered =
-                    log.next_unacknowledged(sink, record.position).expect("known") > record.position;
+                let is_delivered = log
+                    .next_unacknowledged(sink, record.position)
+                    .expect("known")
+                    > record.position;
                 account.lost += usize::from(is_delivered && !taken.contains(&line));
                 polls.insert(line);
             }
@@ -140,13 +148,19 @@ fn account(directory: &Path, taken: &HashSet<String>, killed: u32) -> Account {
     account.polls = polls.len();
     let mut jobs: BTreeMap<u64, BTreeMap<u64, Vec<u32>>> = BTreeMap::new();
     for line in &polls {
-        let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().expect("a number")).collect();
+        let numbers: Vec<u64> = line
+            .split(' ')
+            .map(|word| word.parse().expect("a number"))
+            .collect();
         let slots = jobs.entry(numbers[0]).or_default();
         slots.entry(numbers[1]).or_default().push(numbers[2] as u32);
     }
     assert_eq!(jobs.len() as u64, super::JOBS);
     for slots in jobs.values() {
-        let (first, last) = (slots.keys().next().expect("polled"), slots.keys().last().expect("polled"));
+        let (first, last) = (
+            slots.keys().next().expect("polled"),
+            slots.keys().last().expect("polled"),
+        );
         account.missed += last - first + 1 - slots.len() as u64;
         for pids in slots.values().filter(|pids| pids.len() > 1) {
             account.twice += pids.len() - 1;
@@ -160,7 +174,11 @@ fn account(directory: &Path, taken: &HashSet<String>, killed: u32) -> Account {
 fn jobs_survive_a_kill_a_restart_a_leave_and_the_end() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (sink, taken) = start_sink();
-    let cluster = Cluster { directory: directory.path(), addresses: [(); 3].map(|()| free_address()), sink };
+    let cluster = Cluster {
+        directory: directory.path(),
+        addresses: [(); 3].map(|()| free_address()),
+        sink,
+    };
     let pause = |seconds| thread::sleep(Duration::from_secs(seconds));
 
     let [a, b, mut c] = [0, 1, 2].map(|index| cluster.start(index));
@@ -180,10 +198,18 @@ fn jobs_survive_a_kill_a_restart_a_leave_and_the_end() {
     let longest = [a, b, c].map(wait_for_end).into_iter().max();
     println!("all have ended after {longest:?}");
 
-    let account = account(directory.path(), &taken.lock().expect("nobody panics"), killed);
+    let account = account(
+        directory.path(),
+        &taken.lock().expect("nobody panics"),
+        killed,
+    );
     println!("{account:?}");
     assert!(account.polls > 3000, "{account:?}");
-    assert_eq!((account.missed, account.twice_without_crash, account.lost), (0, 0, 0), "{account:?}");
+    assert_eq!(
+        (account.missed, account.twice_without_crash, account.lost),
+        (0, 0, 0),
+        "{account:?}"
+    );
     // What the killed agent did in the last replicate interval, and what was on its way.
     assert!(account.twice < 40, "{account:?}");
 }

@@ -33,7 +33,10 @@ fn now_ms() -> u64 {
 async fn poll(job: Key, state: KeyState, stop: StopSignal, log: Arc<Log>) {
     let shift = job * SLOT_MS / JOBS; // So that the jobs do not all have the same moment.
     let current = || (now_ms() - shift) / SLOT_MS;
-    let next = state.bytes().and_then(|bytes| bytes.as_ref().try_into().ok()).map(u64::from_le_bytes);
+    let next = state
+        .bytes()
+        .and_then(|bytes| bytes.as_ref().try_into().ok())
+        .map(u64::from_le_bytes);
     let mut slot = next.unwrap_or_else(|| current() + 1);
     loop {
         slot = slot.max(current().saturating_sub(SLOTS_MADE_UP));
@@ -49,7 +52,9 @@ async fn poll(job: Key, state: KeyState, stop: StopSignal, log: Arc<Log>) {
             sleep(RETRY_PAUSE).await; // The disk fails. Nothing is lost: the next call writes it.
         }
         slot += 1;
-        state.save(slot.to_le_bytes().to_vec()).expect("eight bytes are short enough");
+        state
+            .save(slot.to_le_bytes().to_vec())
+            .expect("eight bytes are short enough");
     }
 }
 
@@ -65,7 +70,11 @@ async fn deliver(sink: &str, batch: &Batch) -> io::Result<()> {
     stream.shutdown().await?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
-    if answer == "ok" { Ok(()) } else { Err(io::Error::other("refused")) }
+    if answer == "ok" {
+        Ok(())
+    } else {
+        Err(io::Error::other("refused"))
+    }
 }
 
 /// Delivers what is in the log, until the log is closed.
@@ -104,7 +113,9 @@ async fn run(arguments: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let results = log.clone();
     let work = move |job, state, stop| poll(job, state, stop, results.clone());
-    let departure = Worker::new(cluster, "polls", 0..JOBS).run(work, terminate.recv()).await?;
+    let departure = Worker::new(cluster, "polls", 0..JOBS)
+        .run(work, terminate.recv())
+        .await?;
     println!("{name} has left: {departure:?}");
 
     log.close()?; // What is not delivered is delivered after the next start.

@@ -8,11 +8,20 @@ const ENCODINGS: [&str; 5] = ["", "utf-8", "utf-16le", "utf-16", "windows-1252"]
 
 /// The bytes: encoding, longest line, block, then operations with their content.
 pub(crate) fn check(data: &[u8]) {
-    let [encoding, line_bytes, block_bytes, operations @ ..] = data else { return };
-    let encoding = Encoding::by_name(ENCODINGS[usize::from(*encoding) % ENCODINGS.len()]).expect("known");
+    let [encoding, line_bytes, block_bytes, operations @ ..] = data else {
+        return;
+    };
+    let encoding =
+        Encoding::by_name(ENCODINGS[usize::from(*encoding) % ENCODINGS.len()]).expect("known");
     let limits = Limits::new(usize::from(*line_bytes), usize::from(*block_bytes));
-    let mut run =
-        Run { limits, encoding, file: Vec::new(), follower: None, lines: Vec::new(), is_whole: true };
+    let mut run = Run {
+        limits,
+        encoding,
+        file: Vec::new(),
+        follower: None,
+        lines: Vec::new(),
+        is_whole: true,
+    };
     for piece in operations.chunks(9) {
         run.step(piece[0], &piece[1..]);
     }
@@ -46,7 +55,10 @@ impl Run {
                     self.crash();
                     let second = self.chunk(Ending::Open);
                     // Whether its last piece was cut off a longer line can't be seen any more: it is only counted.
-                    let second = second.map(|second| Chunk { cut: first.cut, ..second });
+                    let second = second.map(|second| Chunk {
+                        cut: first.cut,
+                        ..second
+                    });
                     assert_eq!(second, Some(first));
                 }
             }
@@ -55,8 +67,9 @@ impl Run {
 
     fn chunk(&mut self, ending: Ending) -> Option<Chunk> {
         let (limits, encoding) = (self.limits, self.encoding);
-        let follower =
-            self.follower.get_or_insert_with(|| Follower::new(limits, encoding, Position::default()));
+        let follower = self
+            .follower
+            .get_or_insert_with(|| Follower::new(limits, encoding, Position::default()));
         follower.handle_size(self.file.len() as u64);
         follower.handle_head(&self.file[..self.file.len().min(1024)]);
         loop {
@@ -64,11 +77,22 @@ impl Run {
                 Ending::Open => follower.poll_read()?,
                 Ending::Final => follower.poll_rest()?,
             };
-            assert!(range.start < range.end && range.end <= self.file.len() as u64, "{range:?}");
-            let bytes = Bytes::copy_from_slice(&self.file[range.start as usize..range.end as usize]);
+            assert!(
+                range.start < range.end && range.end <= self.file.len() as u64,
+                "{range:?}"
+            );
+            let bytes =
+                Bytes::copy_from_slice(&self.file[range.start as usize..range.end as usize]);
             if let Some(chunk) = follower.handle_read(&bytes, ending, 7) {
-                assert!(chunk.from == range.start && chunk.to > chunk.from && chunk.to <= range.end);
-                assert!(chunk.lines.iter().all(|line| std::str::from_utf8(line).is_ok()));
+                assert!(
+                    chunk.from == range.start && chunk.to > chunk.from && chunk.to <= range.end
+                );
+                assert!(
+                    chunk
+                        .lines
+                        .iter()
+                        .all(|line| std::str::from_utf8(line).is_ok())
+                );
                 return Some(chunk);
             }
         }
@@ -86,7 +110,9 @@ impl Run {
     }
 
     fn crash(&mut self) {
-        let Some(follower) = self.follower.take() else { return };
+        let Some(follower) = self.follower.take() else {
+            return;
+        };
         let position = Position::decode(&follower.position().encode()).expect("it is sound");
         self.follower = Some(Follower::new(self.limits, self.encoding, position));
     }
@@ -96,8 +122,16 @@ impl Run {
         self.read(Ending::Open);
         self.read(Ending::Final);
         if self.is_whole {
-            let (limits, encoding, file) = (self.limits, self.encoding, std::mem::take(&mut self.file));
-            let mut whole = Run { limits, encoding, file, follower: None, lines: Vec::new(), is_whole: true };
+            let (limits, encoding, file) =
+                (self.limits, self.encoding, std::mem::take(&mut self.file));
+            let mut whole = Run {
+                limits,
+                encoding,
+                file,
+                follower: None,
+                lines: Vec::new(),
+                is_whole: true,
+            };
             whole.read(Ending::Open);
             whole.read(Ending::Final);
             assert_eq!(self.lines, whole.lines);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use alloy_bin::formats::{
     RemoteWriteVersion, ThriftProtocol, check_otlp, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp,
-    jaeger_thrift_within, otlp_from_json, read_remote_write, zipkin_json_to_otlp, zipkin_protobuf_to_otlp,
+    jaeger_thrift_within, otlp_from_json, read_remote_write, zipkin_json_to_otlp,
+    zipkin_protobuf_to_otlp,
 };
 use alloy_bin::telemetry::{OtlpBatch, Signal};
 use alloy_ottl::{Conditions, ErrorMode, Statements, filter, transform};
@@ -14,22 +15,29 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// Checks that a batch is valid OTLP with as many items as it says.
 fn check_batch(batch: OtlpBatch) {
-    assert_eq!(check_otlp(batch.signal, batch.body).expect("our own message").items, batch.items);
+    assert_eq!(
+        check_otlp(batch.signal, batch.body)
+            .expect("our own message")
+            .items,
+        batch.items
+    );
 }
 
 /// Jaeger's spans in both encodings of Thrift and in protobuf are refused, or become valid OTLP.
 pub(crate) fn jaeger(bytes: &[u8]) {
     let packets = [ThriftProtocol::Binary, ThriftProtocol::Compact]
         .map(|protocol| jaeger_packet_to_otlp(bytes, protocol));
-    let others = jaeger_thrift_within(bytes, BYTES_MAX).into_iter().chain([jaeger_protobuf_to_otlp(bytes)]);
+    let others = jaeger_thrift_within(bytes, BYTES_MAX)
+        .into_iter()
+        .chain([jaeger_protobuf_to_otlp(bytes)]);
     others.chain(packets).flatten().for_each(check_batch);
 }
 
 /// Zipkin's spans are refused, or become valid OTLP.
 pub(crate) fn zipkin(bytes: &[u8]) {
     for reads_tags in [false, true] {
-        let read =
-            [zipkin_json_to_otlp, zipkin_protobuf_to_otlp].map(|read| read(bytes, reads_tags, BYTES_MAX));
+        let read = [zipkin_json_to_otlp, zipkin_protobuf_to_otlp]
+            .map(|read| read(bytes, reads_tags, BYTES_MAX));
         read.into_iter().flatten().for_each(check_batch);
     }
 }
@@ -37,11 +45,21 @@ pub(crate) fn zipkin(bytes: &[u8]) {
 /// A request of either version is refused, or has the samples that it counts, each with a name, within the limit.
 pub(crate) fn remote_write(bytes: &[u8]) {
     for version in [RemoteWriteVersion::First, RemoteWriteVersion::Second] {
-        let Ok(written) = read_remote_write(bytes, version, true, &[1, 2], BYTES_MAX) else { continue };
+        let Ok(written) = read_remote_write(bytes, version, true, &[1, 2], BYTES_MAX) else {
+            continue;
+        };
         let samples = || written.batches.iter().flat_map(|batch| batch.iter());
-        assert_eq!(samples().count() as u64, written.samples + written.histograms);
+        assert_eq!(
+            samples().count() as u64,
+            written.samples + written.histograms
+        );
         assert!(samples().all(|sample| sample.labels.iter().any(|(name, _)| name == "__name__")));
-        assert!(samples().map(|sample| sample.labels.packed().len()).sum::<usize>() <= 2 * BYTES_MAX);
+        assert!(
+            samples()
+                .map(|sample| sample.labels.packed().len())
+                .sum::<usize>()
+                <= 2 * BYTES_MAX
+        );
     }
 }
 
@@ -68,10 +86,14 @@ pub(crate) fn ottl(text: &str) {
             .expect("a valid message");
         for line in text.lines().take(8).map(|line| [line.to_owned()]) {
             if let Ok(group) = Statements::compile(signal, None, &line, &[], ErrorMode::Ignore) {
-                check_batch(transform(&batch, &[group], &mut |_, _, _| {}).expect("errors are ignored"));
+                check_batch(
+                    transform(&batch, &[group], &mut |_, _, _| {}).expect("errors are ignored"),
+                );
             }
             if let Ok(groups) = Conditions::compile(signal, None, &line, ErrorMode::Ignore) {
-                check_batch(filter(&batch, &groups, &mut |_, _, _| {}).expect("errors are ignored"));
+                check_batch(
+                    filter(&batch, &groups, &mut |_, _, _| {}).expect("errors are ignored"),
+                );
             }
         }
     }
@@ -81,7 +103,8 @@ pub(crate) fn ottl(text: &str) {
 pub(crate) fn template(text: &str) {
     match Template::new(text) {
         Ok(template) => {
-            let fields = BTreeMap::from([("Value", " ä=1, b "), ("n", "5"), ("json", r#"{"a":[1]}"#)]);
+            let fields =
+                BTreeMap::from([("Value", " ä=1, b "), ("n", "5"), ("json", r#"{"a":[1]}"#)]);
             assert!(template.expand(&fields).unwrap_or_default().len() <= 2 * BYTES_MAX);
         }
         Err(mistake) => assert!(mistake.at <= text.len()),

@@ -31,7 +31,9 @@ fn put_files(storage: &FaultyStorage, mut input: &[u8]) {
 }
 
 pub(crate) fn check(input: &[u8]) {
-    Backend::all().iter().for_each(|&backend| check_on(backend, input));
+    Backend::all()
+        .iter()
+        .for_each(|&backend| check_on(backend, input));
 }
 
 fn check_on(backend: Backend, input: &[u8]) {
@@ -41,14 +43,19 @@ fn check_on(backend: Backend, input: &[u8]) {
         for segment in &inspection.segments {
             let mut next = segment.begins;
             let mut visit = |item: Item| {
-                assert!(item.next() > next || matches!(item, Item::Gap(_)), "in order");
+                assert!(
+                    item.next() > next || matches!(item, Item::Gap(_)),
+                    "in order"
+                );
                 next = item.next();
                 ControlFlow::Continue(())
             };
             let _ = inspection.read(segment, &mut visit);
         }
     }
-    let Ok(log) = Log::open_on(Arc::new(storage), small_options()) else { return };
+    let Ok(log) = Log::open_on(Arc::new(storage), small_options()) else {
+        return;
+    };
     let items = read_all(&log, 0).expect("the disk works");
     let mut next = 0;
     for item in items {
@@ -61,5 +68,10 @@ fn check_on(backend: Backend, input: &[u8]) {
     }
     let appended = log.append(&[b"one more"], 0).expect("room");
     log.sync().expect("the disk works");
-    assert_eq!(read_all(&log, appended.start).expect("the disk works").len(), 1);
+    assert_eq!(
+        read_all(&log, appended.start)
+            .expect("the disk works")
+            .len(),
+        1
+    );
 }

@@ -45,7 +45,11 @@ impl World {
         let batch: Vec<Vec<u8>> = (first..first + u64::from(count % 8)).map(payload).collect();
         let batch: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
         let end = append(&self.log, &batch, 0).map_or(first, |positions| positions.end);
-        assert_eq!(self.log.watermarks().staged, end, "an error leaves nothing of the batch");
+        assert_eq!(
+            self.log.watermarks().staged,
+            end,
+            "an error leaves nothing of the batch"
+        );
     }
 
     fn crash(self, power: bool) -> World {
@@ -56,17 +60,31 @@ impl World {
         let mut world = World::open(self.storage.restart(crash));
         let after = records(&world.log, released).expect("the disk works");
         for position in before.into_iter().filter(|&position| position < promised) {
-            assert!(after.contains(&position), "record {position} of {promised} is gone");
+            assert!(
+                after.contains(&position),
+                "record {position} of {promised} is gone"
+            );
         }
         if let Some((_, cursor)) = world.cursor() {
-            let least = if power { self.saved } else { self.saved.max(self.noted) };
-            assert!(cursor.acknowledged >= least, "{cursor:?} but {least} was kept");
-            let most = self.acknowledged.max(least).max(world.log.watermarks().released);
+            let least = if power {
+                self.saved
+            } else {
+                self.saved.max(self.noted)
+            };
+            assert!(
+                cursor.acknowledged >= least,
+                "{cursor:?} but {least} was kept"
+            );
+            let most = self
+                .acknowledged
+                .max(least)
+                .max(world.log.watermarks().released);
             assert!(
                 cursor.acknowledged <= most.min(world.log.watermarks().staged),
                 "{cursor:?} is ahead of {most}"
             );
-            (world.saved, world.acknowledged) = (cursor.acknowledged, cursor.acknowledged + cursor.ahead);
+            (world.saved, world.acknowledged) =
+                (cursor.acknowledged, cursor.acknowledged + cursor.ahead);
             world.acknowledged = world.acknowledged.max(self.acknowledged);
         }
         world
@@ -123,13 +141,19 @@ impl World {
             8 => drop(self.log.release(0)),
             9 => drop(self.log.prepare()),
             10 => {
-                let kind = if argument & 16 > 0 { ErrorKind::StorageFull } else { ErrorKind::Other };
+                let kind = if argument & 16 > 0 {
+                    ErrorKind::StorageFull
+                } else {
+                    ErrorKind::Other
+                };
                 self.storage.fail_call(u64::from(argument % 16), kind);
             }
             _ => self = self.crash(argument & 1 > 0),
         }
         let now = self.log.watermarks();
-        assert!(now.released <= now.durable && now.durable <= now.written && now.written <= now.staged);
+        assert!(
+            now.released <= now.durable && now.durable <= now.written && now.written <= now.staged
+        );
         self.written = self.written.max(now.written);
         self.durable = self.durable.max(now.durable);
         self

@@ -9,17 +9,30 @@ use alloy_cluster::{Handover, HandoverOptions, Member, Node, Phase, Rendezvous, 
 use libfuzzer_sys::fuzz_target;
 
 fn member(name: &str) -> Member {
-    let node = Node { name: name.into(), address: ([10, 0, 0, 1], 1).into(), incarnation: 1 };
-    Member { phase: Phase::Active, ..Member::new(node) }
+    let node = Node {
+        name: name.into(),
+        address: ([10, 0, 0, 1], 1).into(),
+        incarnation: 1,
+    };
+    Member {
+        phase: Phase::Active,
+        ..Member::new(node)
+    }
 }
 
 fuzz_target!(|frames: Vec<Vec<u8>>| {
     let now = Instant::now();
     let mut swim = fuzzed_node(now);
-    let options = HandoverOptions { unknown_keys_max: 100, ..HandoverOptions::default() };
+    let options = HandoverOptions {
+        unknown_keys_max: 100,
+        ..HandoverOptions::default()
+    };
     let mut handover = Handover::new("me".into(), options, Arc::new(Rendezvous));
     handover.set_keys(now, 0..50);
-    handover.set_view(now, Arc::new(View::new(1, vec![member("me"), member("peer")])));
+    handover.set_view(
+        now,
+        Arc::new(View::new(1, vec![member("me"), member("peer")])),
+    );
     for bytes in frames.iter().take(64) {
         let _whole = decode_link(bytes);
         swim.handle_message(now, &"peer".into(), bytes);
@@ -32,5 +45,10 @@ fuzz_target!(|frames: Vec<Vec<u8>>| {
         while handover.poll_message().is_some() {}
     }
     assert!(handover.stats(now).keys <= 150 + 1, "memory is bounded");
-    assert!(swim.view().members().iter().any(|member| member.node.name.as_str() == "fuzzed"));
+    assert!(
+        swim.view()
+            .members()
+            .iter()
+            .any(|member| member.node.name.as_str() == "fuzzed")
+    );
 });

@@ -17,7 +17,12 @@ fn take(swim: &mut Swim, now: Instant, packet: &[u8]) {
     assert!(answers <= ANSWERS_MAX, "{answers} answers to one packet");
     while swim.poll_message().is_some() {}
     while swim.poll_event().is_some() {}
-    assert!(swim.view().members().iter().any(|member| member.node.name.as_str() == "fuzzed"));
+    assert!(
+        swim.view()
+            .members()
+            .iter()
+            .any(|member| member.node.name.as_str() == "fuzzed")
+    );
 }
 
 fuzz_target!(|packets: Vec<(u8, u64, Vec<u8>)>| {
@@ -34,5 +39,9 @@ fuzz_target!(|packets: Vec<(u8, u64, Vec<u8>)>| {
         now += Duration::from_millis(u64::from(*kind));
         open.handle_timeout(now);
     }
-    assert_eq!(sealed.view().digest(), before, "without the key nothing changes a view");
+    assert_eq!(
+        sealed.view().digest(),
+        before,
+        "without the key nothing changes a view"
+    );
 });

@@ -108,17 +108,35 @@ enum Command {
 pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let (path, show): (String, fn(&Value) -> anyhow::Result<String>) = match &flags.command {
         Command::Status => ("members".to_owned(), status),
-        Command::Owners { component, owner, search, failing } => {
-            let given = [("component", component), ("owner", owner), ("search", search)];
-            let given = given.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?)));
+        Command::Owners {
+            component,
+            owner,
+            search,
+            failing,
+        } => {
+            let given = [
+                ("component", component),
+                ("owner", owner),
+                ("search", search),
+            ];
+            let given = given
+                .iter()
+                .filter_map(|(name, value)| Some((*name, value.as_deref()?)));
             match failing {
-                true => (format!("ownership?{}", query(given.chain([("failing", "true")]))), self::failing),
+                true => (
+                    format!("ownership?{}", query(given.chain([("failing", "true")]))),
+                    self::failing,
+                ),
                 false => (format!("ownership?{}", query(given)), owners),
             }
         }
-        Command::Explain { key } => {
-            (format!("ownership?{}", query([("key", key.as_str()), ("facts", "true")])), explain)
-        }
+        Command::Explain { key } => (
+            format!(
+                "ownership?{}",
+                query([("key", key.as_str()), ("facts", "true")])
+            ),
+            explain,
+        ),
         Command::Simulate { join, leave, kill } => {
             if [join, leave, kill].iter().all(|names| names.is_empty()) {
                 bail!("nothing changes: name members with --join, --leave or --kill");
@@ -144,7 +162,9 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 }
 
 fn query<'a>(given: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
-    let given = given.into_iter().map(|(name, value)| format!("{name}={}", escape(value)));
+    let given = given
+        .into_iter()
+        .map(|(name, value)| format!("{name}={}", escape(value)));
     given.collect::<Vec<_>>().join("&")
 }
 
@@ -165,16 +185,27 @@ impl Agent {
     }
 }
 
-fn ask(base: &str, config_file: Option<&Path>, path: &str, patience: Duration) -> anyhow::Result<Bytes> {
+fn ask(
+    base: &str,
+    config_file: Option<&Path>,
+    path: &str,
+    patience: Duration,
+) -> anyhow::Result<Bytes> {
     let url = format!("{}{path}", base.trim_end_matches('/'));
     let uri = parse_url(&url).map_err(|error| anyhow::anyhow!("--url={base}: {error}"))?;
     let client = HttpClient::new(&options(config_file)?);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     let asked = async {
         let response = client.send(Request::get(uri).body(Bytes::new())?).await?;
         let status = response.status();
         let body = read(response, ANSWER_BYTES_MAX).await?;
-        anyhow::ensure!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&body).trim_end());
+        anyhow::ensure!(
+            status.is_success(),
+            "{status}: {}",
+            String::from_utf8_lossy(&body).trim_end()
+        );
         Ok(body)
     };
     let answer = runtime.block_on(async { tokio::time::timeout(patience, asked).await });
@@ -184,8 +215,11 @@ fn ask(base: &str, config_file: Option<&Path>, path: &str, patience: Duration) -
 }
 
 fn options(config_file: Option<&Path>) -> anyhow::Result<HttpClientOptions> {
-    let Some(path) = config_file else { return Ok(HttpClientOptions::default()) };
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let Some(path) = config_file else {
+        return Ok(HttpClientOptions::default());
+    };
+    let text =
+        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut sources = Sources::default();
     let id = sources.add(path.display().to_string(), text);
     let (file, diagnostics) = parse(&sources, id);
@@ -193,7 +227,10 @@ fn options(config_file: Option<&Path>) -> anyhow::Result<HttpClientOptions> {
         true => Err(diagnostics),
         false => decode_statements(
             &file.statements,
-            Span { source: id, ..Span::default() },
+            Span {
+                source: id,
+                ..Span::default()
+            },
             &stdlib(&crate::run::hostname()),
         ),
     };
@@ -219,7 +256,10 @@ fn cells(object: &Value, names: &[&str]) -> Vec<String> {
 
 /// Returns a number with this many decimals. The text is empty if the value is no number.
 fn number(value: &Value, decimals: usize) -> String {
-    value.as_f64().map(|number| format!("{number:.decimals$}")).unwrap_or_default()
+    value
+        .as_f64()
+        .map(|number| format!("{number:.decimals$}"))
+        .unwrap_or_default()
 }
 
 fn status(answer: &Value) -> anyhow::Result<String> {
@@ -231,8 +271,15 @@ fn status(answer: &Value) -> anyhow::Result<String> {
             text(member, "version"),
         ]);
         let configuration = text(member, "configuration");
-        let differs = if member["configuration_differs"] == true { " differs" } else { "" };
-        row.push(format!("{}{differs}", configuration.get(..12).unwrap_or(&configuration)));
+        let differs = if member["configuration_differs"] == true {
+            " differs"
+        } else {
+            ""
+        };
+        row.push(format!(
+            "{}{differs}",
+            configuration.get(..12).unwrap_or(&configuration)
+        ));
         row
     });
     let rows: Vec<_> = members.collect();
@@ -247,24 +294,38 @@ fn status(answer: &Value) -> anyhow::Result<String> {
         "version",
         "configuration",
     ];
-    let (node, epoch, digest) = (text(answer, "node"), text(answer, "epoch"), text(answer, "digest"));
-    let mut shown = format!("{}\nas {node} sees it: view {epoch}, {digest}\n", table(&head, &rows));
+    let (node, epoch, digest) = (
+        text(answer, "node"),
+        text(answer, "epoch"),
+        text(answer, "digest"),
+    );
+    let mut shown = format!(
+        "{}\nas {node} sees it: view {epoch}, {digest}\n",
+        table(&head, &rows)
+    );
     for problem in items(answer, "problems") {
         shown += &format!("problem: {}\n", text(problem, "detail"));
     }
     let changes = items(answer, "changes");
     if !changes.is_empty() {
         let newest = changes.iter().rev().take(10);
-        let rows: Vec<_> =
-            newest.map(|change| cells(change, &["time", "level", "what", "member", "detail"])).collect();
-        shown += &format!("\n{}", table(&["time", "level", "what", "member", "detail"], &rows));
+        let rows: Vec<_> = newest
+            .map(|change| cells(change, &["time", "level", "what", "member", "detail"]))
+            .collect();
+        shown += &format!(
+            "\n{}",
+            table(&["time", "level", "what", "member", "detail"], &rows)
+        );
     }
     Ok(shown)
 }
 
 fn owners(answer: &Value) -> anyhow::Result<String> {
     let fields = ["component", "name", "key", "owner", "successor", "here"];
-    let rows: Vec<_> = items(answer, "keys").iter().map(|key| cells(key, &fields)).collect();
+    let rows: Vec<_> = items(answer, "keys")
+        .iter()
+        .map(|key| cells(key, &fields))
+        .collect();
     Ok(table(&fields, &rows))
 }
 
@@ -300,14 +361,24 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
     let one = |key: &Value| {
         let name = text(key, "name");
         let owner = key["owner"].as_str().unwrap_or("nobody");
-        let mut shown = format!("{} of {} ({})\n", name, text(key, "component"), text(key, "key"));
+        let mut shown = format!(
+            "{} of {} ({})\n",
+            name,
+            text(key, "component"),
+            text(key, "key")
+        );
         shown += &format!(
             "  owner: {owner}; this node: {} for {} s\n",
             text(key, "here"),
             text(key, "here_seconds")
         );
-        let known = items(answer, "keys").iter().find(|known| known["key"] == key["key"]);
-        shown += &format!("  health: {}\n", health(known.map_or(&Value::Null, |known| &known["fact"])));
+        let known = items(answer, "keys")
+            .iter()
+            .find(|known| known["key"] == key["key"]);
+        shown += &format!(
+            "  health: {}\n",
+            health(known.map_or(&Value::Null, |known| &known["fact"]))
+        );
         for reason in items(key, "because") {
             shown += &format!("  - {}\n", reason.as_str().unwrap_or_default());
         }
@@ -320,7 +391,10 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
             })
             .collect();
         if !rows.is_empty() {
-            shown += &format!("\n{}", table(&[">rank", "member", "zone", ">weight"], &rows));
+            shown += &format!(
+                "\n{}",
+                table(&[">rank", "member", "zone", ">weight"], &rows)
+            );
         }
         shown
     };
@@ -329,25 +403,52 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
 
 fn simulation(answer: &Value) -> anyhow::Result<String> {
     let row = |member: &Value| {
-        let load =
-            items(answer, "loads").iter().find(|load| load["name"] == member["name"]).unwrap_or(&Value::Null);
+        let load = items(answer, "loads")
+            .iter()
+            .find(|load| load["name"] == member["name"])
+            .unwrap_or(&Value::Null);
         let mut row = cells(member, &["name", "before", "after"]);
         row.extend(["before", "after", "even"].map(|name| number(&load[name], 0)));
         row
     };
     let members: Vec<_> = items(answer, "members").iter().map(row).collect();
-    let mut shown =
-        table(&["member", ">keys", ">afterwards", ">samples/s", ">afterwards", ">even share"], &members);
-    let (keys, moved) = (answer["keys"].as_u64().unwrap_or(0), answer["moved"].as_u64().unwrap_or(0));
-    let percent = if keys == 0 { 0.0 } else { moved as f64 * 100.0 / keys as f64 };
+    let mut shown = table(
+        &[
+            "member",
+            ">keys",
+            ">afterwards",
+            ">samples/s",
+            ">afterwards",
+            ">even share",
+        ],
+        &members,
+    );
+    let (keys, moved) = (
+        answer["keys"].as_u64().unwrap_or(0),
+        answer["moved"].as_u64().unwrap_or(0),
+    );
+    let percent = if keys == 0 {
+        0.0
+    } else {
+        moved as f64 * 100.0 / keys as f64
+    };
     shown += &format!("\n{moved} of {keys} keys would move ({percent:.1} %)\n");
     let flows = items(answer, "flows").iter().map(|flow| {
         let who = |name: &str| flow[name].as_str().unwrap_or("nobody").to_owned();
-        vec![text(flow, "component"), who("from"), who("to"), text(flow, "keys"), text(flow, "how")]
+        vec![
+            text(flow, "component"),
+            who("from"),
+            who("to"),
+            text(flow, "keys"),
+            text(flow, "how"),
+        ]
     });
     let flows: Vec<_> = flows.collect();
     if !flows.is_empty() {
-        shown += &format!("\n{}", table(&["component", "from", "to", ">keys", "how"], &flows));
+        shown += &format!(
+            "\n{}",
+            table(&["component", "from", "to", ">keys", "how"], &flows)
+        );
     }
     Ok(shown)
 }

@@ -55,9 +55,20 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 /// Formats one file. Returns false if `--test` is set and the file is not formatted.
 fn one(file: &Path, flags: &Flags) -> anyhow::Result<bool> {
     let stdin = file.as_os_str() == "-";
-    let name = if stdin { "standard input".to_owned() } else { file.display().to_string() };
-    ensure!(!(stdin && flags.write), "--write needs files; standard input cannot be written to");
-    let text = if stdin { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
+    let name = if stdin {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
+    };
+    ensure!(
+        !(stdin && flags.write),
+        "--write needs files; standard input cannot be written to"
+    );
+    let text = if stdin {
+        std::io::read_to_string(std::io::stdin())
+    } else {
+        std::fs::read_to_string(file)
+    };
     let text = text.with_context(|| format!("cannot read {name}"))?;
     let mut sources = Sources::default();
     let id = sources.add(name.clone(), text.clone());
@@ -72,7 +83,9 @@ fn one(file: &Path, flags: &Flags) -> anyhow::Result<bool> {
         return Ok(formatted == text);
     }
     if !flags.write {
-        std::io::stdout().write_all(formatted.as_bytes()).context("cannot write to standard output")?;
+        std::io::stdout()
+            .write_all(formatted.as_bytes())
+            .context("cannot write to standard output")?;
     } else if formatted != text {
         std::fs::write(file, formatted).with_context(|| format!("cannot write {name}"))?;
     }

@@ -25,7 +25,10 @@ impl LeftOut {
 
 /// Accepts only components that Alloy has and this agent does not: any other name is a mistake.
 fn name(text: &str) -> Result<String, String> {
-    if registrations().iter().any(|registration| registration.name == text) {
+    if registrations()
+        .iter()
+        .any(|registration| registration.name == text)
+    {
         return Err("this agent has the component; remove its block instead".to_owned());
     }
     if !known_elsewhere(text) {

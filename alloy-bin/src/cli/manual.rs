@@ -21,7 +21,10 @@ pub(super) struct ManFlags {
     command: Option<String>,
 }
 
-pub(super) fn completion(flags: &CompletionFlags, mut command: clap::Command) -> anyhow::Result<ExitCode> {
+pub(super) fn completion(
+    flags: &CompletionFlags,
+    mut command: clap::Command,
+) -> anyhow::Result<ExitCode> {
     let mut script = Vec::new();
     clap_complete::generate(flags.shell, &mut command, "alloy", &mut script);
     print(&script)
@@ -35,13 +38,16 @@ pub(super) fn man(flags: &ManFlags, mut command: clap::Command) -> anyhow::Resul
     let command = match &flags.command {
         None => command,
         Some(name) => {
-            let found =
-                command.find_subcommand(name).with_context(|| format!("there is no command {name:?}"))?;
+            let found = command
+                .find_subcommand(name)
+                .with_context(|| format!("there is no command {name:?}"))?;
             let full_name = format!("alloy-{name}");
             found.clone().name(full_name)
         }
     };
     let mut page = Vec::new();
-    clap_mangen::Man::new(command).render(&mut page).context("cannot make the page")?;
+    clap_mangen::Man::new(command)
+        .render(&mut page)
+        .context("cannot make the page")?;
     print(&page)
 }

@@ -118,7 +118,9 @@ enum Tools {
 /// # Errors
 /// A human-readable description of what is wrong.
 pub fn check(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<(), String> {
-    parse(arguments).map(drop).map_err(|error| error.to_string())
+    parse(arguments)
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
 fn parse(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<Cli, clap::Error> {
@@ -140,7 +142,11 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Err(error) => {
             // For clap, help and version are "errors" that go to standard output.
             let _ = error.print();
-            return if error.use_stderr() { ExitCode::from(2) } else { ExitCode::SUCCESS };
+            return if error.use_stderr() {
+                ExitCode::from(2)
+            } else {
+                ExitCode::SUCCESS
+            };
         }
     };
     let result = match cli.command {
@@ -178,7 +184,9 @@ fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
 /// Returns all flags with their values, such as `storage.path=data`, whatever the source of a value
 /// is.
 fn flags_shown(matches: &clap::ArgMatches) -> Vec<String> {
-    let Some((name, matches)) = matches.subcommand() else { return Vec::new() };
+    let Some((name, matches)) = matches.subcommand() else {
+        return Vec::new();
+    };
     let line = |flag: &clap::Arg| {
         let values = matches.try_get_raw(flag.get_id().as_str()).ok()??;
         let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
@@ -219,7 +227,9 @@ fn command() -> clap::Command {
         command.mut_args(|flag| match flag.get_long() {
             Some(long) if !matches!(long, "help" | "version") => {
                 let prefix = if long.contains('.') { "" } else { own.as_str() };
-                let variable = format!("ALLOY_{prefix}{long}").replace(['.', '-'], "_").to_uppercase();
+                let variable = format!("ALLOY_{prefix}{long}")
+                    .replace(['.', '-'], "_")
+                    .to_uppercase();
                 flag.env(variable).hide_env_values(true)
             }
             _ => flag,
@@ -229,15 +239,27 @@ fn command() -> clap::Command {
         "run" | "fmt" => command.mut_args(as_in_go),
         _ => command,
     };
-    Cli::command().mut_subcommands(as_in_alloy).mut_subcommands(with_variables)
+    Cli::command()
+        .mut_subcommands(as_in_alloy)
+        .mut_subcommands(with_variables)
 }
 
 /// Makes a flag behave as in Go: a switch may have a value.
 fn as_in_go(flag: clap::Arg) -> clap::Arg {
-    if matches!(flag.get_action(), ArgAction::SetTrue) || flag.get_long() == Some("cluster.enabled") {
-        let flag = flag.action(ArgAction::Set).value_parser(BoolishValueParser::new()).value_name("BOOL");
-        let flag = flag.num_args(0..=1).require_equals(true).default_missing_value("true");
-        return flag.default_value("false").hide_default_value(true).hide_possible_values(true);
+    if matches!(flag.get_action(), ArgAction::SetTrue) || flag.get_long() == Some("cluster.enabled")
+    {
+        let flag = flag
+            .action(ArgAction::Set)
+            .value_parser(BoolishValueParser::new())
+            .value_name("BOOL");
+        let flag = flag
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true");
+        return flag
+            .default_value("false")
+            .hide_default_value(true)
+            .hide_possible_values(true);
     }
     flag
 }
@@ -259,8 +281,14 @@ mod tests {
         let command = command();
         let run = command.find_subcommand("run").expect("it is there");
         for name in run.get_arguments().filter_map(clap::Arg::get_long) {
-            let pairs =
-                [["1s", "2s"], ["1", "2"], ["true", "false"], ["lan", "wan"], [":1", ":2"], ["1GiB", "2GiB"]];
+            let pairs = [
+                ["1s", "2s"],
+                ["1", "2"],
+                ["true", "false"],
+                ["lan", "wan"],
+                [":1", ":2"],
+                ["1GiB", "2GiB"],
+            ];
             let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));
             let is_valid = |flag: &String| check(["alloy", "run", "x", flag]).is_ok();
             // These are lists that grow: the first one also in Alloy, the next two as in release 0.1.0.
@@ -282,12 +310,21 @@ mod tests {
 
     #[test]
     fn a_switch_takes_the_values_of_go() {
-        for (value, expected) in [("", true), ("=true", true), ("=T", true), ("=1", true), ("=False", false)]
-        {
+        for (value, expected) in [
+            ("", true),
+            ("=true", true),
+            ("=T", true),
+            ("=1", true),
+            ("=False", false),
+        ] {
             let [bundle, cluster] = ["server.http.disable-support-bundle", "cluster.enabled"]
                 .map(|name| format!("--{name}{value}"));
-            let command = parse(["alloy", "run", &bundle, &cluster, "x"]).expect("valid").command;
-            let Command::Run { flags, .. } = command else { panic!("{command:?}") };
+            let command = parse(["alloy", "run", &bundle, &cluster, "x"])
+                .expect("valid")
+                .command;
+            let Command::Run { flags, .. } = command else {
+                panic!("{command:?}")
+            };
             assert_eq!(
                 (flags.disable_support_bundle, flags.cluster.enabled),
                 (expected, expected),
@@ -300,14 +337,26 @@ mod tests {
     fn the_commands_are_consistent_and_every_flag_has_a_variable_of_its_own() {
         command().debug_assert();
         let mut variables = std::collections::BTreeMap::new();
-        for command in command().get_subcommands().filter(|command| command.get_name() != "tools") {
-            for flag in command.get_arguments().filter(|flag| flag.get_long().is_some()) {
+        for command in command()
+            .get_subcommands()
+            .filter(|command| command.get_name() != "tools")
+        {
+            for flag in command
+                .get_arguments()
+                .filter(|flag| flag.get_long().is_some())
+            {
                 let long = flag.get_long().unwrap_or_default().to_owned();
-                let variable = flag.get_env().unwrap_or_else(|| panic!("--{long} has none")).to_owned();
+                let variable = flag
+                    .get_env()
+                    .unwrap_or_else(|| panic!("--{long} has none"))
+                    .to_owned();
                 let other = variables.insert(variable, long.clone());
                 assert!(other.is_none_or(|other| other == long), "--{long}");
             }
         }
-        assert!(variables.contains_key(std::ffi::OsStr::new("ALLOY_STORAGE_PATH")), "{variables:?}");
+        assert!(
+            variables.contains_key(std::ffi::OsStr::new("ALLOY_STORAGE_PATH")),
+            "{variables:?}"
+        );
     }
 }

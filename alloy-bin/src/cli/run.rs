@@ -39,17 +39,28 @@ pub struct RunFlags {
     #[command(flatten)]
     pub left_out: LeftOut,
     /// The folder for write-ahead logs and positions.
-    #[arg(long = "storage.path", value_name = "DIR", default_value = "data-alloy/")]
+    #[arg(
+        long = "storage.path",
+        value_name = "DIR",
+        default_value = "data-alloy/"
+    )]
     pub storage: PathBuf,
     /// The space for the write-ahead logs of all endpoints together, as a size or a share of the file system such as 80%. Logs
     /// without their own `max_bytes` share it equally [default: 4GiB each].
     #[arg(long = "storage.max-size", value_name = "SIZE|PERCENT")]
     pub max_size: Option<MaxSize>,
     /// The address of the HTTP server.
-    #[arg(long = "server.http.listen-addr", value_name = "HOST:PORT", default_value = "127.0.0.1:12345")]
+    #[arg(
+        long = "server.http.listen-addr",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:12345"
+    )]
     pub listen: String,
     /// Disable support bundles (/-/support).
-    #[arg(long = "server.http.disable-support-bundle", alias = "disable-support-bundle")]
+    #[arg(
+        long = "server.http.disable-support-bundle",
+        alias = "disable-support-bundle"
+    )]
     pub disable_support_bundle: bool,
     /// The cluster.
     #[command(flatten)]
@@ -64,21 +75,33 @@ pub struct RunFlags {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MoreFlags {
     /// The path below which the pages and /api/v0/web are served.
-    #[arg(long = "server.http.ui-path-prefix", value_name = "PATH", default_value = "/")]
+    #[arg(
+        long = "server.http.ui-path-prefix",
+        value_name = "PATH",
+        default_value = "/"
+    )]
     pub(crate) ui_path_prefix: PathPrefix,
     /// A folder that is used instead of --storage.path if an agent has stored data in it.
     #[arg(long = "storage.previous-path", value_name = "DIR")]
     pub(crate) previous_storage: Option<PathBuf>,
     /// The network interfaces whose address other members use, separated by commas, or `all`. --cluster.advertise-address
     /// has priority.
-    #[arg(long = "cluster.advertise-interfaces", value_name = "NAMES", value_delimiter = ',')]
+    #[arg(
+        long = "cluster.advertise-interfaces",
+        value_name = "NAMES",
+        value_delimiter = ','
+    )]
     pub(crate) advertise_interfaces: Vec<String>,
     /// Move a few heavy targets and files if a member has more than its share of the samples and bytes.
     #[arg(long = "cluster.balance", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub(crate) balance: bool,
     /// The labels that name the zone of a target, separated by commas. A member with that --cluster.zone scrapes it, if
     /// there is one.
-    #[arg(long = "cluster.zone-labels", value_name = "LABELS", value_delimiter = ',')]
+    #[arg(
+        long = "cluster.zone-labels",
+        value_name = "LABELS",
+        value_delimiter = ','
+    )]
     pub(crate) zone_labels: Vec<String>,
     /// Scrape within zones on Kubernetes: this member and all discovered targets get the zones of their nodes.
     #[arg(long = "cluster.kubernetes-zones", num_args = 0..=1, default_value_t = false, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
@@ -112,7 +135,11 @@ impl Default for MoreFlags {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    let found = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text) };
+    let found = if text == "0" {
+        Some(Duration::ZERO)
+    } else {
+        parse_duration(text)
+    };
     found
         .filter(|found| *found <= Duration::from_hours(24 * 30))
         .ok_or("expected a duration such as 30s or 5m, at most 720h")
@@ -120,12 +147,15 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 fn budget(text: &str) -> Result<usize, &'static str> {
     let bytes = ByteSize::parse(text).and_then(|size| usize::try_from(size.0).ok());
-    bytes.filter(|bytes| *bytes >= 16 << 20).ok_or("expected a size such as 256MiB, at least 16MiB")
+    bytes
+        .filter(|bytes| *bytes >= 16 << 20)
+        .ok_or("expected a size such as 256MiB, at least 16MiB")
 }
 
 impl RunFlags {
     /// Makes all logs that are opened from now on share the space of `--storage.max-size`. The storage must exist already.
     pub(crate) fn limit_logs(&self) -> anyhow::Result<()> {
-        self.max_size.map_or(Ok(()), |size| outbox::limit_logs(size, &self.storage))
+        self.max_size
+            .map_or(Ok(()), |size| outbox::limit_logs(size, &self.storage))
     }
 }

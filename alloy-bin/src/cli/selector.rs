@@ -23,7 +23,10 @@ impl Selector {
     /// Returns true if the series is selected. A missing label counts as an empty one.
     pub(super) fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|matcher| {
-            matcher.pattern.is_match(labels.get(&matcher.label).unwrap_or_default()) != matcher.is_negated
+            matcher
+                .pattern
+                .is_match(labels.get(&matcher.label).unwrap_or_default())
+                != matcher.is_negated
         })
     }
 }
@@ -40,14 +43,24 @@ impl FromStr for Selector {
                 return Ok(Selector(matchers));
             }
         }
-        let mut rest = rest.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or(EXPECTED)?.trim();
+        let mut rest = rest
+            .strip_prefix('{')
+            .and_then(|rest| rest.strip_suffix('}'))
+            .ok_or(EXPECTED)?
+            .trim();
         while !rest.is_empty() {
             let (label, after) = split_name(rest);
-            let operator = ["=~", "!~", "!=", "="].into_iter().find(|operator| after.starts_with(operator));
+            let operator = ["=~", "!~", "!=", "="]
+                .into_iter()
+                .find(|operator| after.starts_with(operator));
             let operator = operator.filter(|_| !label.is_empty()).ok_or(EXPECTED)?;
             let (value, after) = split_text(after[operator.len()..].trim()).ok_or(EXPECTED)?;
             matchers.push(matcher(label, operator, &value)?);
-            rest = if after.is_empty() { after } else { after.strip_prefix(',').ok_or(EXPECTED)?.trim() };
+            rest = if after.is_empty() {
+                after
+            } else {
+                after.strip_prefix(',').ok_or(EXPECTED)?.trim()
+            };
         }
         Ok(Selector(matchers))
     }
@@ -56,15 +69,23 @@ impl FromStr for Selector {
 fn matcher(label: &str, operator: &str, value: &str) -> Result<Matcher, String> {
     let pattern = match operator.ends_with('~') {
         true => anchored_go_regex(value)?,
-        false => Regex::new(&format!("^{}$", regex::escape(value))).map_err(|error| error.to_string())?,
+        false => {
+            Regex::new(&format!("^{}$", regex::escape(value))).map_err(|error| error.to_string())?
+        }
     };
-    Ok(Matcher { label: label.to_owned(), pattern, is_negated: operator.starts_with('!') })
+    Ok(Matcher {
+        label: label.to_owned(),
+        pattern,
+        is_negated: operator.starts_with('!'),
+    })
 }
 
 /// Splits the name at the beginning, which may be empty, from the rest.
 fn split_name(text: &str) -> (&str, &str) {
     let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c)).unwrap_or(text.len());
+    let end = text
+        .find(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c))
+        .unwrap_or(text.len());
     (&text[..end], text[end..].trim())
 }
 
@@ -94,7 +115,9 @@ mod tests {
     fn check(text: &str, expected: Option<bool>) {
         let labels = Labels::new([("__name__", "up"), ("job", "a.\"b,}")]);
         assert_eq!(
-            text.parse::<Selector>().ok().map(|selector| selector.matches(&labels)),
+            text.parse::<Selector>()
+                .ok()
+                .map(|selector| selector.matches(&labels)),
             expected,
             "{text}"
         );
@@ -102,13 +125,34 @@ mod tests {
 
     #[test]
     fn series_are_selected_as_in_promql() {
-        for text in ["{}", "up", r#" up { job = "a.\"b,}" , zone='' , } "#, r"{job=~`a\..*`}", "{job!~'a'}"] {
+        for text in [
+            "{}",
+            "up",
+            r#" up { job = "a.\"b,}" , zone='' , } "#,
+            r"{job=~`a\..*`}",
+            "{job!~'a'}",
+        ] {
             check(text, Some(true));
         }
-        for text in ["u", "{job='a'}", "{job='a..b,}'}", "up{job!=`a.\"b,}`}", "{zone=~'.+'}"] {
+        for text in [
+            "u",
+            "{job='a'}",
+            "{job='a..b,}'}",
+            "up{job!=`a.\"b,}`}",
+            "{zone=~'.+'}",
+        ] {
             check(text, Some(false));
         }
-        for text in ["", "up{", "{job}", "{='a'}", "{job=a}", "{job='a' zone='b'}", "{job=~'('}", "up[1m]"] {
+        for text in [
+            "",
+            "up{",
+            "{job}",
+            "{='a'}",
+            "{job=a}",
+            "{job='a' zone='b'}",
+            "{job=~'('}",
+            "up[1m]",
+        ] {
             check(text, None);
         }
     }

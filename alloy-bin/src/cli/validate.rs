@@ -57,11 +57,18 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let hostname = crate::run::hostname();
     let mut reports = Vec::new();
     let mut valid = true;
-    let format = if flags.json { Format::Json } else { flags.format };
+    let format = if flags.json {
+        Format::Json
+    } else {
+        flags.format
+    };
     for path in &flags.paths {
         let checkup = check(path, &registrations(), &hostname);
-        let is_refused =
-            if flags.strict { !checkup.diagnostics.is_empty() } else { checkup.diagnostics.has_errors() };
+        let is_refused = if flags.strict {
+            !checkup.diagnostics.is_empty()
+        } else {
+            checkup.diagnostics.has_errors()
+        };
         let is_valid = !is_refused;
         valid &= is_valid;
         if format == Format::Json {
@@ -72,14 +79,25 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             super::complain(&checkup.diagnostics.render(&checkup.sources));
         }
         if is_valid {
-            let components = if checkup.blocks == 1 { "component" } else { "components" };
+            let components = if checkup.blocks == 1 {
+                "component"
+            } else {
+                "components"
+            };
             println!("{}: valid, {} {components}", path.display(), checkup.blocks);
         }
     }
     if format == Format::Json {
-        println!("{}", serde_json::to_string_pretty(&serde_json::json!({ "configurations": reports }))?);
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&serde_json::json!({ "configurations": reports }))?
+        );
     }
-    Ok(if valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if valid {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// The report of `--format=json` about one configuration.
@@ -125,6 +143,11 @@ impl Report {
                 hint: diagnostic.hint.clone(),
             }
         });
-        Report { path, valid, components: checkup.blocks, diagnostics: messages.collect() }
+        Report {
+            path,
+            valid,
+            components: checkup.blocks,
+            diagnostics: messages.collect(),
+        }
     }
 }

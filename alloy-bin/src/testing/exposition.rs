@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use crate::formats::{
-    Histograms, Item, Outline, PagePart, PageSink, ProtobufParser, Statement, TextFormat, TextParser,
-    parse_protobuf, parse_text,
+    Histograms, Item, Outline, PagePart, PageSink, ProtobufParser, Statement, TextFormat,
+    TextParser, parse_protobuf, parse_text,
 };
 
 /// Reads the bytes as a page in every text format, with the parser and with the grammar. The grammar
@@ -46,8 +46,13 @@ pub fn check_text(page: &[u8]) {
 
 /// Reads the page, and one with other values, by the page's outline. The parser must find the same series and values.
 fn check_outline(page: &[u8], format: TextFormat) {
-    let Some(outline) = Outline::new(page, format) else { return };
-    let changed: Vec<u8> = page.iter().map(|byte| if *byte == b'1' { b'2' } else { *byte }).collect();
+    let Some(outline) = Outline::new(page, format) else {
+        return;
+    };
+    let changed: Vec<u8> = page
+        .iter()
+        .map(|byte| if *byte == b'1' { b'2' } else { *byte })
+        .collect();
     let read = |page: &[u8]| {
         let (mut series, mut points) = (Vec::new(), Vec::new());
         let parsed = parse_text(page, format, &mut |item| {
@@ -64,8 +69,16 @@ fn check_outline(page: &[u8], format: TextFormat) {
         let points = outline.points(page, |timestamp_ms| Some(timestamp_ms.unwrap_or(i64::MIN)));
         assert!(points.is_some() || !is_same, "a page has its own outline");
         let Some(points) = points else { continue };
-        let points = points.into_iter().map(|(time, value)| (time, value.to_bits())).collect();
-        assert_eq!((series.clone(), points), read(page), "{}", String::from_utf8_lossy(page));
+        let points = points
+            .into_iter()
+            .map(|(time, value)| (time, value.to_bits()))
+            .collect();
+        assert_eq!(
+            (series.clone(), points),
+            read(page),
+            "{}",
+            String::from_utf8_lossy(page)
+        );
     }
 }
 
@@ -82,9 +95,17 @@ pub fn check_protobuf(page: &[u8]) {
         });
         let mut check = |item: Item<'_, '_>| {
             let Item::Series(series) = item else { return };
-            let histogram = series.extras.as_ref().and_then(|extras| extras.histogram.as_ref());
-            assert!(histogram.is_none_or(|histogram| histogram.fault().is_none()), "{histogram:?}");
-            assert!(!series.name.is_empty() && series.labels.iter().all(|(name, _)| !name.is_empty()));
+            let histogram = series
+                .extras
+                .as_ref()
+                .and_then(|extras| extras.histogram.as_ref());
+            assert!(
+                histogram.is_none_or(|histogram| histogram.fault().is_none()),
+                "{histogram:?}"
+            );
+            assert!(
+                !series.name.is_empty() && series.labels.iter().all(|(name, _)| !name.is_empty())
+            );
         };
         if let Err(error) = parse_protobuf(page, histograms, &mut check) {
             assert!(error.at <= page.len(), "{error}");
@@ -112,7 +133,13 @@ where
         loop {
             part.end = page.len().min(part.end + part_bytes.max(part.len() / 8));
             let is_last = part.end == page.len();
-            part.start += parse(PagePart { bytes: &page[part.clone()], is_last }, &mut items)?;
+            part.start += parse(
+                PagePart {
+                    bytes: &page[part.clone()],
+                    is_last,
+                },
+                &mut items,
+            )?;
             if is_last {
                 return Ok::<_, E>(items.0);
             }
@@ -120,7 +147,12 @@ where
     };
     let whole = in_parts(page.len());
     for part_bytes in [1, 23] {
-        assert_eq!(in_parts(part_bytes), whole, "parts of {part_bytes}: {:?}", String::from_utf8_lossy(page));
+        assert_eq!(
+            in_parts(part_bytes),
+            whole,
+            "parts of {part_bytes}: {:?}",
+            String::from_utf8_lossy(page)
+        );
     }
 }
 
@@ -136,10 +168,16 @@ fn parsed(page: &[u8], format: TextFormat) -> Result<Vec<String>, String> {
             Item::Metadata(family, Statement::Help(help)) => format!("{family:?} HELP {help:?}"),
             Item::Metadata(family, Statement::Unit(unit)) => format!("{family:?} UNIT {unit:?}"),
             Item::Series(series) => {
-                let labels = series.labels.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+                let labels = series
+                    .labels
+                    .iter()
+                    .map(|(name, value)| (name.to_string(), value.to_string()));
                 let extras = series.extras.iter().flat_map(|extras| &extras.exemplars);
                 let mut exemplar = extras.map(|one| {
-                    let labels = one.labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+                    let labels = one
+                        .labels
+                        .iter()
+                        .map(|(name, value)| (name.to_owned(), value.to_owned()));
                     (labels.collect(), one.value, one.timestamp_ms)
                 });
                 sample(
@@ -159,13 +197,23 @@ fn parsed(page: &[u8], format: TextFormat) -> Result<Vec<String>, String> {
 type Pairs = Vec<(String, String)>;
 type Exemplar = (Pairs, f64, Option<i64>);
 
-fn sample(name: &str, labels: &Pairs, value: f64, at: Option<i64>, exemplar: Option<Exemplar>) -> String {
+fn sample(
+    name: &str,
+    labels: &Pairs,
+    value: f64,
+    at: Option<i64>,
+    exemplar: Option<Exemplar>,
+) -> String {
     let exemplar = exemplar.map(|(labels, value, at)| (labels, bits(value), at));
     format!("{name:?} {labels:?} {} {at:?} {exemplar:?}", bits(value))
 }
 
 fn bits(value: f64) -> u64 {
-    if value.is_nan() { 0x7ff8_0000_0000_0001 } else { value.to_bits() }
+    if value.is_nan() {
+        0x7ff8_0000_0000_0001
+    } else {
+        value.to_bits()
+    }
 }
 
 /// One expression for each kind of line. They are anchored, and use the flag `x`, so blanks are
@@ -258,16 +306,26 @@ struct Reader<'t> {
 
 impl<'t> Reader<'t> {
     fn new(text: &'t str, format: TextFormat) -> Self {
-        let grammar = if format == TextFormat::Prometheus { &*PROMETHEUS } else { &*OPEN_METRICS };
-        Reader { rest: text, format, grammar, metric_type: String::new(), found: Vec::new() }
+        let grammar = if format == TextFormat::Prometheus {
+            &*PROMETHEUS
+        } else {
+            &*OPEN_METRICS
+        };
+        Reader {
+            rest: text,
+            format,
+            grammar,
+            metric_type: String::new(),
+            found: Vec::new(),
+        }
     }
 
     /// Reads the page. Returns `None` if the page is refused.
     fn page(mut self) -> Option<Vec<String>> {
         loop {
             let grammar = self.grammar;
-            let is_read =
-                self.format == TextFormat::Prometheus && self.rest.trim_matches([' ', '\t']).is_empty();
+            let is_read = self.format == TextFormat::Prometheus
+                && self.rest.trim_matches([' ', '\t']).is_empty();
             if is_read || grammar.eof.is_match(self.rest) {
                 return Some(self.found);
             } else if let Some(line) = grammar.empty.find(self.rest) {
@@ -280,8 +338,9 @@ impl<'t> Reader<'t> {
                 let other = line.name("other").map_or("", |other| other.as_str());
                 // Metadata that does not match its expression is an error. Without a blank before
                 // the keyword, the line is a comment.
-                let words =
-                    other.strip_prefix([' ', '\t']).map(|words| words.trim_start_matches([' ', '\t']));
+                let words = other
+                    .strip_prefix([' ', '\t'])
+                    .map(|words| words.trim_start_matches([' ', '\t']));
                 let keyword = words.and_then(|words| words.split([' ', '\t']).next());
                 if matches!(keyword, Some("HELP" | "TYPE")) {
                     return None;
@@ -294,7 +353,11 @@ impl<'t> Reader<'t> {
     }
 
     fn metadata(&mut self, keyword: &str, family: &str, text: &str) -> Option<()> {
-        let blanks: &[char] = if self.format == TextFormat::Prometheus { &[' ', '\t'] } else { &[] };
+        let blanks: &[char] = if self.format == TextFormat::Prometheus {
+            &[' ', '\t']
+        } else {
+            &[]
+        };
         // A help text may follow its name without a blank, as in `# HELP name(s) text`.
         if keyword == "TYPE" && self.format == TextFormat::Prometheus && !text.starts_with(blanks) {
             return None;
@@ -302,14 +365,18 @@ impl<'t> Reader<'t> {
         let text = text.trim_start_matches(blanks);
         let found = match keyword {
             "HELP" => format!("HELP {:?}", unescaped(text)),
-            "UNIT" if text.is_empty() || family.ends_with(&format!("_{text}")) => format!("UNIT {text:?}"),
+            "UNIT" if text.is_empty() || family.ends_with(&format!("_{text}")) => {
+                format!("UNIT {text:?}")
+            }
             "TYPE" => {
                 let metric_type = match (text.trim_end_matches(blanks), self.format) {
                     ("counter", _) => "Counter",
                     ("gauge", _) => "Gauge",
                     ("histogram", _) => "Histogram",
                     ("summary", _) => "Summary",
-                    ("untyped", TextFormat::Prometheus) | ("unknown", TextFormat::OpenMetrics) => "Unknown",
+                    ("untyped", TextFormat::Prometheus) | ("unknown", TextFormat::OpenMetrics) => {
+                        "Unknown"
+                    }
                     ("gaugehistogram", TextFormat::OpenMetrics) => "GaugeHistogram",
                     ("info", TextFormat::OpenMetrics) => "Info",
                     ("stateset", TextFormat::OpenMetrics) => "StateSet",
@@ -327,11 +394,14 @@ impl<'t> Reader<'t> {
     fn series(&mut self) -> Option<()> {
         let line = self.grammar.series.captures(self.rest)?;
         let part = |name: &str| line.name(name).map(|part| part.as_str());
-        let (mut metric, mut labels) = self.labels(part("labels").or(part("only")).unwrap_or("{}"))?;
+        let (mut metric, mut labels) =
+            self.labels(part("labels").or(part("only")).unwrap_or("{}"))?;
         if let Some(name) = part("name") {
             metric.insert(0, name.to_owned());
         }
-        let [metric] = metric.as_slice() else { return None };
+        let [metric] = metric.as_slice() else {
+            return None;
+        };
         for (name, value) in &mut labels {
             if (self.metric_type.as_str(), name.as_str()) == ("Histogram", "le")
                 || (self.metric_type.as_str(), name.as_str()) == ("Summary", "quantile")
@@ -350,11 +420,21 @@ impl<'t> Reader<'t> {
                 labels.sort_by(|a, b| a.0.cmp(&b.0));
                 labels.dedup_by(|later, first| later.0 == first.0);
                 labels.retain(|(_, value)| !value.is_empty());
-                Some((labels, part("observed")?.parse().ok()?, self.time(part("observed_at"))?))
+                Some((
+                    labels,
+                    part("observed")?.parse().ok()?,
+                    self.time(part("observed_at"))?,
+                ))
             }
         };
         let value: f64 = part("value")?.parse().ok()?;
-        self.found.push(sample(metric, &labels, value, self.time(part("at"))?, exemplar));
+        self.found.push(sample(
+            metric,
+            &labels,
+            value,
+            self.time(part("at"))?,
+            exemplar,
+        ));
         self.rest = &self.rest[line[0].len()..];
         Some(())
     }
@@ -374,7 +454,9 @@ impl<'t> Reader<'t> {
 
     /// Reads a time. Returns `None` if the token is not a time.
     fn time(&self, token: Option<&str>) -> Option<Option<i64>> {
-        let Some(token) = token else { return Some(None) };
+        let Some(token) = token else {
+            return Some(None);
+        };
         if self.format == TextFormat::Prometheus {
             return token.parse().ok().map(Some);
         }
@@ -387,7 +469,9 @@ impl<'t> Reader<'t> {
 /// Formats a number that is used as a label: with the shortest digits, and with a point or an
 /// exponent.
 fn bound(text: &str) -> String {
-    let Ok(number) = text.parse::<f64>() else { return text.to_owned() };
+    let Ok(number) = text.parse::<f64>() else {
+        return text.to_owned();
+    };
     match number {
         _ if number.is_nan() => "NaN".to_owned(),
         f64::INFINITY | f64::NEG_INFINITY if text.bytes().any(|byte| byte.is_ascii_digit()) => {
@@ -399,8 +483,9 @@ fn bound(text: &str) -> String {
         _ => {
             let text = format!("{number:e}");
             let (digits, exponent) = text.split_once('e').expect("it is written so");
-            let (sign, exponent) =
-                exponent.strip_prefix('-').map_or(('+', exponent), |exponent| ('-', exponent));
+            let (sign, exponent) = exponent
+                .strip_prefix('-')
+                .map_or(('+', exponent), |exponent| ('-', exponent));
             format!("{digits}e{sign}{exponent:0>2}")
         }
     }
@@ -408,7 +493,12 @@ fn bound(text: &str) -> String {
 
 /// Returns a name without its quotes, if it has any. Returns `None` if the quotes are empty.
 fn name(text: &str) -> Option<String> {
-    Some(if text.starts_with('"') { unquoted(text) } else { text.to_owned() }).filter(|name| !name.is_empty())
+    Some(if text.starts_with('"') {
+        unquoted(text)
+    } else {
+        text.to_owned()
+    })
+    .filter(|name| !name.is_empty())
 }
 
 fn unquoted(text: &str) -> String {
@@ -460,8 +550,8 @@ mod tests {
         "# EOF\n",
     ];
     const CHANGES: [&str; 24] = [
-        "", "", "", "\n", " ", "  ", "\t", "\"", "\\", "{", "}", "=", ",", "#", " # ", "1", "a", "é", ":",
-        "-", ".", "HELP ", "x=\"y\",", "\"q\",",
+        "", "", "", "\n", " ", "  ", "\t", "\"", "\\", "{", "}", "=", ",", "#", " # ", "1", "a",
+        "é", ":", "-", ".", "HELP ", "x=\"y\",", "\"q\",",
     ];
 
     proptest! {
@@ -490,8 +580,18 @@ mod tests {
     #[test]
     fn the_grammar_itself_reads() {
         let read = |page, format| Reader::new(page, format).page();
-        assert_eq!(read("a 1\n# x\nb{c=\"d\"} 2 3\n", TextFormat::Prometheus).expect("a page").len(), 2);
-        assert_eq!(read("a 1 # {} 1\n# EOF\n", TextFormat::OpenMetrics).expect("a page").len(), 1);
+        assert_eq!(
+            read("a 1\n# x\nb{c=\"d\"} 2 3\n", TextFormat::Prometheus)
+                .expect("a page")
+                .len(),
+            2
+        );
+        assert_eq!(
+            read("a 1 # {} 1\n# EOF\n", TextFormat::OpenMetrics)
+                .expect("a page")
+                .len(),
+            1
+        );
         assert_eq!(read("a 1 # {} 1\n", TextFormat::Prometheus), None);
         assert_eq!(read("a 1\n", TextFormat::OpenMetrics), None);
     }

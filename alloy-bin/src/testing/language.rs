@@ -18,8 +18,16 @@ pub const PLANTED: &str = "pl4nted-s3cret";
 pub fn check_syntax(text: &str) {
     let Some(before) = tree(text) else { return };
     let once = formatted(text).expect("what parses is formatted");
-    assert_eq!(tree(&once).as_ref(), Some(&before), "formatting changed the meaning of\n{text}\nto\n{once}");
-    assert_eq!(formatted(&once).as_ref(), Some(&once), "formatting is not stable for\n{text}");
+    assert_eq!(
+        tree(&once).as_ref(),
+        Some(&before),
+        "formatting changed the meaning of\n{text}\nto\n{once}"
+    );
+    assert_eq!(
+        formatted(&once).as_ref(),
+        Some(&once),
+        "formatting is not stable for\n{text}"
+    );
     assert!(once.is_empty() || once.ends_with('\n'));
 }
 
@@ -33,7 +41,11 @@ pub fn tree(text: &str) -> Option<String> {
     let mut out = String::new();
     let debug = format!("{file:?}");
     for (index, part) in debug.split("span: Span {").enumerate() {
-        out += if index == 0 { part } else { part.split_once('}').map_or("", |(_, rest)| rest) };
+        out += if index == 0 {
+            part
+        } else {
+            part.split_once('}').map_or("", |(_, rest)| rest)
+        };
     }
     diagnostics.is_empty().then_some(out)
 }
@@ -56,10 +68,16 @@ pub fn check_evaluation(text: &str) {
     let mut scope = Scope::inside(Arc::new(stdlib("host")));
     let secret = Value::Secret(Secret::new(PLANTED));
     let list = Value::array([secret.clone(), "x".into()]);
-    scope.set("planted", Value::object([("secret", secret), ("list", list)]));
+    scope.set(
+        "planted",
+        Value::object([("secret", secret), ("list", list)]),
+    );
     let mut printed = Vec::new();
     check_statements(&statements, &scope, &sources, &mut printed);
-    let header = Span { source: id, ..Span::default() };
+    let header = Span {
+        source: id,
+        ..Span::default()
+    };
     if let Err(found) = decode_statements::<Everything>(&statements, header, &scope) {
         printed.push(found.render(&sources));
     }
@@ -70,7 +88,12 @@ pub fn check_evaluation(text: &str) {
     }
 }
 
-fn check_statements(statements: &[Statement], scope: &Scope, sources: &Sources, printed: &mut Vec<String>) {
+fn check_statements(
+    statements: &[Statement],
+    scope: &Scope,
+    sources: &Sources,
+    printed: &mut Vec<String>,
+) {
     for statement in statements {
         match statement {
             Statement::Block(block) => check_statements(&block.statements, scope, sources, printed),
@@ -83,7 +106,11 @@ fn check_statements(statements: &[Statement], scope: &Scope, sources: &Sources, 
             },
         }
     }
-    assert!(references(statements).iter().all(|reference| !reference.path.is_empty()));
+    assert!(
+        references(statements)
+            .iter()
+            .all(|reference| !reference.path.is_empty())
+    );
 }
 
 /// A struct with one field of every type that arguments of components can have, including nested

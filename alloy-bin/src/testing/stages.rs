@@ -4,20 +4,37 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::stages::{
-    Cri, Json, LabelSource, Logfmt, Mapping, Match, Multiline, OnDuplicate, OnFailure, Pipeline, Regex,
-    Replace, Selector, Stage, TimeFormat, Timestamp,
+    Cri, Json, LabelSource, Logfmt, Mapping, Match, Multiline, OnDuplicate, OnFailure, Pipeline,
+    Regex, Replace, Selector, Stage, TimeFormat, Timestamp,
 };
 use crate::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 
 /// Returns pipelines that together contain every stage that reads a line.
 fn pipelines() -> Vec<Pipeline> {
-    let names = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), None)).collect();
+    let names = |names: &[&str]| {
+        names
+            .iter()
+            .map(|name| ((*name).to_owned(), None))
+            .collect()
+    };
     let mapping = |all: &[&str]| Mapping::new(names(all)).expect("the names are right");
-    let texts =
-        |pairs: &[(&str, &str)]| pairs.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
-    let formats = ["RFC3339", "RFC822", "Unix", "Jan _2 15:04:05", "2006-002 3:04:05.000PM MST -07"];
+    let texts = |pairs: &[(&str, &str)]| {
+        pairs
+            .iter()
+            .map(|(a, b)| ((*a).to_owned(), (*b).to_owned()))
+            .collect()
+    };
+    let formats = [
+        "RFC3339",
+        "RFC822",
+        "Unix",
+        "Jan _2 15:04:05",
+        "2006-002 3:04:05.000PM MST -07",
+    ];
     let timestamp = |source: &str| {
-        let formats = formats.map(|format| TimeFormat::new(format, None).expect("it is a format")).into();
+        let formats = formats
+            .map(|format| TimeFormat::new(format, None).expect("it is a format"))
+            .into();
         Stage::Timestamp(Timestamp {
             source: source.to_owned(),
             formats,
@@ -25,7 +42,11 @@ fn pipelines() -> Vec<Pipeline> {
             on_duplicate: OnDuplicate::Fudge,
         })
     };
-    let json = Json::new(texts(&[("a", ""), ("b", "b.c"), ("d", "d[0].e || keys(@)")]), None, true);
+    let json = Json::new(
+        texts(&[("a", ""), ("b", "b.c"), ("d", "d[0].e || keys(@)")]),
+        None,
+        true,
+    );
     let flat = Json::new(texts(&[("a", ""), ("b", "b.c")]), None, false);
     let logfmt = Logfmt::new(texts(&[("a", ""), ("time", "t")]), None);
     let regex = Regex::new(r"(?P<a>\w+)?[ =](?P<time>.*)", None, true);
@@ -34,7 +55,10 @@ fn pipelines() -> Vec<Pipeline> {
     let selector = Selector::new(r#"{job="j"} |= "a" !~ "b+""#);
     vec![
         Pipeline::new(vec![
-            Stage::Cri(Cri { max_partial_lines: 2, max_bytes: Some(9) }),
+            Stage::Cri(Cri {
+                max_partial_lines: 2,
+                max_bytes: Some(9),
+            }),
             Stage::Output("content".into()),
         ]),
         Pipeline::new(vec![Stage::Docker, Stage::Output("output".into())]),
@@ -52,7 +76,10 @@ fn pipelines() -> Vec<Pipeline> {
             timestamp("time"),
             Stage::Output("a".into()),
         ]),
-        Pipeline::new(vec![Stage::Regex(regex.expect("it compiles")), timestamp("time")]),
+        Pipeline::new(vec![
+            Stage::Regex(regex.expect("it compiles")),
+            timestamp("time"),
+        ]),
         Pipeline::new(vec![
             Stage::Replace(replace.expect("it compiles")),
             Stage::Multiline(multiline.expect("it compiles")),
@@ -67,10 +94,20 @@ fn pipelines() -> Vec<Pipeline> {
 /// Sends the lines of the text through every pipeline.
 pub fn check_stages(text: &str) {
     static PIPELINES: LazyLock<Vec<Pipeline>> = LazyLock::new(pipelines);
-    let entries: Vec<LogEntry> =
-        text.split('\n').zip(1..).map(|(line, at)| LogEntry::new(at, line.to_owned())).collect();
-    let streams = vec![LogStream { labels: Labels::new([("job", "j")]), entries: entries.clone() }];
-    let batch = LogBatch { streams, taken_ns: 1_700_000_000_000_000_000, ..LogBatch::default() };
+    let entries: Vec<LogEntry> = text
+        .split('\n')
+        .zip(1..)
+        .map(|(line, at)| LogEntry::new(at, line.to_owned()))
+        .collect();
+    let streams = vec![LogStream {
+        labels: Labels::new([("job", "j")]),
+        entries: entries.clone(),
+    }];
+    let batch = LogBatch {
+        streams,
+        taken_ns: 1_700_000_000_000_000_000,
+        ..LogBatch::default()
+    };
     for pipeline in &*PIPELINES {
         let made = pipeline.process(&batch);
         assert_eq!(made.batch.len(), made.from.len());

@@ -41,19 +41,29 @@ pub fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         url = format!("{}/-/ready", url.trim_end_matches('/'));
     }
     let options = HttpClientOptions::default();
-    let client =
-        HttpClient::new(&if flags.insecure_skip_verify { options.with_any_certificate() } else { options });
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let client = HttpClient::new(&if flags.insecure_skip_verify {
+        options.with_any_certificate()
+    } else {
+        options
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         let deadline = Instant::now() + Duration::from_secs(flags.seconds);
         loop {
-            let answer = timeout_at(deadline, ask(&client, &url)).await.context("no answer").flatten();
+            let answer = timeout_at(deadline, ask(&client, &url))
+                .await
+                .context("no answer")
+                .flatten();
             match answer {
                 Ok(text) => {
                     print!("{text}");
                     return Ok(ExitCode::SUCCESS);
                 }
-                Err(error) if Instant::now() + PAUSE >= deadline => return Err(error.context(url.clone())),
+                Err(error) if Instant::now() + PAUSE >= deadline => {
+                    return Err(error.context(url.clone()));
+                }
                 Err(_) => sleep_until(Instant::now() + PAUSE).await,
             }
         }
@@ -65,6 +75,10 @@ async fn ask(client: &HttpClient, url: &str) -> anyhow::Result<String> {
     let status = response.status();
     let body = read(response, ANSWER_BYTES_MAX).await?;
     let text = String::from_utf8_lossy(&body);
-    anyhow::ensure!(status == StatusCode::OK, "status {status}: {}", text.trim_end());
+    anyhow::ensure!(
+        status == StatusCode::OK,
+        "status {status}: {}",
+        text.trim_end()
+    );
     Ok(text.into_owned())
 }

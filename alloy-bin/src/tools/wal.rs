@@ -69,8 +69,11 @@ struct Dump {
 /// # Errors
 /// An error if a directory or file cannot be read, or the output cannot be written.
 pub fn run(flags: &Flags, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
-    let (Command::Stats(place) | Command::Verify(place) | Command::Cursors(place)) = &flags.command else {
-        let Command::Dump(dump) = &flags.command else { unreachable!("the three others are above") };
+    let (Command::Stats(place) | Command::Verify(place) | Command::Cursors(place)) = &flags.command
+    else {
+        let Command::Dump(dump) = &flags.command else {
+            unreachable!("the three others are above")
+        };
         return closed_is_fine(self::dump(dump, &open(&dump.place)?, out));
     };
     let log = open(place)?;
@@ -83,7 +86,8 @@ pub fn run(flags: &Flags, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
 
 fn open(place: &Place) -> anyhow::Result<Inspection> {
     let shown = place.directory.display();
-    let log = Inspection::open(&place.directory).with_context(|| format!("cannot look at {shown}"))?;
+    let log =
+        Inspection::open(&place.directory).with_context(|| format!("cannot look at {shown}"))?;
     let empty = log.segments.is_empty() && log.cursors == CursorsState::Missing;
     anyhow::ensure!(!empty, "there is no WAL in {shown}");
     Ok(log)
@@ -104,7 +108,9 @@ fn closed_is_fine(result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> 
 }
 
 fn good(log: &Inspection) -> impl Iterator<Item = &SegmentEntry> {
-    log.segments.iter().filter(|segment| segment.state == SegmentState::Good)
+    log.segments
+        .iter()
+        .filter(|segment| segment.state == SegmentState::Good)
 }
 
 /// Returns the end of the log, as far as it is known from headers and cursors.
@@ -114,7 +120,9 @@ fn known_end(log: &Inspection) -> u64 {
 }
 
 fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
-    let begins = good(log).next().map_or(log.durable, |segment| segment.begins);
+    let begins = good(log)
+        .next()
+        .map_or(log.durable, |segment| segment.begins);
     let segment_bytes: u64 = log.segments.iter().map(|segment| segment.file_bytes).sum();
     let spare_bytes: u64 = log.spares.iter().map(|(_, bytes)| bytes).sum();
     if json {
@@ -134,7 +142,9 @@ fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<Ex
         writeln!(out, "{document:#}")?;
         return Ok(ExitCode::SUCCESS);
     }
-    let id = log.log_id.map_or_else(|| "unknown".into(), |id| format!("{id:016x}"));
+    let id = log
+        .log_id
+        .map_or_else(|| "unknown".into(), |id| format!("{id:016x}"));
     writeln!(out, "log        {id}")?;
     writeln!(
         out,
@@ -148,7 +158,12 @@ fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<Ex
         log.segments.len(),
         log.spares.len()
     )?;
-    writeln!(out, "consumers  {} ({})", log.consumers.len(), cursors_word(log.cursors))?;
+    writeln!(
+        out,
+        "consumers  {} ({})",
+        log.consumers.len(),
+        cursors_word(log.cursors)
+    )?;
     for other in &log.others {
         writeln!(out, "not read   {other}")?;
     }
@@ -158,17 +173,34 @@ fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<Ex
         "segment", "begins", "ends", "bytes", "created_ms"
     )?;
     for segment in &log.segments {
-        let ends = segment.ends.map_or_else(|| "open".into(), |end| end.to_string());
-        let SegmentEntry { number, begins, file_bytes, created_ms, .. } = segment;
+        let ends = segment
+            .ends
+            .map_or_else(|| "open".into(), |end| end.to_string());
+        let SegmentEntry {
+            number,
+            begins,
+            file_bytes,
+            created_ms,
+            ..
+        } = segment;
         let state = state_word(segment.state);
-        writeln!(out, "{number:>20} {begins:>14} {ends:>14} {file_bytes:>12} {created_ms:>15}  {state}")?;
+        writeln!(
+            out,
+            "{number:>20} {begins:>14} {ends:>14} {file_bytes:>12} {created_ms:>15}  {state}"
+        )?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn verify(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
     let mut rows: Vec<(&SegmentEntry, SegmentReport)> = Vec::new();
-    let (mut done, all) = (0, good(log).map(|segment| segment.file_bytes).sum::<u64>().max(1));
+    let (mut done, all) = (
+        0,
+        good(log)
+            .map(|segment| segment.file_bytes)
+            .sum::<u64>()
+            .max(1),
+    );
     // Reading gigabytes takes a while, so a terminal shows the progress until the check is done.
     let is_seen = std::io::stderr().is_terminal();
     for segment in good(log) {
@@ -177,17 +209,26 @@ fn verify(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<E
         }
         done += segment.file_bytes;
         let report = log.read(segment, &mut |_| ControlFlow::Continue(()));
-        rows.push((segment, report.with_context(|| format!("cannot read segment {}", segment.number))?));
+        rows.push((
+            segment,
+            report.with_context(|| format!("cannot read segment {}", segment.number))?,
+        ));
     }
     if is_seen {
         eprint!("\r\u{1b}[K");
     }
     let unusable = log.segments.iter().filter(|segment| {
-        matches!(segment.state, SegmentState::Unreadable | SegmentState::Foreign | SegmentState::Newer)
+        matches!(
+            segment.state,
+            SegmentState::Unreadable | SegmentState::Foreign | SegmentState::Newer
+        )
     });
     let unusable: Vec<&SegmentEntry> = unusable.collect();
-    let damaged: u64 =
-        rows.iter().flat_map(|(_, report)| damage(report)).map(|range| range.end - range.start).sum();
+    let damaged: u64 = rows
+        .iter()
+        .flat_map(|(_, report)| damage(report))
+        .map(|range| range.end - range.start)
+        .sum();
     let records: u64 = rows.iter().map(|(_, report)| report.records).sum();
     let payload_bytes: u64 = rows.iter().map(|(_, report)| report.payload_bytes).sum();
     let whole = damaged == 0 && unusable.is_empty() && log.cursors != CursorsState::Damaged;
@@ -222,8 +263,16 @@ fn verify(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<E
         )?;
         for (segment, report) in &rows {
             let lost: u64 = damage(report).map(|range| range.end - range.start).sum();
-            let (number, SegmentReport { positions, records, payload_bytes, freed, .. }) =
-                (segment.number, report);
+            let (
+                number,
+                SegmentReport {
+                    positions,
+                    records,
+                    payload_bytes,
+                    freed,
+                    ..
+                },
+            ) = (segment.number, report);
             let note = if *freed { "  freed meanwhile" } else { "" };
             writeln!(
                 out,
@@ -232,24 +281,48 @@ fn verify(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<E
             )?;
         }
         for range in rows.iter().flat_map(|(_, report)| damage(report)) {
-            let word =
-                if range.start >= log.durable { "not known to have been durable" } else { "durable once" };
-            writeln!(out, "damaged: positions {} to {} ({word})", range.start, range.end - 1)?;
+            let word = if range.start >= log.durable {
+                "not known to have been durable"
+            } else {
+                "durable once"
+            };
+            writeln!(
+                out,
+                "damaged: positions {} to {} ({word})",
+                range.start,
+                range.end - 1
+            )?;
         }
         for segment in unusable {
-            writeln!(out, "unusable: {} ({})", segment.name, state_word(segment.state))?;
+            writeln!(
+                out,
+                "unusable: {} ({})",
+                segment.name,
+                state_word(segment.state)
+            )?;
         }
         if log.cursors == CursorsState::Damaged {
-            writeln!(out, "unusable: the file of cursors; all consumers will begin at the oldest record")?;
+            writeln!(
+                out,
+                "unusable: the file of cursors; all consumers will begin at the oldest record"
+            )?;
         }
-        let (verdict, colour) = if whole { ("whole", AnsiColor::Green) } else { ("DAMAGED", AnsiColor::Red) };
+        let (verdict, colour) = if whole {
+            ("whole", AnsiColor::Green)
+        } else {
+            ("DAMAGED", AnsiColor::Red)
+        };
         let style = HEAD.fg_color(Some(colour.into()));
         writeln!(
             out,
             "{style}{verdict}{style:#}: {records} records, {payload_bytes} bytes of payload, {damaged} positions damaged"
         )?;
     }
-    Ok(if whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if whole {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Returns the missing positions of a segment, unless the log freed it while it was being read.
@@ -270,7 +343,11 @@ fn dump(flags: &Dump, log: &Inspection, out: &mut dyn Write) -> anyhow::Result<E
             }
             left -= 1;
             written = show(&item, flags, out);
-            if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if written.is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         };
         let read = log.read(segment, &mut visit);
         written?;
@@ -293,7 +370,11 @@ fn show(item: &Item, flags: &Dump, out: &mut dyn Write) -> std::io::Result<()> {
                 return writeln!(out, "{line}");
             }
             let more = if shown.len() < length { "..." } else { "" };
-            writeln!(out, "{:>14} {:>15} {length:>9}  {text}{more}", record.position, record.stamp_ms)
+            writeln!(
+                out,
+                "{:>14} {:>15} {length:>9}  {text}{more}",
+                record.position, record.stamp_ms
+            )
         }
         Item::Gap(gap) => {
             let (start, end) = (gap.positions.start, gap.positions.end);
@@ -308,12 +389,22 @@ fn show(item: &Item, flags: &Dump, out: &mut dyn Write) -> std::io::Result<()> {
 fn cursors(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
     let end = known_end(log);
     let ahead = |entry: &alloy_wal::ConsumerEntry| -> u64 {
-        entry.ahead.iter().map(|range| range.end - range.start).sum()
+        entry
+            .ahead
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum()
     };
     if json {
         let row = |entry: &alloy_wal::ConsumerEntry| {
-            let ranges: Vec<[u64; 2]> = entry.ahead.iter().map(|range| [range.start, range.end]).collect();
-            let lag = end.saturating_sub(entry.acknowledged).saturating_sub(ahead(entry));
+            let ranges: Vec<[u64; 2]> = entry
+                .ahead
+                .iter()
+                .map(|range| [range.start, range.end])
+                .collect();
+            let lag = end
+                .saturating_sub(entry.acknowledged)
+                .saturating_sub(ahead(entry));
             json!({"name": entry.name, "acknowledged": entry.acknowledged, "ahead": ranges, "lag_records": lag, "dropped": entry.dropped})
         };
         let consumers: Vec<Value> = log.consumers.iter().map(row).collect();
@@ -338,7 +429,11 @@ fn cursors(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<
             entry.acknowledged, entry.dropped, entry.name
         )?;
     }
-    writeln!(out, "as saved last ({}); the lag is to position {end}", cursors_word(log.cursors))?;
+    writeln!(
+        out,
+        "as saved last ({}); the lag is to position {end}",
+        cursors_word(log.cursors)
+    )?;
     Ok(ExitCode::SUCCESS)
 }
 

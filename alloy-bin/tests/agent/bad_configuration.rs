@@ -31,8 +31,16 @@ impl World {
     fn start<S: AsRef<OsStr>>(&self, arguments: &[S], log: &str) -> Child {
         let stderr = std::fs::File::create(self.0.path().join(log)).expect("a writable folder");
         let mut command = Command::new(env!("CARGO_BIN_EXE_alloy"));
-        command.args(arguments).current_dir(self.0.path()).env_remove("RUST_BACKTRACE");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn().expect("it starts")
+        command
+            .args(arguments)
+            .current_dir(self.0.path())
+            .env_remove("RUST_BACKTRACE");
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(stderr)
+            .spawn()
+            .expect("it starts")
     }
 
     fn read(&self, file: &str) -> String {
@@ -48,7 +56,11 @@ impl World {
 
     /// Runs a configuration on a free port.
     fn run(&self, config: &str, more: &[&str]) -> (Option<i32>, String) {
-        let all = [&["run", config, "--server.http.listen-addr=127.0.0.1:0"], more].concat();
+        let all = [
+            &["run", config, "--server.http.listen-addr=127.0.0.1:0"],
+            more,
+        ]
+        .concat();
         self.end(&all)
     }
 }
@@ -70,8 +82,9 @@ fn wait(agent: &mut Child) -> ExitStatus {
 /// `expected` begins with an empty line, for the eye.
 fn check(configuration: &str, expected: &str) {
     let world = World::new();
-    let (code, said) =
-        world.write("main.alloy", configuration.trim_start_matches('\n')).run("main.alloy", &[]);
+    let (code, said) = world
+        .write("main.alloy", configuration.trim_start_matches('\n'))
+        .run("main.alloy", &[]);
     assert_eq!(said, expected.trim_start_matches('\n'), "{configuration}");
     assert_eq!(code, Some(1), "{configuration}");
 }
@@ -344,7 +357,9 @@ Error: main.alloy:3:9: url: "localhost" has no scheme: write "http://" or "https
 #[test]
 fn errors_of_several_files_come_together() {
     let world = World::new();
-    world.write("folder/1.alloy", "logging {\n\tlevel = ]\n}\n").write("folder/2.alloy", "a.b = 1\n");
+    world
+        .write("folder/1.alloy", "logging {\n\tlevel = ]\n}\n")
+        .write("folder/2.alloy", "a.b = 1\n");
     world.write("folder/notes.txt", "]");
     let expected = r#"Error: folder/1.alloy:2:10: expected an expression, got "]"
 
@@ -364,10 +379,15 @@ Error: folder/2.alloy:1:1: attribute names can't contain dots
 #[test]
 fn a_configuration_that_cannot_be_read_is_named_with_the_reason() {
     let check = |world: &World, path: &str, expected: &str| {
-        assert_eq!(world.run(path, &[]), (Some(1), format!("{expected}\n")), "{path}");
+        assert_eq!(
+            world.run(path, &[]),
+            (Some(1), format!("{expected}\n")),
+            "{path}"
+        );
     };
     let world = World::new();
-    let missing = "cannot read the configuration main.alloy: No such file or directory (os error 2)";
+    let missing =
+        "cannot read the configuration main.alloy: No such file or directory (os error 2)";
     check(&world, "main.alloy", missing);
     world.write("main.alloy", b"// \xff\n");
     let garbled = "cannot read the configuration main.alloy: stream did not contain valid UTF-8";
@@ -382,11 +402,21 @@ fn an_address_in_use_is_named() {
     let address = taken.local_addr().unwrap();
     let world = World::new();
     world.write("main.alloy", "");
-    let (code, said) = world.end(&["run", "main.alloy", &format!("--server.http.listen-addr={address}")]);
+    let (code, said) = world.end(&[
+        "run",
+        "main.alloy",
+        &format!("--server.http.listen-addr={address}"),
+    ]);
     let reason = "Address already in use (os error 98)";
-    assert_eq!(said, format!("cannot listen on {address} (--server.http.listen-addr): {reason}\n"));
+    assert_eq!(
+        said,
+        format!("cannot listen on {address} (--server.http.listen-addr): {reason}\n")
+    );
     assert_eq!(code, Some(1));
-    assert!(!world.0.path().join("data-alloy").exists(), "nothing is touched before the port is there");
+    assert!(
+        !world.0.path().join("data-alloy").exists(),
+        "nothing is touched before the port is there"
+    );
 }
 
 #[test]
@@ -400,7 +430,10 @@ fn storage_that_cannot_be_written_is_named() {
         ("/proc", "No such file or directory (os error 2)"),
     ] {
         let (code, said) = world.run("main.alloy", &[&format!("--storage.path={path}")]);
-        assert_eq!(said, format!("cannot write to {path} (--storage.path): {reason}\n"));
+        assert_eq!(
+            said,
+            format!("cannot write to {path} (--storage.path): {reason}\n")
+        );
         assert_eq!(code, Some(1), "{path}");
     }
 }
@@ -419,7 +452,11 @@ impl Drop for Agent {
 fn until_running(world: &World, log: &str) {
     let deadline = Instant::now() + PATIENCE;
     while !world.read(log).contains("the agent is running") {
-        assert!(Instant::now() < deadline, "it does not run: {}", world.read(log));
+        assert!(
+            Instant::now() < deadline,
+            "it does not run: {}",
+            world.read(log)
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -428,7 +465,12 @@ fn until_running(world: &World, log: &str) {
 fn storage_that_another_agent_uses_is_named_until_that_one_is_gone() {
     let world = World::new();
     world.write("main.alloy", "");
-    let run = ["run", "main.alloy", "--server.http.listen-addr=127.0.0.1:0", "--storage.path=shared"];
+    let run = [
+        "run",
+        "main.alloy",
+        "--server.http.listen-addr=127.0.0.1:0",
+        "--storage.path=shared",
+    ];
     let first = Agent(world.start(&run, "first.log"));
     until_running(&world, "first.log");
     let (code, said) = world.end(&run);
@@ -445,12 +487,22 @@ fn flags_that_are_wrong_are_explained() {
     world.write("main.alloy", "");
     let check = |arguments: &[&str], expected: &str| {
         let (code, said) = world.end(arguments);
-        assert_eq!(said.lines().next().unwrap_or_default(), expected, "{arguments:?}: {said}");
+        assert_eq!(
+            said.lines().next().unwrap_or_default(),
+            expected,
+            "{arguments:?}: {said}"
+        );
         assert_eq!(code, Some(2), "{arguments:?}");
     };
-    check(&["run"], "error: the following required arguments were not provided:");
+    check(
+        &["run"],
+        "error: the following required arguments were not provided:",
+    );
     check(&["walk"], "error: unrecognized subcommand 'walk'");
-    check(&["run", "main.alloy", "--nope"], "error: unexpected argument '--nope' found");
+    check(
+        &["run", "main.alloy", "--nope"],
+        "error: unexpected argument '--nope' found",
+    );
     check(
         &["run", "main.alloy", "--cluster.rejoin-interval=soon"],
         "error: invalid value 'soon' for '--cluster.rejoin-interval <DURATION>': expected a duration such as 15s or 1m",
@@ -472,7 +524,11 @@ fn flags_that_are_wrong_are_explained() {
         "cannot listen on nowhere (--server.http.listen-addr): invalid socket address",
     );
     check_run(
-        &["--server.http.listen-addr=127.0.0.1:0", "--cluster.enabled", "--cluster.advertise-address=me"],
+        &[
+            "--server.http.listen-addr=127.0.0.1:0",
+            "--cluster.enabled",
+            "--cluster.advertise-address=me",
+        ],
         "--cluster.advertise-address=me is not an IP address such as 10.0.0.7 or 10.0.0.7:12345",
     );
 }
@@ -483,6 +539,9 @@ fn a_path_need_not_be_unicode() {
     let name = OsStr::from_bytes(b"\xff.alloy");
     std::fs::write(world.0.path().join(Path::new(name)), "a = ]\n").unwrap();
     let (code, said) = world.end(&[OsStr::new("run"), name]);
-    assert!(said.starts_with("Error: \u{fffd}.alloy:1:5: expected an expression"), "{said}");
+    assert!(
+        said.starts_with("Error: \u{fffd}.alloy:1:5: expected an expression"),
+        "{said}"
+    );
     assert_eq!(code, Some(1));
 }

@@ -10,17 +10,33 @@ use alloy_bin::testing::wait::until_async;
 
 const CLUSTERING: &str = "forward_to = []\nclustering {\nenabled = true\n}";
 
-fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[SocketAddr]) -> Process {
+fn start(
+    folder: &Path,
+    name: &str,
+    text: &str,
+    address: SocketAddr,
+    join: &[SocketAddr],
+) -> Process {
     let config = folder.join(format!("{name}.alloy"));
     std::fs::write(&config, text).expect("a writable folder");
-    let flags = Flags { config, folder: folder.to_owned(), name, address, join };
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name,
+        address,
+        join,
+    };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
 }
 
 /// Returns the detail of the agent's problem with this title.
 fn problem(agent: &Process, title: &str) -> Option<String> {
-    let answer: serde_json::Value = serde_json::from_str(&agent.get("/api/v0/problems").ok()?).ok()?;
-    let problem = answer["problems"].as_array()?.iter().find(|problem| problem["title"] == title)?;
+    let answer: serde_json::Value =
+        serde_json::from_str(&agent.get("/api/v0/problems").ok()?).ok()?;
+    let problem = answer["problems"]
+        .as_array()?
+        .iter()
+        .find(|problem| problem["title"] == title)?;
     problem["detail"].as_str().map(str::to_owned)
 }
 
@@ -29,10 +45,16 @@ async fn a_member_waits_for_every_kind_of_discovery() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     // This server has none of the paths that discovery asks for.
     let server = Targets::start(1, 1).await.expect("a port");
-    let (url, file) = (format!("\"http://{}\"", server.address()), folder.path().join("targets.json"));
+    let (url, file) = (
+        format!("\"http://{}\"", server.address()),
+        folder.path().join("targets.json"),
+    );
     std::fs::write(&file, "broken").expect("a writable folder");
     let (mut text, mut expected) = (String::new(), Vec::new());
-    for name in registrations().iter().map(|registration| registration.name()) {
+    for name in registrations()
+        .iter()
+        .map(|registration| registration.name())
+    {
         let arguments = match name {
             // The first would ask the machine's name server, and has its code in common with `discovery.http`. The
             // others cannot fail.
@@ -52,16 +74,26 @@ async fn a_member_waits_for_every_kind_of_discovery() {
         };
         text += &format!("{name} \"a\" {{\n{arguments}\n}}\n");
         if let Some(kind) = name.strip_prefix("discovery.") {
-            text +=
-                &format!("prometheus.scrape \"{kind}\" {{\ntargets = {name}.a.targets\n{CLUSTERING}\n}}\n");
+            text += &format!(
+                "prometheus.scrape \"{kind}\" {{\ntargets = {name}.a.targets\n{CLUSTERING}\n}}\n"
+            );
         }
         expected.push(format!("{name}.a"));
     }
     expected.sort();
     let addresses = free_addresses(2).expect("free ports");
-    let member = start(folder.path(), "member", &text, addresses[0], &addresses[..1]);
+    let member = start(
+        folder.path(),
+        "member",
+        &text,
+        addresses[0],
+        &addresses[..1],
+    );
     let single = start(folder.path(), "single", &text, addresses[1], &[]);
-    until_async("an agent without a cluster is ready", [&single], || single.is_ready()).await;
+    until_async("an agent without a cluster is ready", [&single], || {
+        single.is_ready()
+    })
+    .await;
     until_async("the member waits", [&member], || {
         let detail = problem(&member, "Waiting for discovery").unwrap_or_default();
         let mut awaited: Vec<&str> = detail.split(", ").collect();
@@ -76,7 +108,10 @@ async fn a_member_waits_for_every_kind_of_discovery() {
 async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let targets = Targets::start(1, 1).await.expect("a port");
-    let (file, other) = (folder.path().join("targets.json"), folder.path().join("other.json"));
+    let (file, other) = (
+        folder.path().join("targets.json"),
+        folder.path().join("other.json"),
+    );
     for file in [&file, &other] {
         std::fs::write(file, "broken").expect("a writable folder");
     }
@@ -89,15 +124,24 @@ async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components(
     );
     let addresses = free_addresses(1).expect("a free port");
     let member = start(folder.path(), "member", &text, addresses[0], &addresses);
-    let waits =
-        || problem(&member, "Waiting for discovery").is_some_and(|detail| detail == "discovery.file.a");
+    let waits = || {
+        problem(&member, "Waiting for discovery").is_some_and(|detail| detail == "discovery.file.a")
+    };
     until_async("it waits", [&member], waits).await;
     assert!(!member.is_ready());
-    std::fs::write(&file, format!(r#"[{{"targets": ["{}"]}}]"#, targets.address())).expect("writable");
+    std::fs::write(
+        &file,
+        format!(r#"[{{"targets": ["{}"]}}]"#, targets.address()),
+    )
+    .expect("writable");
     until_async("it is ready", [&member], || member.is_ready()).await;
     let keys = member.get("/api/v0/cluster/ownership").expect("it answers");
     assert!(keys.contains(&targets.address().to_string()), "{keys}");
-    assert!(!member.last_words(100).contains("continues without its targets"));
+    assert!(
+        !member
+            .last_words(100)
+            .contains("continues without its targets")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,6 +167,11 @@ async fn the_share_of_a_member_without_the_component_is_scraped_and_reported() {
     })
     .await;
     let page = anna.get("/metrics").expect("it answers");
-    let mut taken = page.lines().filter(|line| line.starts_with("alloy_ownership_keys_taken_over{"));
-    assert!(taken.any(|line| line.contains("\"unknown\"") && !line.ends_with(" 0")), "{page}");
+    let mut taken = page
+        .lines()
+        .filter(|line| line.starts_with("alloy_ownership_keys_taken_over{"));
+    assert!(
+        taken.any(|line| line.contains("\"unknown\"") && !line.ends_with(" 0")),
+        "{page}"
+    );
 }

@@ -27,7 +27,10 @@ impl World {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_alloy"));
         command.args(line.split(' ')).current_dir(self.0.path());
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         command
     }
 
@@ -38,34 +41,77 @@ impl World {
 
     fn check(&self, line: &str, code: i32, stdout: &str, stderr: &str) {
         let (found, out, err) = self.run(line);
-        assert_eq!((out.as_str(), err.as_str(), found), (stdout, stderr, code), "alloy {line}");
+        assert_eq!(
+            (out.as_str(), err.as_str(), found),
+            (stdout, stderr, code),
+            "alloy {line}"
+        );
     }
 }
 
 fn told(output: Output) -> (i32, String, String) {
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
+    (
+        output.status.code().unwrap_or(-1),
+        text(output.stdout),
+        text(output.stderr),
+    )
 }
 
 const VALID: &str = "local.file_match \"a\" {\n\tpath_targets = []\n}\n";
 
 #[test]
 fn fmt_prints_writes_and_tests() {
-    let world = World::new(&[("a.alloy", "a=1"), ("b.alloy", "b = 2\n"), ("bad.alloy", "c = ")]);
+    let world = World::new(&[
+        ("a.alloy", "a=1"),
+        ("b.alloy", "b = 2\n"),
+        ("bad.alloy", "c = "),
+    ]);
     world.check("fmt a.alloy b.alloy", 0, "a = 1\nb = 2\n", "");
-    world.check("fmt -t a.alloy b.alloy", 1, "", "a.alloy is not formatted\n");
+    world.check(
+        "fmt -t a.alloy b.alloy",
+        1,
+        "",
+        "a.alloy is not formatted\n",
+    );
     world.check("fmt --test b.alloy", 0, "", "");
     let (code, out, err) = world.run("fmt -w bad.alloy a.alloy none.alloy");
     assert!(code == 1 && out.is_empty(), "{out}");
-    assert!(err.starts_with("Error: bad.alloy:1:4: expected an expression"), "{err}");
-    assert!(err.ends_with("cannot read none.alloy: No such file or directory (os error 2)\n"), "{err}");
-    assert_eq!((world.read("a.alloy").as_str(), world.read("bad.alloy").as_str()), ("a = 1\n", "c = "));
+    assert!(
+        err.starts_with("Error: bad.alloy:1:4: expected an expression"),
+        "{err}"
+    );
+    assert!(
+        err.ends_with("cannot read none.alloy: No such file or directory (os error 2)\n"),
+        "{err}"
+    );
+    assert_eq!(
+        (
+            world.read("a.alloy").as_str(),
+            world.read("bad.alloy").as_str()
+        ),
+        ("a = 1\n", "c = ")
+    );
     world.check("fmt -t a.alloy b.alloy", 0, "", "");
-    world.check("fmt -w -", 1, "", "--write needs files; standard input cannot be written to\n");
+    world.check(
+        "fmt -w -",
+        1,
+        "",
+        "--write needs files; standard input cannot be written to\n",
+    );
     assert_eq!(world.run("fmt -w -t a.alloy").0, 2);
     for line in ["fmt -", "fmt", "fmt --write=false"] {
-        let mut child = world.command(line).stdin(Stdio::piped()).spawn().expect("it starts");
-        child.stdin.take().expect("piped").write_all(b"x  =  1 // y").expect("open");
+        let mut child = world
+            .command(line)
+            .stdin(Stdio::piped())
+            .spawn()
+            .expect("it starts");
+        child
+            .stdin
+            .take()
+            .expect("piped")
+            .write_all(b"x  =  1 // y")
+            .expect("open");
         let output = child.wait_with_output().expect("it ends");
         assert_eq!(told(output), (0, "x = 1 // y\n".to_owned(), String::new()));
     }
@@ -74,7 +120,12 @@ fn fmt_prints_writes_and_tests() {
 #[test]
 fn the_version_has_three_flags() {
     for flag in ["-v", "-V", "--version"] {
-        World::new(&[]).check(flag, 0, concat!("alloy ", env!("CARGO_PKG_VERSION"), "\n"), "");
+        World::new(&[]).check(
+            flag,
+            0,
+            concat!("alloy ", env!("CARGO_PKG_VERSION"), "\n"),
+            "",
+        );
     }
 }
 
@@ -95,7 +146,10 @@ fn validate_says_of_each_configuration_whether_it_would_run() {
     );
     let (code, out, err) = world.run("validate wrong.alloy a.alloy none.alloy");
     assert_eq!((code, out.as_str()), (1, "a.alloy: valid, 1 component\n"));
-    let messages: Vec<&str> = err.lines().filter_map(|line| line.strip_prefix("Error: ")).collect();
+    let messages: Vec<&str> = err
+        .lines()
+        .filter_map(|line| line.strip_prefix("Error: "))
+        .collect();
     assert_eq!(
         messages,
         [
@@ -107,7 +161,10 @@ fn validate_says_of_each_configuration_whether_it_would_run() {
         "{err}"
     );
     let (code, out, err) = world.run("validate --format=json wrong.alloy a.alloy");
-    assert_eq!(world.run("validate --json wrong.alloy a.alloy"), (code, out.clone(), err.clone()));
+    assert_eq!(
+        world.run("validate --json wrong.alloy a.alloy"),
+        (code, out.clone(), err.clone())
+    );
     assert_eq!((code, err.as_str()), (1, ""));
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     let (bad, good) = (&report["configurations"][0], &report["configurations"][1]);
@@ -136,12 +193,21 @@ fn configurations_for_alloy_are_valid() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/alloy");
     let mut names: Vec<String> = std::fs::read_dir(&folder)
         .expect("the fixtures")
-        .map(|file| file.expect("readable").file_name().into_string().expect("text"))
+        .map(|file| {
+            file.expect("readable")
+                .file_name()
+                .into_string()
+                .expect("text")
+        })
         .collect();
     names.sort();
     assert!(names.len() >= 6, "{names:?}");
-    let output =
-        World::new(&[]).command("validate").current_dir(&folder).args(&names).output().expect("it starts");
+    let output = World::new(&[])
+        .command("validate")
+        .current_dir(&folder)
+        .args(&names)
+        .output()
+        .expect("it starts");
     let (code, out, err) = told(output);
     assert_eq!((code, err.as_str()), (0, ""), "{out}");
     assert_eq!(out.lines().count(), names.len());
@@ -150,9 +216,23 @@ fn configurations_for_alloy_are_valid() {
 /// What a command shows on a terminal, standard output and error together.
 fn on_a_terminal(world: &World, line: &str, no_color: Option<&str>) -> String {
     let mut command = Command::new("script");
-    command.args(["-qec", &format!("{} {line}", env!("CARGO_BIN_EXE_alloy")), "/dev/null"]);
-    command.current_dir(world.0.path()).stdin(Stdio::null()).env("TERM", "xterm").env_remove("NO_COLOR");
-    told(command.envs(no_color.map(|value| ("NO_COLOR", value))).output().expect("util-linux is there")).1
+    command.args([
+        "-qec",
+        &format!("{} {line}", env!("CARGO_BIN_EXE_alloy")),
+        "/dev/null",
+    ]);
+    command
+        .current_dir(world.0.path())
+        .stdin(Stdio::null())
+        .env("TERM", "xterm")
+        .env_remove("NO_COLOR");
+    told(
+        command
+            .envs(no_color.map(|value| ("NO_COLOR", value)))
+            .output()
+            .expect("util-linux is there"),
+    )
+    .1
 }
 
 /// jemalloc lists where it has found settings.
@@ -161,10 +241,20 @@ fn on_a_terminal(world: &World, line: &str, no_color: Option<&str>) -> String {
 fn the_allocator_has_its_settings_however_the_program_was_built() {
     let world = World::new(&[]);
     let mut command = world.command("--version");
-    let (_, _, err) =
-        told(command.env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().expect("it starts"));
-    assert!(err.contains("global variable malloc_conf): \"narenas:2,"), "{err}");
-    assert!(err.contains("Set conf value: oversize_threshold:1048576") && !err.contains("Invalid"), "{err}");
+    let (_, _, err) = told(
+        command
+            .env("_RJEM_MALLOC_CONF", "confirm_conf:true")
+            .output()
+            .expect("it starts"),
+    );
+    assert!(
+        err.contains("global variable malloc_conf): \"narenas:2,"),
+        "{err}"
+    );
+    assert!(
+        err.contains("Set conf value: oversize_threshold:1048576") && !err.contains("Invalid"),
+        "{err}"
+    );
 }
 
 #[test]
@@ -173,15 +263,29 @@ fn people_at_a_terminal_see_colours_and_progress_and_programs_neither() {
     let verify = format!("tools wal verify {}", log.display());
     let world = World::new(&[("bad.alloy", "a = 1")]);
     let (_, table, progress) = world.run(&verify);
-    assert!(!table.contains('\u{1b}') && progress.is_empty(), "{table}{progress}");
+    assert!(
+        !table.contains('\u{1b}') && progress.is_empty(),
+        "{table}{progress}"
+    );
     let seen = on_a_terminal(&world, &verify, None);
-    let (progress, shown) = seen.split_once("\r\u{1b}[K").expect("progress, and its end");
-    assert!(progress.contains("  0 % of ") && shown.contains("\u{1b}[1m"), "{seen:?}");
+    let (progress, shown) = seen
+        .split_once("\r\u{1b}[K")
+        .expect("progress, and its end");
+    assert!(
+        progress.contains("  0 % of ") && shown.contains("\u{1b}[1m"),
+        "{seen:?}"
+    );
     let seen = on_a_terminal(&world, &verify, Some("1"));
-    assert!(seen.contains(" % of ") && !seen.contains("\u{1b}[1m"), "{seen:?}");
+    assert!(
+        seen.contains(" % of ") && !seen.contains("\u{1b}[1m"),
+        "{seen:?}"
+    );
     let (_, _, error) = world.run("validate bad.alloy");
     assert!(error.starts_with("Error: bad.alloy:1:1: "), "{error}");
-    assert!(on_a_terminal(&world, "validate bad.alloy", None).contains("Error:\u{1b}[0m bad.alloy:1:1: "));
+    assert!(
+        on_a_terminal(&world, "validate bad.alloy", None)
+            .contains("Error:\u{1b}[0m bad.alloy:1:1: ")
+    );
     assert!(on_a_terminal(&world, "validate bad.alloy", Some("1")).starts_with(&error[..24]));
 }
 
@@ -218,8 +322,15 @@ prometheus.remote_write "x" {
 "#;
     let world = World::new(&[("a.alloy", text)]);
     let (code, out, err) = world.run("validate a.alloy");
-    assert_eq!((code, out.as_str()), (0, "a.alloy: valid, 1 component\n"), "{err}");
-    let lines: Vec<&str> = err.lines().filter(|line| line.starts_with("Warning")).collect();
+    assert_eq!(
+        (code, out.as_str()),
+        (0, "a.alloy: valid, 1 component\n"),
+        "{err}"
+    );
+    let lines: Vec<&str> = err
+        .lines()
+        .filter(|line| line.starts_with("Warning"))
+        .collect();
     let expected = [
         "Warning: a.alloy:6:4: capacity has no effect here: the queue is the WAL on disk, which max_bytes in the block \
          wal limits",
@@ -230,9 +341,15 @@ prometheus.remote_write "x" {
     ];
     assert_eq!(lines, expected);
     let (code, out, err) = world.run("validate --strict a.alloy");
-    assert!(code == 1 && out.is_empty() && err.contains("capacity has no effect here"), "{out}{err}");
+    assert!(
+        code == 1 && out.is_empty() && err.contains("capacity has no effect here"),
+        "{out}{err}"
+    );
     let (code, out, _) = world.run("validate --strict --json a.alloy");
-    assert!(code == 1 && out.contains("\"valid\": false") && out.contains("\"warning\""), "{out}");
+    assert!(
+        code == 1 && out.contains("\"valid\": false") && out.contains("\"warning\""),
+        "{out}"
+    );
     let slip = World::new(&[("a.alloy", &text.replace("capacity", "capacty"))]);
     assert_eq!(slip.run("validate a.alloy").0, 1, "a slip is an error");
 }
@@ -248,12 +365,21 @@ fn completions_and_pages_are_made_from_the_commands() {
         ("powershell", "Register-ArgumentCompleter"),
     ] {
         let (code, out, err) = world.run(&format!("completion {shell}"));
-        assert!(code == 0 && out.contains(part) && err.is_empty(), "{shell}: {err}");
+        assert!(
+            code == 0 && out.contains(part) && err.is_empty(),
+            "{shell}: {err}"
+        );
     }
     let (code, page, _) = world.run("man run");
-    assert!(code == 0 && page.contains(".TH alloy-run 1") && page.contains("ALLOY_STORAGE_PATH"), "{page}");
+    assert!(
+        code == 0 && page.contains(".TH alloy-run 1") && page.contains("ALLOY_STORAGE_PATH"),
+        "{page}"
+    );
     let (code, page, _) = world.run("man");
-    assert!(code == 0 && page.contains("alloy\\-validate") && page.contains("Exit codes"), "{page}");
+    assert!(
+        code == 0 && page.contains("alloy\\-validate") && page.contains("Exit codes"),
+        "{page}"
+    );
     world.check("man nothing", 1, "", "there is no command \"nothing\"\n");
 }
 
@@ -262,9 +388,16 @@ fn help_teaches_and_flags_have_variables() {
     let world = World::new(&[("a.alloy", "a=1")]);
     for command in ["", "run ", "validate ", "fmt "] {
         let (code, help, _) = world.run(&format!("{command}--help"));
-        assert!(code == 0 && help.contains("Examples:") && help.contains("Exit codes:"), "{command}: {help}");
+        assert!(
+            code == 0 && help.contains("Examples:") && help.contains("Exit codes:"),
+            "{command}: {help}"
+        );
     }
-    let output = world.command("fmt a.alloy").env("ALLOY_FMT_TEST", "true").output().expect("it starts");
+    let output = world
+        .command("fmt a.alloy")
+        .env("ALLOY_FMT_TEST", "true")
+        .output()
+        .expect("it starts");
     assert_eq!(told(output).2, "a.alloy is not formatted\n");
     let output = world
         .command("run a.alloy")
@@ -272,7 +405,10 @@ fn help_teaches_and_flags_have_variables() {
         .output()
         .expect("it starts");
     let (code, _, err) = told(output);
-    assert!(code == 2 && err.contains("expected a duration such as 15s or 1m"), "{err}");
+    assert!(
+        code == 2 && err.contains("expected a duration such as 15s or 1m"),
+        "{err}"
+    );
 }
 
 #[test]
@@ -287,7 +423,9 @@ fn flags_of_alloy_are_noted_or_refused() {
     let (code, _, err) = world.run("validate a.alloy --config.format=otelcol");
     assert_eq!(code, 2);
     assert!(
-        err.starts_with("error: --config.format=otelcol is not supported: only Alloy's own format is read"),
+        err.starts_with(
+            "error: --config.format=otelcol is not supported: only Alloy's own format is read"
+        ),
         "{err}"
     );
     let (code, _, err) = world.run("run a.alloy --storage.pth=x");
@@ -324,5 +462,8 @@ fn ready_waits_and_says_why_it_waited_in_vain() {
         &format!("{url}: status 503 Service Unavailable: now\n"),
     );
     let (code, _, error) = world.run("tools ready nowhere");
-    assert!(code == 1 && error.contains("has no scheme: write"), "{error}");
+    assert!(
+        code == 1 && error.contains("has no scheme: write"),
+        "{error}"
+    );
 }

@@ -75,7 +75,9 @@ struct Clustering {
 
 impl Decode for Clustering {
     fn decode(body: &mut Body<'_>) -> Self {
-        Clustering { enabled: body.required("enabled") }
+        Clustering {
+            enabled: body.required("enabled"),
+        }
     }
 }
 
@@ -86,7 +88,10 @@ struct Endpoint {
 
 impl Decode for Endpoint {
     fn decode(body: &mut Body<'_>) -> Self {
-        Endpoint { name: body.label().map(str::to_owned), url: body.required("url") }
+        Endpoint {
+            name: body.label().map(str::to_owned),
+            url: body.required("url"),
+        }
     }
 }
 
@@ -95,19 +100,26 @@ fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let id = sources.add("main.alloy", text);
     let (file, diagnostics) = parse(&sources, id);
     assert!(diagnostics.is_empty(), "{}", diagnostics.render(&sources));
-    let Some(Statement::Block(block)) = file.statements.first() else { panic!("no block: {text}") };
+    let Some(Statement::Block(block)) = file.statements.first() else {
+        panic!("no block: {text}")
+    };
     let mut scope = Scope::default();
     scope.set("r", Capsule::new(Arc::new(Receiver(7))).into());
     scope.set("secret", Value::Secret(Secret::new("hunter2")));
-    scope.set("mixed", Value::array([Value::object([("a", Value::array([]))])]));
+    scope.set(
+        "mixed",
+        Value::array([Value::object([("a", Value::array([]))])]),
+    );
     decode_block(block, &scope).map_err(|diagnostics| diagnostics.render(&sources))
 }
 
 /// The first lines of all messages.
 fn check_errors(text: &str, expected: &[&str]) {
     let rendered = decode::<Arguments>(text).err().unwrap_or_default();
-    let messages: Vec<&str> =
-        rendered.lines().filter_map(|line| line.strip_prefix("Error: main.alloy:")).collect();
+    let messages: Vec<&str> = rendered
+        .lines()
+        .filter_map(|line| line.strip_prefix("Error: main.alloy:"))
+        .collect();
     assert_eq!(messages, expected, "{text}\n{rendered}");
 }
 
@@ -135,12 +147,26 @@ fn a_block_becomes_a_struct() {
     assert_eq!(arguments.targets[0]["port"], "9090");
     assert_eq!(arguments.forward_to[0].0, 7);
     assert_eq!(arguments.interval, Duration::from_secs(90));
-    assert_eq!((arguments.limit, arguments.ratio, arguments.size), (Some(10), 2.0, ByteSize(10 << 20)));
+    assert_eq!(
+        (arguments.limit, arguments.ratio, arguments.size),
+        (Some(10), 2.0, ByteSize(10 << 20))
+    );
     assert_eq!(arguments.password.expose(), "p");
     assert_eq!(arguments.action, Action::Drop);
-    assert_eq!(arguments.anything, Value::object([("a", Value::Number(alloy_bin::config::Number::Int(1)))]));
-    assert!(arguments.clustering.is_some_and(|clustering| clustering.enabled));
-    let endpoints: Vec<_> = arguments.endpoints.iter().map(|e| (e.name.as_deref(), e.url.as_str())).collect();
+    assert_eq!(
+        arguments.anything,
+        Value::object([("a", Value::Number(alloy_bin::config::Number::Int(1)))])
+    );
+    assert!(
+        arguments
+            .clustering
+            .is_some_and(|clustering| clustering.enabled)
+    );
+    let endpoints: Vec<_> = arguments
+        .endpoints
+        .iter()
+        .map(|e| (e.name.as_deref(), e.url.as_str()))
+        .collect();
     assert_eq!(endpoints, [(Some("a"), "http://a"), (None, "http://b")]);
     assert_eq!(arguments.stages, ["stage.drop:1", "stage.cri:"]);
 }
@@ -154,10 +180,16 @@ fn null_is_the_zero_value() {
     .expect("valid");
     assert_eq!(arguments.targets[0]["a"], "");
     assert!(
-        arguments.targets[1].is_empty() && arguments.forward_to.is_empty() && arguments.password.is_empty()
+        arguments.targets[1].is_empty()
+            && arguments.forward_to.is_empty()
+            && arguments.password.is_empty()
     );
     assert_eq!((arguments.ratio, arguments.size), (0.0, ByteSize(0)));
-    assert!(arguments.clustering.is_some_and(|clustering| !clustering.enabled));
+    assert!(
+        arguments
+            .clustering
+            .is_some_and(|clustering| !clustering.enabled)
+    );
     assert_eq!(arguments.endpoints[0].url, "");
     assert_eq!(arguments.action, Action::Keep, "a choice has no zero value");
     // A mistake elsewhere causes no message about `null`.
@@ -171,7 +203,8 @@ fn null_is_the_zero_value() {
 #[test]
 fn what_is_left_out_or_null_and_must_not_be_zero_has_its_default() {
     let arguments: Arguments =
-        decode("x {\n targets = []\n forward_to = []\n interval = null\n limit = null\n}").expect("valid");
+        decode("x {\n targets = []\n forward_to = []\n interval = null\n limit = null\n}")
+            .expect("valid");
     assert_eq!(arguments.interval, Duration::from_secs(60));
     assert_eq!(arguments.limit, None);
     assert!(arguments.clustering.is_none() && arguments.endpoints.is_empty());
@@ -224,7 +257,10 @@ prometheus.scrape \"a\" {
         ],
     );
     let rendered = decode::<Arguments>(text).err().unwrap_or_default();
-    let hints: Vec<&str> = rendered.lines().filter_map(|line| line.trim_start().strip_prefix("= ")).collect();
+    let hints: Vec<&str> = rendered
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("= "))
+        .collect();
     assert_eq!(
         hints,
         [
@@ -243,11 +279,26 @@ fn errors_point_at_the_element_that_does_not_fit() {
     let with = |line: &str| format!("x {{\ntargets = []\nforward_to = []\n{line}\n}}");
     let check = |line: &str, expected: &str| check_errors(&with(line), &[expected]);
     check("interval = \"10ms\"", "4:12: interval: must be at least 1s");
-    check("limit = 1.5", "4:9: limit: expected a whole number, got 1.5");
-    check("interval = 10", "4:12: interval: expected a duration such as \"1m30s\", got number");
-    check("size = \"many\"", "4:8: size: \"many\" is not a size such as \"1MiB\" or \"512KB\"");
-    check("clustering \"x\" { enabled = true }", "4:12: block \"clustering\" has no label");
-    check("endpoint { url = secret }", "4:18: url: expected string, got secret");
+    check(
+        "limit = 1.5",
+        "4:9: limit: expected a whole number, got 1.5",
+    );
+    check(
+        "interval = 10",
+        "4:12: interval: expected a duration such as \"1m30s\", got number",
+    );
+    check(
+        "size = \"many\"",
+        "4:8: size: \"many\" is not a size such as \"1MiB\" or \"512KB\"",
+    );
+    check(
+        "clustering \"x\" { enabled = true }",
+        "4:12: block \"clustering\" has no label",
+    );
+    check(
+        "endpoint { url = secret }",
+        "4:18: url: expected string, got secret",
+    );
     check_errors(
         "x {\ntargets = [{a = \"1\"}, {b = []}]\nforward_to = [r, \"x\"]\n}",
         &[
@@ -257,13 +308,18 @@ fn errors_point_at_the_element_that_does_not_fit() {
     );
     check_errors(
         "x {\ntargets = mixed\nforward_to = secret\n}",
-        &["2:11: targets[0][a]: expected string, got array", "3:14: forward_to: expected array, got secret"],
+        &[
+            "2:11: targets[0][a]: expected string, got array",
+            "3:14: forward_to: expected array, got secret",
+        ],
     );
 }
 
 #[test]
 fn a_message_shows_the_line_the_caret_and_the_hint() {
-    let rendered = decode::<Endpoint>("endpoint {\n\turll = \"x\"\n}\n").err().unwrap_or_default();
+    let rendered = decode::<Endpoint>("endpoint {\n\turll = \"x\"\n}\n")
+        .err()
+        .unwrap_or_default();
     assert_eq!(
         rendered,
         "\

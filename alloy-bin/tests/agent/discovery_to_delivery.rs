@@ -20,18 +20,26 @@ type Answer = Arc<Mutex<(u16, String)>>;
 
 /// Answers 401 without the password.
 async fn server_of_targets(answer: Answer) -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .await
+        .expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
             let mut head = String::new();
             while !head.ends_with("\r\n\r\n")
-                && stream.read_line(&mut head).await.is_ok_and(|bytes| bytes > 0)
+                && stream
+                    .read_line(&mut head)
+                    .await
+                    .is_ok_and(|bytes| bytes > 0)
             {}
             // echo -n me:pass | base64
             let (status, body) = match head.contains("Basic bWU6cGFzcw==") {
-                true => answer.lock().expect("no test panics while holding it").clone(),
+                true => answer
+                    .lock()
+                    .expect("no test panics while holding it")
+                    .clone(),
                 false => (401, String::new()),
             };
             let answer = format!(
@@ -142,7 +150,12 @@ prometheus.remote_write "all" {{
     )
 }
 
-async fn until(receiver: &Receiver, agent: &Process, what: &str, reached: impl Fn(&Recorded) -> bool) {
+async fn until(
+    receiver: &Receiver,
+    agent: &Process,
+    what: &str,
+    reached: impl Fn(&Recorded) -> bool,
+) {
     until_async(what, [agent], || receiver.inspect(&reached)).await;
 }
 
@@ -152,7 +165,13 @@ fn arrived(recorded: &Recorded, labels: &[(&str, &str)]) -> (usize, usize) {
         .series_with(labels)
         .flat_map(|(_, series)| series.arrivals.iter().map(|arrival| arrival.value()))
         .collect();
-    (samples.len(), samples.iter().filter(|value| value.to_bits() == STALE_NAN.to_bits()).count())
+    (
+        samples.len(),
+        samples
+            .iter()
+            .filter(|value| value.to_bits() == STALE_NAN.to_bits())
+            .count(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,17 +184,30 @@ async fn targets_and_series_are_rewritten_on_their_way() {
     let config = folder.path().join("main.alloy");
     std::fs::write(&config, configuration(discovery, &receiver)).expect("a writable folder");
     let address = free_addresses(1).expect("a free port")[0];
-    let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address,
+        join: &[],
+    };
     let program = Path::new(env!("CARGO_BIN_EXE_alloy")).to_owned();
     let mut agent = Process::start(Start::new(program, &flags)).expect("it starts");
 
     let series = |name: &'static str, instance: &'static str| {
-        [("__name__", name), ("instance", instance), ("place", "z1/blue"), ("team", "blue")]
+        [
+            ("__name__", name),
+            ("instance", instance),
+            ("place", "z1/blue"),
+            ("team", "blue"),
+        ]
     };
     for instance in ["target-0", "target-1"] {
         for name in ["up", "gauge", "scrapes_total"] {
-            until(&receiver, &agent, name, |recorded| arrived(recorded, &series(name, instance)).0 >= 2)
-                .await;
+            until(&receiver, &agent, name, |recorded| {
+                arrived(recorded, &series(name, instance)).0 >= 2
+            })
+            .await;
         }
     }
     receiver.inspect(|recorded| {
@@ -198,22 +230,32 @@ async fn targets_and_series_are_rewritten_on_their_way() {
             .lines()
             .find(|line| line.starts_with("prometheus_sd_http_failures_total{"))
             .map(str::to_owned);
-        line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).unwrap_or(0)
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
+            .unwrap_or(0)
     };
     let deadline = Instant::now() + PATIENCE;
     while failures(&agent) < 3 {
-        assert!(Instant::now() < deadline, "failures are not counted\n{}", agent.last_words(30));
+        assert!(
+            Instant::now() < deadline,
+            "failures are not counted\n{}",
+            agent.last_words(30)
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let now = receiver.inspect(|recorded| arrived(recorded, &series("up", "target-1")));
     assert_eq!(now.1, 0, "a failure ends no series");
-    until(&receiver, &agent, "more", |recorded| arrived(recorded, &series("up", "target-1")).0 > now.0 + 1)
-        .await;
+    until(&receiver, &agent, "more", |recorded| {
+        arrived(recorded, &series("up", "target-1")).0 > now.0 + 1
+    })
+    .await;
 
     // A target is gone: its series end under the names that they were delivered with.
     *answer.lock().expect("no test panics while holding it") = (200, list(&targets, &[0]));
     for name in ["up", "scrapes_total"] {
-        until(&receiver, &agent, name, |recorded| arrived(recorded, &series(name, "target-1")).1 == 1).await;
+        until(&receiver, &agent, name, |recorded| {
+            arrived(recorded, &series(name, "target-1")).1 == 1
+        })
+        .await;
     }
     receiver.inspect(|recorded| assert_eq!(arrived(recorded, &[("instance", "target-0")]).1, 0));
     let page = agent.get("/metrics").expect("it answers");
@@ -223,7 +265,10 @@ async fn targets_and_series_are_rewritten_on_their_way() {
         ),
         "{page}"
     );
-    assert!(!agent.last_words(usize::MAX).contains("pass"), "a secret was printed");
+    assert!(
+        !agent.last_words(usize::MAX).contains("pass"),
+        "a secret was printed"
+    );
     let status = agent.terminate(PATIENCE).expect("it ends when asked to");
     assert!(status.success(), "{status}");
 }

@@ -24,8 +24,10 @@ fn until(agent: &Process, address: SocketAddr, wanted: &[&str]) -> Option<i32> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let url = format!("--url=http://{address}");
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_alloy")).args(["doctor", &url]).output().expect("it starts");
+        let output = Command::new(env!("CARGO_BIN_EXE_alloy"))
+            .args(["doctor", &url])
+            .output()
+            .expect("it starts");
         let text = String::from_utf8(output.stdout).expect("text");
         if wanted.iter().all(|wanted| text.contains(wanted)) {
             return output.status.code();
@@ -47,9 +49,15 @@ fn what_is_wrong_is_named_until_it_is_corrected() {
     let addresses = free_addresses(2).expect("free ports");
     let (address, nobody) = (addresses[0], addresses[1]);
     std::fs::write(&config, configuration(nobody)).expect("a writable folder");
-    let flags =
-        Flags { config: config.clone(), folder: folder.path().to_owned(), name: "one", address, join: &[] };
-    let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+    let flags = Flags {
+        config: config.clone(),
+        folder: folder.path().to_owned(),
+        name: "one",
+        address,
+        join: &[],
+    };
+    let agent =
+        Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
 
     let code = until(
         &agent,
@@ -65,16 +73,26 @@ fn what_is_wrong_is_named_until_it_is_corrected() {
     assert_eq!(code, Some(1));
 
     std::fs::write(&config, "loki.echo \"a\" { nonsense = 1 }\n").expect("a writable folder");
-    assert!(agent.get("/-/reload").is_err(), "a wrong configuration is refused");
+    assert!(
+        agent.get("/-/reload").is_err(),
+        "a wrong configuration is refused"
+    );
     until(
         &agent,
         address,
-        &["error: Configuration refused (", "nonsense", "The previous configuration continues to run."],
+        &[
+            "error: Configuration refused (",
+            "nonsense",
+            "The previous configuration continues to run.",
+        ],
     );
 
     std::fs::write(&config, "loki.echo \"a\" { }\n").expect("a writable folder");
     agent.get("/-/reload").expect("it is accepted");
-    assert_eq!(until(&agent, address, &["1 member, nothing is wrong"]), Some(0));
+    assert_eq!(
+        until(&agent, address, &["1 member, nothing is wrong"]),
+        Some(0)
+    );
 }
 
 /// Starts a member that shares the targets, and sends their samples to its own receiver.
@@ -94,16 +112,27 @@ fn member(
     );
     let (name, config) = (["one", "two"][index], folder.join(format!("{index}.alloy")));
     std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
-    let flags = Flags { config, folder: folder.to_owned(), name, address: addresses[index], join: addresses };
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name,
+        address: addresses[index],
+        join: addresses,
+    };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loss_on_one_member_is_listed_by_the_other_and_outlives_a_restart() {
-    let (folder, addresses) =
-        (tempfile::tempdir().expect("a folder"), free_addresses(2).expect("free ports"));
+    let (folder, addresses) = (
+        tempfile::tempdir().expect("a folder"),
+        free_addresses(2).expect("free ports"),
+    );
     let targets = Targets::start(20, 1).await.expect("a free port");
-    let (good, bad) = (Receiver::start().await.expect("a port"), Receiver::start().await.expect("a port"));
+    let (good, bad) = (
+        Receiver::start().await.expect("a port"),
+        Receiver::start().await.expect("a port"),
+    );
     bad.answer(Answer::RefuseSaying(400, "no such tenant"));
     let one = member(folder.path(), 0, &addresses, &targets, &good);
     let mut two = member(folder.path(), 1, &addresses, &targets, &bad);
@@ -119,7 +148,10 @@ async fn a_loss_on_one_member_is_listed_by_the_other_and_outlives_a_restart() {
         #[cfg(feature = "ui")]
         assert!(one.get("/").expect("it answers").contains("no such tenant"));
         let metrics = two.get("/metrics").expect("it answers");
-        assert!(metrics.contains("alloy_problems{severity=\"error\",title=\"Data lost\"} 1"), "{metrics}");
+        assert!(
+            metrics.contains("alloy_problems{severity=\"error\",title=\"Data lost\"} 1"),
+            "{metrics}"
+        );
 
         two.terminate(PATIENCE).expect("it ends");
         bad.answer(Answer::Accept);
@@ -127,7 +159,10 @@ async fn a_loss_on_one_member_is_listed_by_the_other_and_outlives_a_restart() {
         until(&one, addresses[0], &loss);
     });
     let said = two.last_words(usize::MAX);
-    let line = said.lines().find(|line| line.contains("refused for good")).expect("the loss is logged");
+    let line = said
+        .lines()
+        .find(|line| line.contains("refused for good"))
+        .expect("the loss is logged");
     assert!(
         line.contains("component_id=prometheus.remote_write.store") && !line.contains("problem="),
         "{line}"

@@ -10,8 +10,7 @@ use alloy_bin::testing::Scripted;
 
 const TARGETS: &str = r#"[{"__address__": "127.0.0.1:1"}]"#;
 /// The data of a ConfigMap, and of a Secret: `password` is in base64.
-const DATA: &str =
-    r#"{"data": {"url": "http://mimir:9009/api/v1/push", "username": "me", "password": "cGFzcw=="}}"#;
+const DATA: &str = r#"{"data": {"url": "http://mimir:9009/api/v1/push", "username": "me", "password": "cGFzcw=="}}"#;
 
 #[tokio::test]
 async fn every_component_is_made_of_a_configuration_for_alloy() {
@@ -34,13 +33,21 @@ async fn every_component_is_made_of_a_configuration_for_alloy() {
             path = storage.path().join("main.alloy");
             std::fs::write(&path, text.replace("http://SERVER", &server.url())).expect("writable");
         }
-        let ownership = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into())
+        let ownership =
+            ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into())
+                .await
+                .expect("nobody is asked")
+                .ownership;
+        let host = Host {
+            storage: storage.path().to_owned(),
+            ownership,
+            cluster_name: String::new(),
+        };
+        let checked = Checked::load(&path, &registrations(), "host")
+            .unwrap_or_else(|error| panic!("{error}"));
+        checked
+            .build(host, |_| ())
             .await
-            .expect("nobody is asked")
-            .ownership;
-        let host = Host { storage: storage.path().to_owned(), ownership, cluster_name: String::new() };
-        let checked =
-            Checked::load(&path, &registrations(), "host").unwrap_or_else(|error| panic!("{error}"));
-        checked.build(host, |_| ()).await.unwrap_or_else(|error| panic!("{name}: {error}"));
+            .unwrap_or_else(|error| panic!("{name}: {error}"));
     }
 }

@@ -22,7 +22,9 @@ fn replay(target: &str, check: fn(&str)) {
 }
 
 fn replay_bytes(target: &str, check: impl Fn(Vec<u8>)) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(target);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../fuzz/seeds")
+        .join(target);
     let mut count = 0;
     for seed in std::fs::read_dir(&folder).expect("the target's seeds") {
         let path = seed.expect("readable").path();
@@ -46,7 +48,9 @@ fn seeds_of_the_evaluation_hold() {
 #[test]
 fn seeds_of_the_follower_hold() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds/follower");
-    let seeds: Vec<_> = std::fs::read_dir(folder).expect("the target's seeds").collect();
+    let seeds: Vec<_> = std::fs::read_dir(folder)
+        .expect("the target's seeds")
+        .collect();
     assert!(seeds.len() > 4, "{} seeds", seeds.len());
     for seed in seeds {
         let path = seed.expect("readable").path();
@@ -156,7 +160,9 @@ fn seeds_of_other_parsers_hold_with_some_bytes_changed() {
         replay_changed("zipkin", parsers::zipkin);
         replay_changed("remote_write", parsers::remote_write);
         replay_changed("ottl", |seed| parsers::ottl(&String::from_utf8_lossy(seed)));
-        replay_changed("template", |seed| parsers::template(&String::from_utf8_lossy(seed)));
+        replay_changed("template", |seed| {
+            parsers::template(&String::from_utf8_lossy(seed))
+        });
     }
     #[cfg(feature = "faro")]
     replay_changed("faro", alloy_faro::receiver::fuzzing::check_payload);

@@ -49,7 +49,9 @@ fn ask(
     connection.set_read_timeout(Some(Duration::from_secs(5)))?;
     let mut stream = StreamOwned::new(client, connection);
     let credentials = STANDARD.encode(format!("u:{password}"));
-    let head = format!("{request} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic {credentials}\r\n\r\n");
+    let head = format!(
+        "{request} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic {credentials}\r\n\r\n"
+    );
     stream.write_all(head.as_bytes())?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
@@ -59,14 +61,21 @@ fn ask(
 #[test]
 fn a_cluster_behind_tls_and_a_password_that_a_reload_takes_away() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("writable");
+    let write =
+        |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("writable");
     let key = KeyPair::generate().expect("a key");
     let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
     let certificate = params.self_signed(&key).expect("a certificate");
     write("cert.pem", &certificate.pem());
     write("key.pem", &key.serialize_pem());
-    let protected = PROTECTED.replace("_file = \"", &format!("_file = \"{}/", folder.path().display()));
-    let protected = protected.replace("_file  = \"", &format!("_file  = \"{}/", folder.path().display()));
+    let protected = PROTECTED.replace(
+        "_file = \"",
+        &format!("_file = \"{}/", folder.path().display()),
+    );
+    let protected = protected.replace(
+        "_file  = \"",
+        &format!("_file  = \"{}/", folder.path().display()),
+    );
     let addresses = free_addresses(2).expect("free ports");
     let agents: Vec<Process> = ["a", "b"]
         .iter()
@@ -75,15 +84,25 @@ fn a_cluster_behind_tls_and_a_password_that_a_reload_takes_away() {
             let file = format!("{name}.alloy");
             write(&file, &protected);
             let config = folder.path().join(file);
-            let flags =
-                Flags { config, folder: folder.path().to_owned(), name, address: *address, join: &addresses };
-            Process::start(Start::new(Path::new(env!("CARGO_BIN_EXE_alloy")).to_owned(), &flags))
-                .expect("it starts")
+            let flags = Flags {
+                config,
+                folder: folder.path().to_owned(),
+                name,
+                address: *address,
+                join: &addresses,
+            };
+            Process::start(Start::new(
+                Path::new(env!("CARGO_BIN_EXE_alloy")).to_owned(),
+                &flags,
+            ))
+            .expect("it starts")
         })
         .collect();
 
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from(certificate.der().to_vec())).expect("a certificate");
+    roots
+        .add(CertificateDer::from(certificate.der().to_vec()))
+        .expect("a certificate");
     let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -93,7 +112,8 @@ fn a_cluster_behind_tls_and_a_password_that_a_reload_takes_away() {
 
     // The streams between members come to the same port and pass beside TLS.
     until("two members", &agents, || {
-        let answer = ask(addresses[0], &tls, "GET /api/v0/web/peers", "hunter2").unwrap_or_default();
+        let answer =
+            ask(addresses[0], &tls, "GET /api/v0/web/peers", "hunter2").unwrap_or_default();
         answer.matches("\"participant\"").count() == 2
     });
     let answer = ask(addresses[0], &tls, "GET /metrics", "wrong").expect("an answer");
@@ -105,13 +125,28 @@ fn a_cluster_behind_tls_and_a_password_that_a_reload_takes_away() {
     // A certificate that is not there: the old configuration goes on, and the answer shows no password.
     write("a.alloy", &protected.replace("cert.pem", "none.pem"));
     let answer = ask(addresses[0], &tls, "POST /-/reload", "hunter2").expect("an answer");
-    assert!(answer.starts_with("HTTP/1.0 400 ") && answer.contains("none.pem"), "{answer}");
+    assert!(
+        answer.starts_with("HTTP/1.0 400 ") && answer.contains("none.pem"),
+        "{answer}"
+    );
     write("a.alloy", &protected.replace("basic {", "basik {"));
     let answer = ask(addresses[0], &tls, "POST /-/reload", "hunter2").expect("an answer");
-    assert!(answer.contains("unrecognized block name \"basik\"") && !answer.contains("hunter2"), "{answer}");
+    assert!(
+        answer.contains("unrecognized block name \"basik\"") && !answer.contains("hunter2"),
+        "{answer}"
+    );
     write("a.alloy", "logging { }\n");
     let answer = ask(addresses[0], &tls, "POST /-/reload", "hunter2").expect("an answer");
     assert!(answer.starts_with("HTTP/1.0 200 "), "{answer}");
-    assert!(agents[0].get("/metrics").is_ok_and(|page| page.contains("alloy_build_info")), "plain and open");
-    assert!(agents.iter().all(|agent| !agent.last_words(usize::MAX).contains("hunter2")));
+    assert!(
+        agents[0]
+            .get("/metrics")
+            .is_ok_and(|page| page.contains("alloy_build_info")),
+        "plain and open"
+    );
+    assert!(
+        agents
+            .iter()
+            .all(|agent| !agent.last_words(usize::MAX).contains("hunter2"))
+    );
 }

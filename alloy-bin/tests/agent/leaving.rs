@@ -17,10 +17,19 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The components that keep a log for an endpoint, each with its counter of acknowledged items or bytes.
 const SINKS: [(&str, &str); 6] = [
     ("loki.write", "loki_write_sent_entries_total"),
-    ("otelcol.exporter.loadbalancing", "otelcol_exporter_sent_spans_total"),
+    (
+        "otelcol.exporter.loadbalancing",
+        "otelcol_exporter_sent_spans_total",
+    ),
     ("otelcol.exporter.otlp", "otelcol_exporter_sent_spans_total"),
-    ("otelcol.exporter.otlphttp", "otelcol_exporter_sent_log_records_total"),
-    ("prometheus.remote_write", "prometheus_remote_storage_samples_total"),
+    (
+        "otelcol.exporter.otlphttp",
+        "otelcol_exporter_sent_log_records_total",
+    ),
+    (
+        "prometheus.remote_write",
+        "prometheus_remote_storage_samples_total",
+    ),
     ("pyroscope.write", "pyroscope_write_sent_profiles_total"),
 ];
 
@@ -66,17 +75,29 @@ impl World {
         let retry = r#"{; initial_interval = "200ms"; max_interval = "1s"; }"#;
         let mut text = text.replace("RETRY", retry).replace("; ", "\n");
         let ports = ["OTLP_IN", "PROFILES_IN"].iter().zip(inputs);
-        for (word, address) in
-            ports.chain(["SAMPLES", "LINES", "PROFILES", "HTTP", "GRPC"].iter().zip(&self.store))
-        {
+        for (word, address) in ports.chain(
+            ["SAMPLES", "LINES", "PROFILES", "HTTP", "GRPC"]
+                .iter()
+                .zip(&self.store),
+        ) {
             text = text.replace(word, &address.port().to_string());
         }
         let config = self.folder.path().join(format!("{name}.alloy"));
         std::fs::write(&config, text).expect("a writable folder");
-        let join = if self.members.contains(&address) { &self.members[..] } else { &[] };
-        let flags = Flags { config, folder: self.folder.path().to_owned(), name, address, join };
-        let agent =
-            Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+        let join = if self.members.contains(&address) {
+            &self.members[..]
+        } else {
+            &[]
+        };
+        let flags = Flags {
+            config,
+            folder: self.folder.path().to_owned(),
+            name,
+            address,
+            join,
+        };
+        let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags))
+            .expect("it starts");
         until("it is ready", [&agent], || agent.is_ready());
         agent
     }
@@ -85,14 +106,20 @@ impl World {
 /// Returns the sum of the metric's series that have this text in their labels.
 fn sum(agent: &Process, metric: &str, label: &str) -> f64 {
     let page = agent.get("/metrics").expect("it answers");
-    let lines = page.lines().filter(|line| line.starts_with(&format!("{metric}{{")) && line.contains(label));
-    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    let lines = page
+        .lines()
+        .filter(|line| line.starts_with(&format!("{metric}{{")) && line.contains(label));
+    lines
+        .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+        .sum()
 }
 
 fn post(address: SocketAddr, path: &str, body: &str) {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    let head =
-        format!("POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    let head = format!(
+        "POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
     write!(stream, "{head}\r\n\r\n{body}").expect("it reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
@@ -100,8 +127,10 @@ fn post(address: SocketAddr, path: &str, body: &str) {
 }
 
 fn push_all_signals(inputs: &[SocketAddr]) {
-    let point = r#"{"name":"m","gauge":{"dataPoints":[{"timeUnixNano":"1700000000000000000","asInt":1}]}}"#;
-    let span = r#"{"traceId":"0102030405060708090a0b0c0d0e0f10","spanId":"0102030405060708","name":"s"}"#;
+    let point =
+        r#"{"name":"m","gauge":{"dataPoints":[{"timeUnixNano":"1700000000000000000","asInt":1}]}}"#;
+    let span =
+        r#"{"traceId":"0102030405060708090a0b0c0d0e0f10","spanId":"0102030405060708","name":"s"}"#;
     let line = r#"{"body":{"stringValue":"line"}}"#;
     post(
         inputs[0],
@@ -124,11 +153,15 @@ fn push_all_signals(inputs: &[SocketAddr]) {
 #[test]
 fn the_test_has_every_component_with_a_log() {
     let mut documented = BTreeSet::new();
-    for page in
-        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/components")).expect("docs")
+    for page in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/components"))
+        .expect("docs")
     {
         let path = page.expect("readable").path();
-        let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
+        let name = path
+            .file_stem()
+            .expect("a name")
+            .to_string_lossy()
+            .into_owned();
         // That component only names the block as an alternative to itself.
         if std::fs::read_to_string(&path).is_ok_and(|text| text.contains("`wal`"))
             && name != "otelcol.storage.file"
@@ -144,28 +177,47 @@ fn the_test_has_every_component_with_a_log() {
 fn every_kind_of_log_goes_to_a_member_that_stays() {
     let addresses = free_addresses(12).expect("free ports");
     let (members, store) = (addresses[..2].to_vec(), addresses[2..7].to_vec());
-    let world = World { folder: tempfile::tempdir().expect("a temporary folder"), members, store };
+    let world = World {
+        folder: tempfile::tempdir().expect("a temporary folder"),
+        members,
+        store,
+    };
     let mut one = world.start("one", MEMBER, addresses[0], &addresses[7..9]);
     push_all_signals(&addresses[7..9]);
     let mut two = world.start("two", MEMBER, addresses[1], &addresses[9..11]);
-    until("they meet", [&one], || sum(&one, "cluster_node_peers", "participant") == 2.0);
+    until("they meet", [&one], || {
+        sum(&one, "cluster_node_peers", "participant") == 2.0
+    });
 
     assert!(one.terminate(PATIENCE).expect("it ends").success());
-    assert!(one.last_words(1).ends_with("msg=stopped"), "{}", one.last_words(30));
+    assert!(
+        one.last_words(1).ends_with("msg=stopped"),
+        "{}",
+        one.last_words(30)
+    );
     std::fs::remove_dir_all(world.folder.path().join("one")).expect("its volume");
     for (sink, _) in SINKS {
-        assert!(sum(&two, "alloy_wal_adopted_records", &format!("\"{sink}.a\"")) > 0.0, "{sink}");
+        assert!(
+            sum(&two, "alloy_wal_adopted_records", &format!("\"{sink}.a\"")) > 0.0,
+            "{sink}"
+        );
     }
     let records = sum(&two, "alloy_wal_adopted_records", "");
 
     assert!(two.terminate(PATIENCE).expect("it ends").success());
-    let counted = two.last_words(1).contains(&format!("undelivered_records={records} "));
+    let counted = two
+        .last_words(1)
+        .contains(&format!("undelivered_records={records} "));
     assert!(counted, "{records}: {}", two.last_words(30));
     let _store = world.start("store", STORE, addresses[11], &[]);
     two.start_again().expect("it has ended");
     until("it is ready", [&two], || two.is_ready());
     for (sink, sent) in SINKS {
-        until(sink, [&two], || sum(&two, sent, &format!("\"{sink}.a\"")) > 0.0);
+        until(sink, [&two], || {
+            sum(&two, sent, &format!("\"{sink}.a\"")) > 0.0
+        });
     }
-    until("the logs are empty", [&two], || sum(&two, "alloy_wal_lag_records", "") == 0.0);
+    until("the logs are empty", [&two], || {
+        sum(&two, "alloy_wal_lag_records", "") == 0.0
+    });
 }

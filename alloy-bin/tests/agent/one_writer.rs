@@ -37,16 +37,32 @@ impl Cluster {
         for (index, zone) in zones.into_iter().enumerate() {
             let name = format!("member-{index}");
             let config = folder.path().join(format!("{name}.alloy"));
-            std::fs::write(&config, configuration(receivers[index], zone, &endpoint.write_url()))
-                .expect("writable");
-            let flags =
-                Flags { config, folder: folder.path().to_owned(), name: &name, address: join[index], join };
+            std::fs::write(
+                &config,
+                configuration(receivers[index], zone, &endpoint.write_url()),
+            )
+            .expect("writable");
+            let flags = Flags {
+                config,
+                folder: folder.path().to_owned(),
+                name: &name,
+                address: join[index],
+                join,
+            };
             members.push(
-                Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts"),
+                Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags))
+                    .expect("it starts"),
             );
         }
         let receivers = receivers.to_vec();
-        let cluster = Cluster { members, receivers, endpoint, rounds: 0, last_ns: now_ns(), _folder: folder };
+        let cluster = Cluster {
+            members,
+            receivers,
+            endpoint,
+            rounds: 0,
+            last_ns: now_ns(),
+            _folder: folder,
+        };
         for (member, zone) in cluster.members.iter().zip(zones) {
             cluster.wait_for_partners(member, zones.iter().filter(|other| **other == zone).count());
         }
@@ -72,9 +88,13 @@ impl Cluster {
             let receiver = self.receivers[members[self.rounds as usize % members.len()]];
             let interval = (self.last_ns, now_ns());
             self.last_ns = interval.1;
-            for (path, body) in [("metrics", metrics(interval, self.rounds)), ("traces", spans(self.rounds))]
-            {
-                until("a message is taken", &self.members, || post(receiver, path, &body));
+            for (path, body) in [
+                ("metrics", metrics(interval, self.rounds)),
+                ("traces", spans(self.rounds)),
+            ] {
+                until("a message is taken", &self.members, || {
+                    post(receiver, path, &body)
+                });
             }
         }
     }
@@ -88,7 +108,11 @@ impl Cluster {
                 samples.sort_by_key(|sample| sample.timestamp_ms);
                 for pair in samples.windows(2) {
                     let (before, value) = (pair[0].value(), pair[1].value());
-                    increase += if value < before { value } else { value - before };
+                    increase += if value < before {
+                        value
+                    } else {
+                        value - before
+                    };
                 }
             }
             increase as u64
@@ -96,9 +120,11 @@ impl Cluster {
     }
 
     fn wait_for_increase(&self, labels: &[(&str, &str)], expected: u64) {
-        until(&format!("{labels:?} increases by {expected}"), &self.members, || {
-            self.increase(labels) >= expected
-        });
+        until(
+            &format!("{labels:?} increases by {expected}"),
+            &self.members,
+            || self.increase(labels) >= expected,
+        );
         assert_eq!(self.increase(labels), expected, "{labels:?}");
     }
 }
@@ -109,13 +135,24 @@ async fn every_counter_is_exact_although_a_member_restarts() {
     let mut cluster = Cluster::start(["a"; MEMBERS]).await;
     cluster.send(9, &[0, 1, 2]);
     // The first sample of the client's own total is no increase.
-    cluster.wait_for_increase(&[("__name__", "cumulative_total")], CLIENTS * (cluster.rounds - 1));
+    cluster.wait_for_increase(
+        &[("__name__", "cumulative_total")],
+        CLIENTS * (cluster.rounds - 1),
+    );
     assert_eq!(cluster.endpoint.counts().out_of_order_samples, 0);
 
-    assert!(cluster.members[1].terminate(PATIENCE).expect("it ends").success());
+    assert!(
+        cluster.members[1]
+            .terminate(PATIENCE)
+            .expect("it ends")
+            .success()
+    );
     cluster.send(4, &[0, 2]);
     cluster.members[1].start_again().expect("it starts");
-    cluster.members.iter().for_each(|member| cluster.wait_for_partners(member, MEMBERS));
+    cluster
+        .members
+        .iter()
+        .for_each(|member| cluster.wait_for_partners(member, MEMBERS));
     // The new totals become higher than those before the restart.
     cluster.send(21, &[0, 1, 2]);
 
@@ -132,10 +169,17 @@ async fn every_counter_is_exact_although_a_member_restarts() {
     ] {
         cluster.wait_for_increase(&[("__name__", name)], expected);
     }
-    until("each member has its own series for the host", &cluster.members, || {
-        let host = [("__name__", "traces_host_info")];
-        cluster.endpoint.inspect(|recorded| recorded.series_with(&host).count()) == MEMBERS
-    });
+    until(
+        "each member has its own series for the host",
+        &cluster.members,
+        || {
+            let host = [("__name__", "traces_host_info")];
+            cluster
+                .endpoint
+                .inspect(|recorded| recorded.series_with(&host).count())
+                == MEMBERS
+        },
+    );
     assert_eq!(cluster.endpoint.counts().conflicting_samples, 0);
 }
 
@@ -148,8 +192,7 @@ async fn metrics_keep_the_external_labels_of_the_member_that_they_reach() {
 }
 
 fn configuration(receiver: SocketAddr, zone: &str, url: &str) -> String {
-    let output =
-        "metrics_flush_interval = \"500ms\"\noutput { metrics = [otelcol.exporter.prometheus.p.input] }";
+    let output = "metrics_flush_interval = \"500ms\"\noutput { metrics = [otelcol.exporter.prometheus.p.input] }";
     format!(
         r#"
 otelcol.receiver.otlp "in" {{
@@ -209,8 +252,9 @@ fn now_ns() -> u128 {
 }
 
 fn resource(service: &str) -> String {
-    let attribute =
-        |name: &str, value: &str| format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#);
+    let attribute = |name: &str, value: &str| {
+        format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#)
+    };
     format!(
         r#""resource":{{"attributes":[{},{}]}}"#,
         attribute("service.name", service),
@@ -227,8 +271,9 @@ fn metrics((start_ns, time_ns): (u128, u128), total: u64) -> String {
         {{"name":"cumulative","sum":{{"aggregationTemporality":2,"isMonotonic":true,"dataPoints":[{{{times},"asInt":{total}}}]}}}}"#
     );
     let clients = (0..CLIENTS).map(|client| resource(&format!("client-{client}")));
-    let all: Vec<_> =
-        clients.map(|client| format!(r#"{{{client},"scopeMetrics":[{{"metrics":[{metrics}]}}]}}"#)).collect();
+    let all: Vec<_> = clients
+        .map(|client| format!(r#"{{{client},"scopeMetrics":[{{"metrics":[{metrics}]}}]}}"#))
+        .collect();
     format!(r#"{{"resourceMetrics":[{}]}}"#, all.join(","))
 }
 
@@ -237,7 +282,10 @@ fn spans(trace: u64) -> String {
     let trace = u128::from(trace).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
     let sides = [
         ("front", r#""spanId":"0101010101010101","kind":3"#),
-        ("back", r#""spanId":"0202020202020202","parentSpanId":"0101010101010101","kind":2"#),
+        (
+            "back",
+            r#""spanId":"0202020202020202","parentSpanId":"0101010101010101","kind":2"#,
+        ),
     ];
     let sides = sides.map(|(service, span)| {
         format!(
@@ -250,12 +298,16 @@ fn spans(trace: u64) -> String {
 
 /// Returns true if the agent has acknowledged the message.
 fn post(address: SocketAddr, signal: &str, body: &str) -> bool {
-    let Ok(mut stream) = TcpStream::connect(address) else { return false };
+    let Ok(mut stream) = TcpStream::connect(address) else {
+        return false;
+    };
     let request = format!(
         "POST /v1/{signal} HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
     let mut answer = String::new();
-    let exchanged = stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_string(&mut answer));
+    let exchanged = stream
+        .write_all(request.as_bytes())
+        .and_then(|()| stream.read_to_string(&mut answer));
     exchanged.is_ok() && answer.starts_with("HTTP/1.1 200")
 }

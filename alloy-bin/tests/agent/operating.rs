@@ -27,14 +27,30 @@ impl World {
         let address = free_addresses(1).expect("a free port")[0];
         let config = folder.path().join("main.alloy");
         std::fs::write(&config, configuration).expect("writable");
-        let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
+        let flags = Flags {
+            config,
+            folder: folder.path().to_owned(),
+            name: "agent",
+            address,
+            join: &[],
+        };
         let mut start = Start::new("/usr/bin/env".into(), &flags);
-        let variables = ["HUNTER=hunter2", "HTTP_PROXY=http://me:hunter2@127.0.0.1:1", "NO_PROXY=127.0.0.1"];
+        let variables = [
+            "HUNTER=hunter2",
+            "HTTP_PROXY=http://me:hunter2@127.0.0.1:1",
+            "NO_PROXY=127.0.0.1",
+        ];
         let program = env!("CARGO_BIN_EXE_alloy");
-        start.arguments.splice(0..0, variables.into_iter().chain([program]).map(Into::into));
+        start
+            .arguments
+            .splice(0..0, variables.into_iter().chain([program]).map(Into::into));
         start.arguments.extend(more.iter().map(Into::into));
         let agent = Process::start(start).expect("it starts");
-        let world = World { agent, address, folder };
+        let world = World {
+            agent,
+            address,
+            folder,
+        };
         world.until("it is ready", || world.agent.is_ready());
         world
     }
@@ -51,11 +67,18 @@ impl World {
 
     fn watch(&self, path: &str) -> Stream {
         let mut stream = connect(self.address);
-        write!(stream, "GET /api/v0/web/debug/{path} HTTP/1.0\r\nHost: a\r\n\r\n").expect("it reads");
+        write!(
+            stream,
+            "GET /api/v0/web/debug/{path} HTTP/1.0\r\nHost: a\r\n\r\n"
+        )
+        .expect("it reads");
         let mut lines = BufReader::new(stream);
         let mut status = String::new();
         lines.read_line(&mut status).expect("an answer");
-        Stream { lines, status: status.split(' ').nth(1).unwrap_or_default().to_owned() }
+        Stream {
+            lines,
+            status: status.split(' ').nth(1).unwrap_or_default().to_owned(),
+        }
     }
 }
 
@@ -72,7 +95,9 @@ fn post(address: SocketAddr, path: &str, body: &str) -> String {
     let head = format!(
         "POST {path} HTTP/1.0\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
     );
-    stream.write_all(format!("{head}{body}").as_bytes()).expect("it reads");
+    stream
+        .write_all(format!("{head}{body}").as_bytes())
+        .expect("it reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     answer.split(' ').nth(1).unwrap_or_default().to_owned()
@@ -216,10 +241,13 @@ print(json.dumps({name: archive.read(name).decode() for name in archive.namelist
 #[test]
 fn a_support_bundle_has_what_is_needed_and_no_secret() {
     let world = World::start(SECRETIVE, &[]);
-    world.until("an endpoint has failed", || world.agent.last_words(100).contains("127.0.0.1:1"));
+    world.until("an endpoint has failed", || {
+        world.agent.last_words(100).contains("127.0.0.1:1")
+    });
     // A password in a URL is refused, and the answer and the log say so without it.
-    let refused =
-        format!("{SECRETIVE}\ndiscovery.http \"bad\" {{\n\turl = \"http://me:hunter2@127.0.0.1:1/\"\n}}\n");
+    let refused = format!(
+        "{SECRETIVE}\ndiscovery.http \"bad\" {{\n\turl = \"http://me:hunter2@127.0.0.1:1/\"\n}}\n"
+    );
     assert!(!world.reload(&refused));
     let ask = |address, path: &str| {
         let mut stream = connect(address);
@@ -230,42 +258,84 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
     };
     for duration in ["0", "301", "x"] {
         let answer = ask(world.address, &format!("/-/support?duration={duration}"));
-        assert!(answer.starts_with(b"HTTP/1.0 400 "), "{duration}: {}", String::from_utf8_lossy(&answer));
+        assert!(
+            answer.starts_with(b"HTTP/1.0 400 "),
+            "{duration}: {}",
+            String::from_utf8_lossy(&answer)
+        );
     }
     let answer = ask(world.address, "/-/support?duration=1");
-    let body = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("a head") + 4;
+    let body = answer
+        .windows(4)
+        .position(|four| four == b"\r\n\r\n")
+        .expect("a head")
+        + 4;
     let head = String::from_utf8_lossy(&answer[..body]).to_lowercase();
-    assert!(head.starts_with("http/1.0 200") && head.contains("content-type: application/zip"), "{head}");
+    assert!(
+        head.starts_with("http/1.0 200") && head.contains("content-type: application/zip"),
+        "{head}"
+    );
     let path = world.folder.path().join("bundle.zip");
     std::fs::write(&path, &answer[body..]).expect("writable");
-    let read =
-        Command::new("python3").args(["-c", READ_ARCHIVE]).arg(&path).output().expect("python3 is here");
-    assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr));
+    let read = Command::new("python3")
+        .args(["-c", READ_ARCHIVE])
+        .arg(&path)
+        .output()
+        .expect("python3 is here");
+    assert!(
+        read.status.success(),
+        "{}",
+        String::from_utf8_lossy(&read.stderr)
+    );
     let files: serde_json::Map<String, Value> = serde_json::from_slice(&read.stdout).expect("JSON");
 
     let file = |name: &str| {
         let found = files.get(&format!("alloy-support-bundle/{name}"));
-        found.and_then(Value::as_str).unwrap_or_else(|| panic!("{name} is not among {:?}", files.keys()))
+        found
+            .and_then(Value::as_str)
+            .unwrap_or_else(|| panic!("{name} is not among {:?}", files.keys()))
     };
     for (name, part) in [
         ("alloy-metadata.yaml", "build_version: \""),
-        ("alloy-components.json", "\"localID\":\"prometheus.scrape.own\""),
+        (
+            "alloy-components.json",
+            "\"localID\":\"prometheus.scrape.own\"",
+        ),
         ("alloy-peers.json", "\"isSelf\":true"),
         ("alloy-cluster.json", "\"changes\":"),
         ("alloy-ownership.json", "\"total\":"),
         ("alloy-health.txt", "omponents"),
         ("alloy-metrics-sample-start.txt", "alloy_build_info{"),
         ("alloy-metrics-sample-end.txt", "alloy_wal_lag_bytes{"),
-        ("alloy-runtime-flags.txt", "server.http.disable-support-bundle=false"),
+        (
+            "alloy-runtime-flags.txt",
+            "server.http.disable-support-bundle=false",
+        ),
         ("alloy-runtime-flags.txt", "storage.path=/"),
-        ("alloy-environment.txt", "HTTP_PROXY=http://me:(secret)@127.0.0.1:1"),
+        (
+            "alloy-environment.txt",
+            "HTTP_PROXY=http://me:(secret)@127.0.0.1:1",
+        ),
         ("alloy-logs.txt", "the agent is running"),
         ("alloy-logs.txt", "a user and password in a URL"),
-        ("components/library.store.one/prometheus.remote_write.inner.json", "(secret)"),
-        ("components/prometheus.remote_write.plain.json", "http://127.0.0.1:1/write"),
-        ("sources/0-main.alloy", "library.store \"one\" {\n\tpassword = \"...\"\n}"),
+        (
+            "components/library.store.one/prometheus.remote_write.inner.json",
+            "(secret)",
+        ),
+        (
+            "components/prometheus.remote_write.plain.json",
+            "http://127.0.0.1:1/write",
+        ),
+        (
+            "sources/0-main.alloy",
+            "library.store \"one\" {\n\tpassword = \"...\"\n}",
+        ),
     ] {
-        assert!(file(name).contains(part), "{name} has no {part}: {}", file(name));
+        assert!(
+            file(name).contains(part),
+            "{name} has no {part}: {}",
+            file(name)
+        );
     }
     for (name, content) in &files {
         let content = content.as_str().expect("text");
@@ -281,7 +351,10 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
         "/metrics",
         "/api/v0/web/components/discovery.http.world",
     ] {
-        assert!(!world.agent.get(path).expect("a page").contains("hunter2"), "{path}");
+        assert!(
+            !world.agent.get(path).expect("a page").contains("hunter2"),
+            "{path}"
+        );
     }
     assert!(!world.agent.last_words(usize::MAX).contains("hunter2"));
 
@@ -299,8 +372,14 @@ fn what_is_said_too_often_is_counted_and_what_is_printed_is_not() {
         loki.port()
     );
     let world = World::start(&good, &[]);
-    let said =
-        |part: &str| world.agent.last_words(usize::MAX).lines().filter(|line| line.contains(part)).count();
+    let said = |part: &str| {
+        world
+            .agent
+            .last_words(usize::MAX)
+            .lines()
+            .filter(|line| line.contains(part))
+            .count()
+    };
     let heard = || said("msg=\"the configuration cannot be loaded");
     // So many that at least one of the intervals in which they fall has too many. A busy machine needs more.
     assert!(!world.reload("unknown.block \"a\" { }\n"));
@@ -310,22 +389,42 @@ fn what_is_said_too_often_is_counted_and_what_is_printed_is_not() {
         wrong += 1;
     }
     assert!(world.reload(&good));
-    let lines: Vec<String> =
-        (0..100).map(|index| format!(r#"["17000000000000000{index:02}","line {index}"]"#)).collect();
-    let body = format!(r#"{{"streams":[{{"stream":{{"app":"a"}},"values":[{}]}}]}}"#, lines.join(","));
+    let lines: Vec<String> = (0..100)
+        .map(|index| format!(r#"["17000000000000000{index:02}","line {index}"]"#))
+        .collect();
+    let body = format!(
+        r#"{{"streams":[{{"stream":{{"app":"a"}},"values":[{}]}}]}}"#,
+        lines.join(",")
+    );
     assert_eq!(post(loki, "/loki/api/v1/push", &body), "204");
     world.until("all is printed", || said("received log entry") == 100);
     let told = |line: &str| -> Option<usize> {
         let (_, rest) = line.split_once("msg=\"the same was said too often\" left_out=")?;
         let (count, what) = rest.split_once(' ')?;
-        assert_eq!(what, "said=\"the configuration cannot be loaded; the old one goes on\"");
+        assert_eq!(
+            what,
+            "said=\"the configuration cannot be loaded; the old one goes on\""
+        );
         count.parse().ok()
     };
-    let left_out = || world.agent.last_words(usize::MAX).lines().filter_map(told).sum::<usize>();
+    let left_out = || {
+        world
+            .agent
+            .last_words(usize::MAX)
+            .lines()
+            .filter_map(told)
+            .sum::<usize>()
+    };
     // On a busy machine, the agent finds the changed file before it is asked, and loads it once more.
-    world.until("it is told", || (wrong..=wrong + 1).contains(&(heard() + left_out())));
+    world.until("it is told", || {
+        (wrong..=wrong + 1).contains(&(heard() + left_out()))
+    });
     assert!(left_out() > 0, "{}", world.agent.last_words(20));
-    assert_eq!(said("the configuration is loaded"), 0, "this module is heard only when something is wrong");
+    assert_eq!(
+        said("the configuration is loaded"),
+        0,
+        "this module is heard only when something is wrong"
+    );
     // A reload changes it while the agent runs.
     assert!(world.reload(&good.replace("\"error\"", "\"info\"")));
     assert!(said("the configuration is loaded") > 0);

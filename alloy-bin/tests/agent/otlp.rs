@@ -30,7 +30,9 @@ fn placed_messages(text: &str) -> Vec<(String, String)> {
         Err(said) => said,
     };
     let message = |line: &'_ str| {
-        line.strip_prefix("Error: ").or_else(|| line.strip_prefix("Warning: ")).map(str::to_owned)
+        line.strip_prefix("Error: ")
+            .or_else(|| line.strip_prefix("Warning: "))
+            .map(str::to_owned)
     };
     let lines = said.lines().filter_map(message);
     fn place(place: &str) -> Vec<&str> {
@@ -38,7 +40,9 @@ fn placed_messages(text: &str) -> Vec<(String, String)> {
     }
     let placed = lines.map(|line| {
         let (at, message) = line.split_once(": ").expect("a place and a message");
-        let [column, line] = place(at)[..] else { panic!("{at}") };
+        let [column, line] = place(at)[..] else {
+            panic!("{at}")
+        };
         (format!("{line}:{column}"), message.to_owned())
     });
     placed.collect()
@@ -46,7 +50,10 @@ fn placed_messages(text: &str) -> Vec<(String, String)> {
 
 /// The messages about a configuration, without their places.
 fn messages(text: &str) -> Vec<String> {
-    placed_messages(text).into_iter().map(|(_, message)| message).collect()
+    placed_messages(text)
+        .into_iter()
+        .map(|(_, message)| message)
+        .collect()
 }
 
 #[test]
@@ -61,24 +68,40 @@ fn what_has_no_meaning_here_is_an_error_that_says_what_to_do() {
             );
         }
     };
-    check("otelcol.receiver.otlp \"a\" {\noutput { }\n}", &["it would listen to nothing"]);
-    check("otelcol.receiver.otlp \"a\" {\ngrpc { }\n}", &["missing required block \"output\""]);
+    check(
+        "otelcol.receiver.otlp \"a\" {\noutput { }\n}",
+        &["it would listen to nothing"],
+    );
+    check(
+        "otelcol.receiver.otlp \"a\" {\ngrpc { }\n}",
+        &["missing required block \"output\""],
+    );
     check(
         "otelcol.receiver.otlp \"a\" {\ngrpc {\nendpoint = \"here\"\nmax_recv_msg_size = \"1GiB\"\ninclude_metadata = true\n}\noutput { }\n}",
         &["is not an address", "at most 64MiB"],
     );
     check(
         "otelcol.receiver.otlp \"a\" {\nhttp {\ncompression_algorithms = [\"lz4\"]\n}\noutput {\nlogs = [1]\n}\n}",
-        &["\"lz4\" is not unpacked here", "expected capsule(\"otelcol.Consumer\")"],
+        &[
+            "\"lz4\" is not unpacked here",
+            "expected capsule(\"otelcol.Consumer\")",
+        ],
     );
     check(
         "otelcol.exporter.otlp \"a\" {\nclient {\nendpoint = \"a:1\"\nauthority = \"b\"\ncompression = \"lz4\"\n}\nsending_queue {\nqueue_size = 1\nenabled = false\n}\n\
          retry_on_failure {\nmax_elapsed_time = \"5m\"\n}\n}",
-        &["\"authority\" is known to Alloy but not supported", "expected one of \"gzip\", \"zstd\""],
+        &[
+            "\"authority\" is known to Alloy but not supported",
+            "expected one of \"gzip\", \"zstd\"",
+        ],
     );
     check(
         "otelcol.exporter.otlphttp \"a\" {\nencoding = \"json\"\nclient {\nendpoint = \"a\"\nheaders = {\"grpc-x\" = \"y\"}\n}\n}",
-        &["only \"proto\" is supported", "set by the protocol", "has no scheme"],
+        &[
+            "only \"proto\" is supported",
+            "set by the protocol",
+            "has no scheme",
+        ],
     );
     check(
         "otelcol.processor.memory_limiter \"a\" {\ncheck_interval = \"1s\"\noutput { }\n}",
@@ -86,17 +109,28 @@ fn what_has_no_meaning_here_is_an_error_that_says_what_to_do() {
     );
     check(
         "otelcol.processor.batch \"a\" {\nsend_batch_max_size = 1\nmetadata_keys = [\"a\"]\noutput { }\n}",
-        &["receivers do not pass on the headers", "at least send_batch_size"],
+        &[
+            "receivers do not pass on the headers",
+            "at least send_batch_size",
+        ],
     );
     check(
         "otelcol.exporter.prometheus \"a\" {\nforward_to = []\ngc_frequency = \"0s\"\nhonor_metadata = false\nstart_timestamp_zero_ingestion = true\n\
          convert_classic_histograms_to_nhcb = true\n}\notelcol.exporter.loki \"a\" {\nforward_to = [1]\n}",
-        &["must be above zero", "no zeros are put in", "the classic series", "LogsReceiver"],
+        &[
+            "must be above zero",
+            "no zeros are put in",
+            "the classic series",
+            "LogsReceiver",
+        ],
     );
     check(
         "otelcol.auth.headers \"a\" {\nheader {\nkey = \"a\"\nvalue = \"b\"\nfrom_context = \"c\"\n}\n}\n\
          otelcol.receiver.otlp \"a\" {\ngrpc {\nauth = otelcol.auth.headers.b.handler\n}\noutput { }\n}",
-        &["between a receiver and an exporter is a WAL", "otelcol.auth.headers.b"],
+        &[
+            "between a receiver and an exporter is a WAL",
+            "otelcol.auth.headers.b",
+        ],
     );
 }
 
@@ -136,15 +170,27 @@ otelcol.processor.filter "b" {
     for (place, message) in [
         ("6:12", "span has no field nam; near it is name"),
         ("7:31", "span has no field nam"),
-        ("12:15", "logs have the contexts \"resource\", \"scope\", \"log\""),
-        ("16:16", "metrics have no span; they have resource, scope, metric, datapoint"),
-        ("21:16", "expected one of \"ignore\", \"silent\", \"propagate\", got \"never\""),
+        (
+            "12:15",
+            "logs have the contexts \"resource\", \"scope\", \"log\"",
+        ),
+        (
+            "16:16",
+            "metrics have no span; they have resource, scope, metric, datapoint",
+        ),
+        (
+            "21:16",
+            "expected one of \"ignore\", \"silent\", \"propagate\", got \"never\"",
+        ),
         ("23:20", "the arguments are IsMatch(target, pattern)"),
         ("26:20", "the paths name no context"),
         ("20:1", "cannot be used together"),
     ] {
         let is_it = |(at, said): &(String, String)| at == place && said.contains(message);
-        assert!(said.iter().any(is_it), "{place} {message} is not in {said:#?}");
+        assert!(
+            said.iter().any(is_it),
+            "{place} {message} is not in {said:#?}"
+        );
     }
 }
 
@@ -183,7 +229,9 @@ fn message(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
         head.push(byte[0]);
     }
     let head = String::from_utf8(head).ok()?.to_ascii_lowercase();
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let length = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(0, |length| length.parse().expect("a number"))];
     stream.read_exact(&mut body).ok()?;
     Some((head, body))
@@ -192,16 +240,25 @@ fn message(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
 fn serve(mut stream: TcpStream, lines: &Mutex<BTreeSet<String>>, is_up: &AtomicBool) {
     while let Some((head, body)) = message(&mut stream) {
         if !is_up.load(Ordering::Relaxed) {
-            let _ = stream.write_all(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n");
+            let _ =
+                stream.write_all(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n");
             continue;
         }
         assert!(head.contains("content-encoding: gzip"), "{head}");
         let plain = unpack(body.into(), Compression::Gzip, 64 << 20).expect("it is gzip");
         let batch = check_otlp(Signal::Logs, plain).expect("it is OTLP");
         let printed = print_otlp(&batch);
-        let values = printed.lines().filter_map(|line| line.trim().strip_prefix("string_value: "));
-        lines.lock().expect("no panic").extend(values.map(|value| value.trim_matches('"').to_owned()));
-        if stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").is_err() {
+        let values = printed
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("string_value: "));
+        lines
+            .lock()
+            .expect("no panic")
+            .extend(values.map(|value| value.trim_matches('"').to_owned()));
+        if stream
+            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+            .is_err()
+        {
             return;
         }
     }
@@ -215,11 +272,17 @@ fn send(address: SocketAddr, name: usize, stop: &AtomicBool) -> Vec<String> {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let lines: Vec<String> = (0..50).map(|line| format!("{name}-{round}-{line}")).collect();
-        let records: Vec<String> =
-            lines.iter().map(|line| format!(r#"{{"body":{{"stringValue":"{line}"}}}}"#)).collect();
-        let body =
-            format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}]}}]}}]}}"#, records.join(","));
+        let lines: Vec<String> = (0..50)
+            .map(|line| format!("{name}-{round}-{line}"))
+            .collect();
+        let records: Vec<String> = lines
+            .iter()
+            .map(|line| format!(r#"{{"body":{{"stringValue":"{line}"}}}}"#))
+            .collect();
+        let body = format!(
+            r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}]}}]}}]}}"#,
+            records.join(",")
+        );
         let request = format!(
             "POST /v1/logs HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
@@ -230,7 +293,10 @@ fn send(address: SocketAddr, name: usize, stop: &AtomicBool) -> Vec<String> {
             std::thread::sleep(Duration::from_millis(10));
             continue;
         };
-        let answer = connected.write_all(request.as_bytes()).ok().and_then(|()| message(&mut connected));
+        let answer = connected
+            .write_all(request.as_bytes())
+            .ok()
+            .and_then(|()| message(&mut connected));
         if let Some((head, _)) = answer {
             if head.starts_with("http/1.1 200") {
                 acknowledged.extend(lines);
@@ -255,8 +321,13 @@ fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
         addresses[1], endpoint.address
     );
     std::fs::write(&config, text).expect("a writable folder");
-    let flags =
-        Flags { config, folder: folder.path().to_owned(), name: "agent", address: addresses[0], join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address: addresses[0],
+        join: &[],
+    };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
     let stop = Arc::new(AtomicBool::new(false));
@@ -283,12 +354,21 @@ fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
         endpoint.is_up.store(true, Ordering::Relaxed);
     }
     stop.store(true, Ordering::Relaxed);
-    let acknowledged: Vec<String> =
-        senders.into_iter().flat_map(|sender| sender.join().expect("no panic")).collect();
-    assert!(acknowledged.len() > 500, "only {} lines were acknowledged", acknowledged.len());
+    let acknowledged: Vec<String> = senders
+        .into_iter()
+        .flat_map(|sender| sender.join().expect("no panic"))
+        .collect();
+    assert!(
+        acknowledged.len() > 500,
+        "only {} lines were acknowledged",
+        acknowledged.len()
+    );
     let is_missing = || {
         let lines = endpoint.lines.lock().expect("no panic");
-        acknowledged.iter().filter(|line| !lines.contains(*line)).count()
+        acknowledged
+            .iter()
+            .filter(|line| !lines.contains(*line))
+            .count()
     };
     until("every acknowledged line", [&agent], || is_missing() == 0);
     // Before that it has no say in how it ends.
@@ -313,8 +393,13 @@ async fn lines_that_were_acknowledged_arrive_at_loki_although_the_agent_is_kille
         receiver.push_url()
     );
     std::fs::write(&config, text).expect("a writable folder");
-    let flags =
-        Flags { config, folder: folder.path().to_owned(), name: "agent", address: addresses[0], join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address: addresses[0],
+        join: &[],
+    };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
     let stop = Arc::new(AtomicBool::new(false));
@@ -324,38 +409,64 @@ async fn lines_that_were_acknowledged_arrive_at_loki_although_the_agent_is_kille
     };
     for _ in 0..3 {
         let before = receiver.counts().lines;
-        receiver.wait_for(PATIENCE, |counts| counts.lines > before + 200).await.expect("lines arrive");
+        receiver
+            .wait_for(PATIENCE, |counts| counts.lines > before + 200)
+            .await
+            .expect("lines arrive");
         receiver.down().await;
         agent.kill().expect("it ran");
         agent.start_again().expect("it starts");
         let deadline = Instant::now() + PATIENCE;
         while !agent.is_ready() {
-            assert!(Instant::now() < deadline, "it is not ready: {}", agent.last_words(20));
+            assert!(
+                Instant::now() < deadline,
+                "it is not ready: {}",
+                agent.last_words(20)
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         receiver.up().await.expect("the port is free");
     }
     stop.store(true, Ordering::Relaxed);
     let acknowledged = sender.join().expect("no panic");
-    assert!(acknowledged.len() > 500, "only {} lines were acknowledged", acknowledged.len());
+    assert!(
+        acknowledged.len() > 500,
+        "only {} lines were acknowledged",
+        acknowledged.len()
+    );
     let missing = || {
         receiver.inspect(|recorded| {
             let labels: Vec<_> = recorded.streams.keys().map(String::as_str).collect();
             assert_eq!(labels, ["{exporter=\"OTLP\"}"]);
-            let arrivals = recorded.streams.values().flat_map(|stream| &stream.arrivals);
+            let arrivals = recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals);
             let lines: BTreeSet<_> = arrivals.map(|arrival| arrival.line.to_string()).collect();
-            acknowledged.iter().filter(|line| !lines.contains(&format!("{{\"body\":\"{line}\"}}"))).count()
+            acknowledged
+                .iter()
+                .filter(|line| !lines.contains(&format!("{{\"body\":\"{line}\"}}")))
+                .count()
         })
     };
     // Not in `wait_for`, which holds the counts: a request that comes then holds what was received, and waits for the counts.
     let deadline = Instant::now() + PATIENCE;
     while missing() > 0 {
-        assert!(Instant::now() < deadline, "{} of {} lines are missing", missing(), acknowledged.len());
+        assert!(
+            Instant::now() < deadline,
+            "{} of {} lines are missing",
+            missing(),
+            acknowledged.len()
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // Before that it has no say in how it ends.
     while !agent.is_ready() {
-        assert!(Instant::now() < deadline, "not ready: {}", agent.last_words(20));
+        assert!(
+            Instant::now() < deadline,
+            "not ready: {}",
+            agent.last_words(20)
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let ended = agent.terminate(PATIENCE).expect("it ends");

@@ -56,11 +56,21 @@ async fn an_agent_sees_itself_whatever_protects_its_server() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let receiver = Receiver::start().await.expect("a free port");
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-    let text = configuration(&receiver, &made.cert.pem(), &made.signing_key.serialize_pem());
+    let text = configuration(
+        &receiver,
+        &made.cert.pem(),
+        &made.signing_key.serialize_pem(),
+    );
     let config = folder.path().join("main.alloy");
     std::fs::write(&config, text).expect("a writable folder");
     let address = free_addresses(1).expect("a free port")[0];
-    let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address,
+        join: &[],
+    };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
 
@@ -71,29 +81,45 @@ async fn an_agent_sees_itself_whatever_protects_its_server() {
         let values = |name| {
             receiver.inspect(|recorded| {
                 let labels = of_self(name);
-                let series = recorded.series_with(&labels).flat_map(|(_, series)| &series.arrivals);
+                let series = recorded
+                    .series_with(&labels)
+                    .flat_map(|(_, series)| &series.arrivals);
                 series.map(|arrival| arrival.value()).collect::<Vec<_>>()
             })
         };
         let own = values("prometheus_remote_storage_samples_total");
         if own.iter().any(|count| *count > 0.0) {
-            assert!(values("up").iter().all(|up| *up == 1.0), "{:?}", values("up"));
+            assert!(
+                values("up").iter().all(|up| *up == 1.0),
+                "{:?}",
+                values("up")
+            );
             assert!(!values("alloy_build_info").is_empty());
             break;
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let more = receiver.wait_for(left, |counts| counts.samples > seen).await;
+        let more = receiver
+            .wait_for(left, |counts| counts.samples > seen)
+            .await;
         assert!(more.is_ok(), "nothing of itself\n{}", agent.last_words(30));
     }
     receiver.inspect(|recorded| {
         let up = of_self("up");
         let (labels, _) = recorded.series_with(&up).next().expect("it is there");
-        assert!(labels.get("instance").is_some_and(|instance| !instance.is_empty()), "{labels:?}");
+        assert!(
+            labels
+                .get("instance")
+                .is_some_and(|instance| !instance.is_empty()),
+            "{labels:?}"
+        );
     });
     assert!(agent.get("/metrics").is_err(), "the port is protected");
     agent.terminate(PATIENCE).expect("it ends when asked to");
     let said = agent.last_words(usize::MAX);
-    assert!(said.contains("received metrics") && said.contains("# TYPE up unknown"), "{said}");
+    assert!(
+        said.contains("received metrics") && said.contains("# TYPE up unknown"),
+        "{said}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,22 +133,41 @@ async fn the_agents_own_log_goes_to_loki_as_well() {
         )
     };
     let config = folder.path().join("main.alloy");
-    std::fs::write(&config, text("write_to = [loki.write.here.receiver]")).expect("a writable folder");
+    std::fs::write(&config, text("write_to = [loki.write.here.receiver]"))
+        .expect("a writable folder");
     let address = free_addresses(1).expect("a free port")[0];
-    let flags =
-        Flags { config: config.clone(), folder: folder.path().to_owned(), name: "agent", address, join: &[] };
+    let flags = Flags {
+        config: config.clone(),
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address,
+        join: &[],
+    };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
     let lines = || {
         receiver.inspect(|recorded| {
             let labels: Vec<_> = recorded.streams.keys().cloned().collect();
-            assert!(labels.iter().all(|labels| labels == "{component=\"alloy\"}"), "{labels:?}");
-            let arrivals = recorded.streams.values().flat_map(|stream| &stream.arrivals);
-            arrivals.map(|arrival| arrival.line.to_string()).collect::<Vec<_>>()
+            assert!(
+                labels
+                    .iter()
+                    .all(|labels| labels == "{component=\"alloy\"}"),
+                "{labels:?}"
+            );
+            let arrivals = recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals);
+            arrivals
+                .map(|arrival| arrival.line.to_string())
+                .collect::<Vec<_>>()
         })
     };
     let deadline = Instant::now() + PATIENCE;
-    while !lines().iter().any(|line| line.contains("the agent is running")) {
+    while !lines()
+        .iter()
+        .any(|line| line.contains("the agent is running"))
+    {
         let seen = receiver.counts().lines;
         let left = deadline.saturating_duration_since(Instant::now());
         let more = receiver.wait_for(left, |counts| counts.lines > seen).await;
@@ -130,7 +175,11 @@ async fn the_agents_own_log_goes_to_loki_as_well() {
     }
     // Every line is also on standard error, word by word.
     let said = agent.last_words(usize::MAX);
-    assert!(lines().iter().all(|line| said.contains(line.as_str())), "{:?}\n{said}", lines());
+    assert!(
+        lines().iter().all(|line| said.contains(line.as_str())),
+        "{:?}\n{said}",
+        lines()
+    );
     std::fs::write(&config, text("level = \"info\"")).expect("a writable folder");
     agent.get("/-/reload").expect("nothing is wrong");
     agent.terminate(PATIENCE).expect("it ends when asked to");

@@ -11,10 +11,22 @@ use alloy_bin::testing::wait::until;
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[SocketAddr]) -> Process {
+fn start(
+    folder: &Path,
+    name: &str,
+    text: &str,
+    address: SocketAddr,
+    join: &[SocketAddr],
+) -> Process {
     let config = folder.join(format!("{name}.alloy"));
     std::fs::write(&config, text).expect("writable");
-    let flags = Flags { config, folder: folder.to_owned(), name, address, join };
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name,
+        address,
+        join,
+    };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
 }
 
@@ -93,12 +105,28 @@ fn the_agents_own_work_is_seen_as_spans() {
     let sink = start(folder.path(), "sink", &printing(port), addresses[2], &[]);
     until("the sink is ready", [&sink], || sink.is_ready());
     let members = &addresses[..2];
-    let mut one = start(folder.path(), "one", &working(port, "1"), addresses[0], members);
-    let two = start(folder.path(), "two", &working(port, "0"), addresses[1], members);
+    let mut one = start(
+        folder.path(),
+        "one",
+        &working(port, "1"),
+        addresses[0],
+        members,
+    );
+    let two = start(
+        folder.path(),
+        "two",
+        &working(port, "0"),
+        addresses[1],
+        members,
+    );
     let active = |agent: &Process| {
-        agent.get("/api/v0/web/peers").is_ok_and(|peers| peers.matches("\"participant\"").count() == 2)
+        agent
+            .get("/api/v0/web/peers")
+            .is_ok_and(|peers| peers.matches("\"participant\"").count() == 2)
     };
-    until("both are active", [&one, &two], || active(&one) && active(&two));
+    until("both are active", [&one, &two], || {
+        active(&one) && active(&two)
+    });
     assert!(one.get("/-/reload").is_ok());
     let config = folder.path().join("one.alloy");
     std::fs::write(&config, "unknown.block \"a\" { }\n").expect("writable");
@@ -109,27 +137,46 @@ fn the_agents_own_work_is_seen_as_spans() {
     let spans = |name: &str| -> Vec<String> {
         let said = sink.last_words(usize::MAX);
         let spans = said.split("spans:").skip(1).map(str::to_owned);
-        spans.filter(|span| span.contains(&format!("name: \\\"{name}\\\""))).collect()
+        spans
+            .filter(|span| span.contains(&format!("name: \\\"{name}\\\"")))
+            .collect()
     };
     let has = |name: &str, parts: &[&str]| {
-        spans(name).iter().any(|span| parts.iter().all(|part| span.contains(part)))
+        spans(name)
+            .iter()
+            .any(|span| parts.iter().all(|part| span.contains(part)))
     };
     until("a scrape that fails", [&one, &sink], || {
-        has("scrape", &["http://127.0.0.1:1/metrics", "alloy.samples", "code: ERROR"])
+        has(
+            "scrape",
+            &["http://127.0.0.1:1/metrics", "alloy.samples", "code: ERROR"],
+        )
     });
     until("a request that fails", [&one, &sink], || {
-        has("deliver", &["http://127.0.0.1:1/write", "code: ERROR", "kind: CLIENT"])
+        has(
+            "deliver",
+            &["http://127.0.0.1:1/write", "code: ERROR", "kind: CLIENT"],
+        )
     });
     until("reloads", [&one, &sink], || {
         has("reload", &["alloy.config.sha256"]) && has("reload", &["code: ERROR", "unknown.block"])
     });
     one.terminate(PATIENCE).expect("it ends when asked to");
-    until("the hand-over", [&sink], || has("hand over", &["kind: INTERNAL"]));
+    until("the hand-over", [&sink], || {
+        has("hand over", &["kind: INTERNAL"])
+    });
     let said = sink.last_words(usize::MAX);
-    assert!(said.contains("service.instance.id") && said.contains("\\\"one\\\""), "{said}");
+    assert!(
+        said.contains("service.instance.id") && said.contains("\\\"one\\\""),
+        "{said}"
+    );
     assert!(!said.contains("\\\"two\\\""), "a fraction of 0 is none");
     // Sending spans makes none.
-    assert!(spans("deliver").iter().all(|span| !span.contains("v1/traces")));
+    assert!(
+        spans("deliver")
+            .iter()
+            .all(|span| !span.contains("v1/traces"))
+    );
 }
 
 #[test]
@@ -138,16 +185,35 @@ fn a_tracing_block_stands_alone_at_the_top_and_leads_somewhere() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("main.alloy");
         std::fs::write(&path, text).expect("writable");
-        let checked = alloy_bin::graph::check(&path, &alloy_bin::components::registrations(), "host");
+        let checked =
+            alloy_bin::graph::check(&path, &alloy_bin::components::registrations(), "host");
         let found = checked.result().err().unwrap_or_default();
-        assert!(found.contains(error) && found.is_empty() == error.is_empty(), "{text}: {found}");
+        assert!(
+            found.contains(error) && found.is_empty() == error.is_empty(),
+            "{text}: {found}"
+        );
     };
     check("tracing { }", "");
     check("tracing \"a\" { }", "block \"tracing\" has no label");
     check("tracing { }\ntracing { }", "block tracing already declared");
-    check("declare \"a\" {\ntracing { }\n}\na \"b\" { }", "it belongs only at the top of the configuration");
-    check("tracing {\nsampling_fraction = 2\n}", "a fraction is from 0 to 1");
-    check("tracing {\nwrite_to = [otelcol.exporter.otlp.none.input]\n}", "does not exist or is out of scope");
-    check("loki.echo \"a\" { }\ntracing {\nwrite_to = [loki.echo.a.receiver]\n}", "otelcol.Consumer");
-    check("tracing {\nsampler { }\n}", "block \"sampler\" is known to Alloy but not supported here");
+    check(
+        "declare \"a\" {\ntracing { }\n}\na \"b\" { }",
+        "it belongs only at the top of the configuration",
+    );
+    check(
+        "tracing {\nsampling_fraction = 2\n}",
+        "a fraction is from 0 to 1",
+    );
+    check(
+        "tracing {\nwrite_to = [otelcol.exporter.otlp.none.input]\n}",
+        "does not exist or is out of scope",
+    );
+    check(
+        "loki.echo \"a\" { }\ntracing {\nwrite_to = [loki.echo.a.receiver]\n}",
+        "otelcol.Consumer",
+    );
+    check(
+        "tracing {\nsampler { }\n}",
+        "block \"sampler\" is known to Alloy but not supported here",
+    );
 }

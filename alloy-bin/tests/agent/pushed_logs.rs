@@ -73,7 +73,13 @@ loki.write "all" {{
 fn start(folder: &Path, name: &str, config: String, address: std::net::SocketAddr) -> Process {
     let path: PathBuf = folder.join(format!("{name}.alloy"));
     std::fs::write(&path, config).expect("a writable folder");
-    let flags = Flags { config: path, folder: folder.to_owned(), name, address, join: &[] };
+    let flags = Flags {
+        config: path,
+        folder: folder.to_owned(),
+        name,
+        address,
+        join: &[],
+    };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
 }
 
@@ -81,9 +87,15 @@ fn start(folder: &Path, name: &str, config: String, address: std::net::SocketAdd
 fn arrived(recorded: &Recorded) -> BTreeMap<String, Vec<i64>> {
     let mut lines: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     for (labels, stream) in &recorded.streams {
-        assert!(labels.contains("app=\"a\"") && labels.contains("gateway=\"g\""), "{labels}");
+        assert!(
+            labels.contains("app=\"a\"") && labels.contains("gateway=\"g\""),
+            "{labels}"
+        );
         for arrival in &stream.arrivals {
-            lines.entry(arrival.line.to_string()).or_default().push(arrival.timestamp_ns);
+            lines
+                .entry(arrival.line.to_string())
+                .or_default()
+                .push(arrival.timestamp_ns);
         }
     }
     lines
@@ -97,8 +109,18 @@ async fn what_one_agent_pushes_to_another_that_is_killed_arrives_once_by_lokis_r
     let mut log = LogWriter::create(folder.path().join("app.log")).expect("writable");
     let addresses = free_addresses(3).expect("free ports");
     let port = addresses[2].port();
-    let mut gateway = start(folder.path(), "gateway", gateway(&receiver, port), addresses[0]);
-    let sender = start(folder.path(), "sender", sender(log.path(), port), addresses[1]);
+    let mut gateway = start(
+        folder.path(),
+        "gateway",
+        gateway(&receiver, port),
+        addresses[0],
+    );
+    let sender = start(
+        folder.path(),
+        "sender",
+        sender(log.path(), port),
+        addresses[1],
+    );
 
     let (step, mut written) = (LINES / 4, 0);
     for round in 1..=4 {
@@ -107,10 +129,17 @@ async fn what_one_agent_pushes_to_another_that_is_killed_arrives_once_by_lokis_r
         if round < 4 {
             // While pushes are on their way: a batch has a small part of what was just written.
             let some = written - step + 1;
-            let arrived =
-                receiver.wait_for(PATIENCE, |counts| counts.lines >= counts.doubled_lines + some).await;
+            let arrived = receiver
+                .wait_for(PATIENCE, |counts| {
+                    counts.lines >= counts.doubled_lines + some
+                })
+                .await;
             arrived.unwrap_or_else(|counts| {
-                panic!("{counts:?}\n{}\n{}", sender.last_words(9), gateway.last_words(9))
+                panic!(
+                    "{counts:?}\n{}\n{}",
+                    sender.last_words(9),
+                    gateway.last_words(9)
+                )
             });
             gateway.kill().expect("it runs");
             gateway.start_again().expect("it has ended");
@@ -118,12 +147,20 @@ async fn what_one_agent_pushes_to_another_that_is_killed_arrives_once_by_lokis_r
     }
     let all = |counts: &alloy_bin::testing::Counts| counts.lines >= counts.doubled_lines + LINES;
     let arrived_all = receiver.wait_for(PATIENCE, all).await;
-    arrived_all
-        .unwrap_or_else(|counts| panic!("{counts:?}\n{}\n{}", sender.last_words(9), gateway.last_words(9)));
+    arrived_all.unwrap_or_else(|counts| {
+        panic!(
+            "{counts:?}\n{}\n{}",
+            sender.last_words(9),
+            gateway.last_words(9)
+        )
+    });
     let lines = receiver.inspect(arrived);
     assert_eq!(lines.len() as u64, LINES);
     for (line, times) in &lines {
-        assert!(times.iter().all(|time| *time == times[0]), "{line}: {times:?}");
+        assert!(
+            times.iter().all(|time| *time == times[0]),
+            "{line}: {times:?}"
+        );
     }
     println!("{:?}", receiver.counts());
 }

@@ -26,7 +26,13 @@ enum Sink {
     Pyroscope,
 }
 
-const SINKS: [Sink; 5] = [Sink::RemoteWrite, Sink::Loki, Sink::OtlpHttp, Sink::OtlpGrpc, Sink::Pyroscope];
+const SINKS: [Sink; 5] = [
+    Sink::RemoteWrite,
+    Sink::Loki,
+    Sink::OtlpHttp,
+    Sink::OtlpGrpc,
+    Sink::Pyroscope,
+];
 
 /// The reaction of a backend to a request.
 #[derive(Debug, Clone, Copy)]
@@ -59,23 +65,39 @@ impl Backend {
                 .body("Sign in".into())
                 .expect("a valid message");
         } else if path == "/token" {
-            return response(401).body(r#"{"error": "invalid_client"}"#.into()).expect("a valid message");
+            return response(401)
+                .body(r#"{"error": "invalid_client"}"#.into())
+                .expect("a valid message");
         }
         let is_snappy = matches!(self.sink, Sink::RemoteWrite | Sink::Loki);
-        let plain = if is_snappy { decompress(body).expect("snappy") } else { body.to_vec() };
+        let plain = if is_snappy {
+            decompress(body).expect("snappy")
+        } else {
+            body.to_vec()
+        };
         let text = String::from_utf8_lossy(&plain);
-        let items: Vec<String> = text.split("item_").skip(1).map(|rest| rest[..7].to_owned()).collect();
+        let items: Vec<String> = text
+            .split("item_")
+            .skip(1)
+            .map(|rest| rest[..7].to_owned())
+            .collect();
         let has_bad = !items.iter().all(is_good);
         self.requests += 1;
         self.seen.extend(items.clone());
         let (status, text) = match (self.behaviour, self.sink) {
             (Behaviour::WantsLogin, _) => {
-                return response(302).header("location", "/login").body("".into()).expect("a valid message");
+                return response(302)
+                    .header("location", "/login")
+                    .body("".into())
+                    .expect("a valid message");
             }
             (Behaviour::Answers(status, text), _) => (status, text),
             _ if !has_bad => (200, ""),
             (Behaviour::RefusesBad(status), _) => (status, "no"),
-            (_, Sink::Loki) => (429, "maximum active stream limit exceeded when trying to create stream"),
+            (_, Sink::Loki) => (
+                429,
+                "maximum active stream limit exceeded when trying to create stream",
+            ),
             (_, Sink::Pyroscope) => (429, "Maximum active series limit exceeded (5/5)"),
             (_, Sink::OtlpHttp) => (400, "(err-mimir-max-series-per-user)"),
             _ => (429, "(err-mimir-max-active-series)"),
@@ -87,7 +109,11 @@ impl Backend {
             return response(status).body(text.into()).expect("a valid message");
         }
         let codes = [(200, 0), (400, 3), (429, 8), (500, 13)];
-        let code = codes.into_iter().find(|(of, _)| *of == status).expect("a known status").1;
+        let code = codes
+            .into_iter()
+            .find(|(of, _)| *of == status)
+            .expect("a known status")
+            .1;
         response(200)
             .header("grpc-status", code)
             .header("grpc-message", text)
@@ -102,7 +128,9 @@ fn is_good(item: &impl AsRef<str>) -> bool {
 
 /// Returns the names of items, which have seven characters.
 fn items(numbers: std::ops::Range<usize>, is_bad: impl Fn(usize) -> bool) -> Vec<String> {
-    numbers.map(|number| format!("{}_{number:03}", if is_bad(number) { "bad" } else { "yes" })).collect()
+    numbers
+        .map(|number| format!("{}_{number:03}", if is_bad(number) { "bad" } else { "yes" }))
+        .collect()
 }
 
 /// An agent with all sinks. The arrays are in the order of [`SINKS`].
@@ -124,12 +152,23 @@ impl World {
         behaviour: Behaviour,
         credentials: fn(Sink, SocketAddr) -> (String, String),
     ) -> World {
-        let backend = |sink| Backend { sink, behaviour, requests: 0, seen: Vec::new(), stored: Vec::new() };
+        let backend = |sink| Backend {
+            sink,
+            behaviour,
+            requests: 0,
+            seen: Vec::new(),
+            stored: Vec::new(),
+        };
         let backends = SINKS.map(|sink| Arc::new(Mutex::new(backend(sink))));
-        let (mut servers, mut config, inputs) =
-            (JoinSet::new(), String::new(), free_addresses(6).expect("free ports"));
+        let (mut servers, mut config, inputs) = (
+            JoinSet::new(),
+            String::new(),
+            free_addresses(6).expect("free ports"),
+        );
         for ((sink, backend), input) in SINKS.into_iter().zip(&backends).zip(&inputs) {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+                .await
+                .expect("a free port");
             let address = listener.local_addr().expect("an address");
             let (component, arguments) = credentials(sink, address);
             config += &(component + &pipeline(sink, *input, address, &arguments));
@@ -145,10 +184,16 @@ impl World {
             address: inputs[5],
             join: &[],
         };
-        let agent =
-            Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+        let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags))
+            .expect("it starts");
         until_async("it is ready", [&agent], || agent.is_ready()).await;
-        World { agent, inputs, backends, _servers: servers, _folder: folder }
+        World {
+            agent,
+            inputs,
+            backends,
+            _servers: servers,
+            _folder: folder,
+        }
     }
 
     /// Gives the items to every sink.
@@ -156,23 +201,36 @@ impl World {
         let client = HttpClient::new(&HttpClientOptions::default());
         for (sink, input) in SINKS.into_iter().zip(&self.inputs) {
             for (path, body) in requests(sink, items) {
-                let kind = if sink == Sink::Pyroscope { "text/plain" } else { "application/json" };
-                let request = Request::post(format!("http://{input}{path}")).header("content-type", kind);
+                let kind = if sink == Sink::Pyroscope {
+                    "text/plain"
+                } else {
+                    "application/json"
+                };
+                let request =
+                    Request::post(format!("http://{input}{path}")).header("content-type", kind);
                 let response = client
                     .send(request.body(body.into()).expect("a valid message"))
                     .await
                     .expect("it answers");
-                assert!(response.status().is_success(), "{sink:?}: {}", response.status());
+                assert!(
+                    response.status().is_success(),
+                    "{sink:?}: {}",
+                    response.status()
+                );
             }
         }
     }
 
     fn backend(&self, sink: Sink) -> MutexGuard<'_, Backend> {
-        self.backends[sink as usize].lock().expect("no test panics while holding it")
+        self.backends[sink as usize]
+            .lock()
+            .expect("no test panics while holding it")
     }
 
     fn behave(&self, behaviour: Behaviour) {
-        SINKS.into_iter().for_each(|sink| self.backend(sink).behaviour = behaviour);
+        SINKS
+            .into_iter()
+            .for_each(|sink| self.backend(sink).behaviour = behaviour);
     }
 
     async fn until(&self, what: &str, holds: impl Fn(Sink) -> bool) {
@@ -183,9 +241,22 @@ impl World {
 
     /// Returns the sum of the sink's metrics whose line has this text.
     fn metric(&self, sink: Sink, text: &str) -> usize {
-        let (page, id) = (self.agent.get("/metrics").expect("it answers"), format!(".{sink:?}\""));
-        let lines = page.lines().filter(|line| line.contains(text) && line.contains(&id));
-        lines.map(|line| line.rsplit(' ').next().expect("a number").parse::<usize>().expect("a number")).sum()
+        let (page, id) = (
+            self.agent.get("/metrics").expect("it answers"),
+            format!(".{sink:?}\""),
+        );
+        let lines = page
+            .lines()
+            .filter(|line| line.contains(text) && line.contains(&id));
+        lines
+            .map(|line| {
+                line.rsplit(' ')
+                    .next()
+                    .expect("a number")
+                    .parse::<usize>()
+                    .expect("a number")
+            })
+            .sum()
     }
 
     fn rejected(&self, sink: Sink) -> usize {
@@ -195,8 +266,14 @@ impl World {
     /// Waits until the logs are empty, and checks that each backend has stored each good item once.
     async fn assert_good_are_stored(&self, items: &[String]) {
         let good: Vec<String> = items.iter().filter(is_good).cloned().collect();
-        self.until("the good items are stored", |sink| self.backend(sink).stored.len() >= good.len()).await;
-        self.until("the log is empty", |sink| self.metric(sink, "alloy_wal_lag_records") == 0).await;
+        self.until("the good items are stored", |sink| {
+            self.backend(sink).stored.len() >= good.len()
+        })
+        .await;
+        self.until("the log is empty", |sink| {
+            self.metric(sink, "alloy_wal_lag_records") == 0
+        })
+        .await;
         for sink in SINKS {
             let mut stored = self.backend(sink).stored.clone();
             stored.sort();
@@ -215,7 +292,10 @@ async fn serve(listener: tokio::net::TcpListener, backend: Arc<Mutex<Backend>>) 
                 let (head, body) = request.into_parts();
                 let body = body.collect().await.expect("a whole body").to_bytes();
                 Ok::<_, Infallible>(
-                    backend.lock().expect("no test panics while holding it").answer(head.uri.path(), &body),
+                    backend
+                        .lock()
+                        .expect("no test panics while holding it")
+                        .answer(head.uri.path(), &body),
                 )
             }
         });
@@ -243,7 +323,10 @@ fn pipeline(sink: Sink, input: SocketAddr, backend: SocketAddr, more: &str) -> S
             "#
         )
     };
-    let listen = format!(r#"http {{ listen_address = "127.0.0.1"; listen_port = {} }}"#, input.port());
+    let listen = format!(
+        r#"http {{ listen_address = "127.0.0.1"; listen_port = {} }}"#,
+        input.port()
+    );
     match sink {
         Sink::RemoteWrite => format!(
             r#"otelcol.receiver.otlp "metrics" {{ http {{ endpoint = "{input}" }}; output {{ metrics = [otelcol.exporter.prometheus.a.input] }} }}
@@ -273,28 +356,44 @@ fn pipeline(sink: Sink, input: SocketAddr, backend: SocketAddr, more: &str) -> S
 
 /// Returns the paths and bodies of requests with the items for the sink's receiver.
 fn requests(sink: Sink, items: &[String]) -> Vec<(&'static str, String)> {
-    let list = |one: &dyn Fn(&String) -> String| items.iter().map(one).collect::<Vec<_>>().join(",");
-    let now = std::time::UNIX_EPOCH.elapsed().expect("a time after 1970").as_nanos();
+    let list =
+        |one: &dyn Fn(&String) -> String| items.iter().map(one).collect::<Vec<_>>().join(",");
+    let now = std::time::UNIX_EPOCH
+        .elapsed()
+        .expect("a time after 1970")
+        .as_nanos();
     vec![match sink {
         Sink::RemoteWrite => {
             let point = format!(r#"{{"timeUnixNano":"{now}","asDouble":1}}"#);
-            let metrics =
-                list(&|item| format!(r#"{{"name":"item_{item}","gauge":{{"dataPoints":[{point}]}}}}"#));
+            let metrics = list(&|item| {
+                format!(r#"{{"name":"item_{item}","gauge":{{"dataPoints":[{point}]}}}}"#)
+            });
             (
                 "/v1/metrics",
-                format!(r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{metrics}]}}]}}]}}"#),
+                format!(
+                    r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{metrics}]}}]}}]}}"#
+                ),
             )
         }
         Sink::Loki => {
             let lines = list(&|item| format!(r#"["{now}","item_{item}"]"#));
-            ("/loki/api/v1/push", format!(r#"{{"streams":[{{"stream":{{"job":"a"}},"values":[{lines}]}}]}}"#))
+            (
+                "/loki/api/v1/push",
+                format!(r#"{{"streams":[{{"stream":{{"job":"a"}},"values":[{lines}]}}]}}"#),
+            )
         }
         Sink::OtlpHttp | Sink::OtlpGrpc => {
             let records = list(&|item| format!(r#"{{"body":{{"stringValue":"item_{item}"}}}}"#));
-            ("/v1/logs", format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{records}]}}]}}]}}"#))
+            (
+                "/v1/logs",
+                format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{records}]}}]}}]}}"#),
+            )
         }
         Sink::Pyroscope => {
-            return items.iter().map(|item| ("/ingest?name=a", format!("item_{item} 1"))).collect();
+            return items
+                .iter()
+                .map(|item| ("/ingest?name=a", format!("item_{item} 1")))
+                .collect();
         }
     }]
 }
@@ -308,9 +407,21 @@ async fn a_request_that_is_stored_in_part_is_sent_once_and_counted_as_far_as_is_
     for sink in SINKS {
         assert_eq!(world.backend(sink).seen.len(), 20, "{sink:?}");
         let lost = world.metric(sink, "fate=\"lost\",reason=\"stream_limit\"");
-        assert_eq!(world.metric(sink, "reason=\"stream_limit\""), 2 * lost, "the sink's own metric agrees");
+        assert_eq!(
+            world.metric(sink, "reason=\"stream_limit\""),
+            2 * lost,
+            "the sink's own metric agrees"
+        );
         let counts = (lost, world.metric(sink, "uncertain_items"));
-        assert_eq!(counts, if sink == Sink::Pyroscope { (5, 0) } else { (1, 19) }, "{sink:?}");
+        assert_eq!(
+            counts,
+            if sink == Sink::Pyroscope {
+                (5, 0)
+            } else {
+                (1, 19)
+            },
+            "{sink:?}"
+        );
     }
 }
 
@@ -328,8 +439,16 @@ async fn an_item_that_always_fails_is_given_up() {
     let world = World::start(Behaviour::RefusesBad(500)).await;
     let items = items(0..12, |number| [0, 3].contains(&number));
     world.push(&items[..1]).await;
-    world.until("it has failed often", |sink| world.backend(sink).requests > 15).await;
-    assert_eq!(SINKS.map(|sink| world.rejected(sink)), [0; 5], "this may be an outage");
+    world
+        .until("it has failed often", |sink| {
+            world.backend(sink).requests > 15
+        })
+        .await;
+    assert_eq!(
+        SINKS.map(|sink| world.rejected(sink)),
+        [0; 5],
+        "this may be an outage"
+    );
     world.push(&items[1..]).await;
     world.assert_good_are_stored(&items).await;
     assert_eq!(SINKS.map(|sink| world.rejected(sink)), [2; 5]);
@@ -340,13 +459,22 @@ async fn an_outage_a_login_page_and_a_broken_upload_drop_nothing() {
     let world = World::start(Behaviour::WantsLogin).await;
     let items = items(0..5, |_| false);
     world.push(&items).await;
-    world.until("it is reported", |sink| world.metric(sink, "alloy_endpoint_refuses") == 1).await;
+    world
+        .until("it is reported", |sink| {
+            world.metric(sink, "alloy_endpoint_refuses") == 1
+        })
+        .await;
     let broken = "cannot read compressed request: unexpected EOF";
-    for behaviour in [Behaviour::Answers(400, broken), Behaviour::Answers(500, "no")] {
+    for behaviour in [
+        Behaviour::Answers(400, broken),
+        Behaviour::Answers(500, "no"),
+    ] {
         world.behave(behaviour);
         let before = SINKS.map(|sink| world.backend(sink).requests);
         world
-            .until("it has failed often", |sink| world.backend(sink).requests > before[sink as usize] + 20)
+            .until("it has failed often", |sink| {
+                world.backend(sink).requests > before[sink as usize] + 20
+            })
             .await;
     }
     world.behave(Behaviour::Answers(200, ""));
@@ -357,8 +485,9 @@ async fn an_outage_a_login_page_and_a_broken_upload_drop_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_secret_for_the_token_server_is_reported() {
     let world = World::start_with(Behaviour::Answers(200, ""), |sink, backend| {
-        let client =
-            format!(r#"{{ client_id = "a"; client_secret = "b"; token_url = "http://{backend}/token" }}"#);
+        let client = format!(
+            r#"{{ client_id = "a"; client_secret = "b"; token_url = "http://{backend}/token" }}"#
+        );
         match sink {
             Sink::OtlpHttp | Sink::OtlpGrpc => (
                 format!("otelcol.auth.oauth2 \"{sink:?}_auth\" {client}\n"),
@@ -369,5 +498,9 @@ async fn a_wrong_secret_for_the_token_server_is_reported() {
     })
     .await;
     world.push(&items(0..1, |_| false)).await;
-    world.until("it is reported", |sink| world.metric(sink, "reason=\"credentials\"") == 1).await;
+    world
+        .until("it is reported", |sink| {
+            world.metric(sink, "reason=\"credentials\"") == 1
+        })
+        .await;
 }

@@ -21,8 +21,27 @@ const JOBS: usize = 400;
 const TARGETS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-const NAMES: [&str; 7] = ["a", "b", "foo_bar", "__meta_x", "__meta_x_y", "__tmp", "instance"];
-const VALUES: [&str; 10] = ["", "1", "foo", "Foo-Bar", "a1b22", "x;y", "été", "10.0.0.1:80", "$1", "a{,3}"];
+const NAMES: [&str; 7] = [
+    "a",
+    "b",
+    "foo_bar",
+    "__meta_x",
+    "__meta_x_y",
+    "__tmp",
+    "instance",
+];
+const VALUES: [&str; 10] = [
+    "",
+    "1",
+    "foo",
+    "Foo-Bar",
+    "a1b22",
+    "x;y",
+    "été",
+    "10.0.0.1:80",
+    "$1",
+    "a{,3}",
+];
 const REGEXES: [&str; 16] = [
     "(.*)",
     "foo",
@@ -41,8 +60,16 @@ const REGEXES: [&str; 16] = [
     "\\S*\\b",
     "(é|t)+",
 ];
-const NAME_REGEXES: [&str; 5] = ["__meta_(.+)", "(a|b)", "(foo_.*)", "(instance|__.*)", "([a-z_]+)"];
-const REPLACEMENTS: [&str; 10] = ["$1", "", "x", "${1}-$2", "$name", "${name}!", "$$1", "$1x", "é$0", "a$"];
+const NAME_REGEXES: [&str; 5] = [
+    "__meta_(.+)",
+    "(a|b)",
+    "(foo_.*)",
+    "(instance|__.*)",
+    "([a-z_]+)",
+];
+const REPLACEMENTS: [&str; 10] = [
+    "$1", "", "x", "${1}-$2", "$name", "${name}!", "$$1", "$1x", "é$0", "a$",
+];
 const TARGET_LABELS: [&str; 6] = ["a", "new", "foo_bar", "${1}", "x_$1", "__tmp"];
 
 fn rule(random: &mut Random) -> Value {
@@ -51,7 +78,11 @@ fn rule(random: &mut Random) -> Value {
     match random.below(16) {
         0..=5 => {
             let target = random.pick(&TARGET_LABELS);
-            let replacement = if target.contains('$') { "a$0" } else { random.pick(&REPLACEMENTS) };
+            let replacement = if target.contains('$') {
+                "a$0"
+            } else {
+                random.pick(&REPLACEMENTS)
+            };
             let mut rule = json!({ "source_labels": sources, "regex": random.pick(&REGEXES),
                 "target_label": target, "replacement": replacement });
             if random.below(3) == 0 {
@@ -68,11 +99,15 @@ fn rule(random: &mut Random) -> Value {
         8 | 9 => {
             json!({ "action": "hashmod", "source_labels": sources, "target_label": random.pick(&plain), "modulus": 97 })
         }
-        10 | 11 => json!({ "action": random.pick(&["lowercase", "uppercase"]), "source_labels": sources,
-            "target_label": random.pick(&plain) }),
+        10 | 11 => {
+            json!({ "action": random.pick(&["lowercase", "uppercase"]), "source_labels": sources,
+            "target_label": random.pick(&plain) })
+        }
         12 | 13 => json!({ "action": "labelmap", "regex": random.pick(&NAME_REGEXES),
             "replacement": random.pick(&["$1", "x_${1}", "${1}_x"]) }),
-        14 => json!({ "action": "labeldrop", "regex": random.pick(&["a|b", "foo.*", "__meta_.*", "new"]) }),
+        14 => {
+            json!({ "action": "labeldrop", "regex": random.pick(&["a|b", "foo.*", "__meta_.*", "new"]) })
+        }
         _ => {
             json!({ "action": "labelkeep", "regex": random.pick(&["__.*|a|b", "__.*|job|foo_bar", "[^f].*"]) })
         }
@@ -82,7 +117,9 @@ fn rule(random: &mut Random) -> Value {
 /// The same rule as a block of our language.
 fn block(rule: &Value) -> String {
     let fields = rule.as_object().expect("a rule is an object").iter();
-    let fields: Vec<String> = fields.map(|(name, value)| format!("  {name} = {value}")).collect();
+    let fields: Vec<String> = fields
+        .map(|(name, value)| format!("  {name} = {value}"))
+        .collect();
     format!("rule {{\n{}\n}}\n", fields.join("\n"))
 }
 
@@ -96,23 +133,39 @@ fn ours(rules: &[Value]) -> Rules {
     let mut sources = Sources::default();
     let id = sources.add("rules.alloy", rules.iter().map(block).collect::<String>());
     let (file, diagnostics) = parse(&sources, id);
-    assert!(!diagnostics.has_errors(), "{}", diagnostics.render(&sources));
-    let Some(Statement::Block(first)) = file.statements.first() else { panic!("there is a rule") };
+    assert!(
+        !diagnostics.has_errors(),
+        "{}",
+        diagnostics.render(&sources)
+    );
+    let Some(Statement::Block(first)) = file.statements.first() else {
+        panic!("there is a rule")
+    };
     let decoded: Result<Component, _> =
         decode_statements(&file.statements, first.header(), &Scope::default());
-    decoded.map_err(|diagnostics| diagnostics.render(&sources)).expect("Prometheus takes these rules").0
+    decoded
+        .map_err(|diagnostics| diagnostics.render(&sources))
+        .expect("Prometheus takes these rules")
+        .0
 }
 
 type Labels = BTreeMap<String, String>;
 
 /// What stays of a target: its labels without those that begin with `__`; none if it is dropped.
 fn relabelled(rules: &Rules, target: &Labels) -> Option<Labels> {
-    let mut labels = LabelSet::new(target.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut labels = LabelSet::new(
+        target
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     if !rules.apply(&mut labels) || labels.get("__address__").is_empty() {
         return None;
     }
     let address = labels.get("__address__").to_owned();
-    let pairs = labels.into_pairs().into_iter().map(|(name, value)| (name.into_owned(), value.into_owned()));
+    let pairs = labels
+        .into_pairs()
+        .into_iter()
+        .map(|(name, value)| (name.into_owned(), value.into_owned()));
     let mut labels: Labels = pairs.filter(|(name, _)| !name.starts_with("__")).collect();
     labels.entry("instance".to_owned()).or_insert(address);
     Some(labels)
@@ -129,7 +182,9 @@ impl Drop for Prometheus {
 
 fn targets_of(address: SocketAddr) -> Option<Value> {
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.write_all(b"GET /api/v1/targets?state=active HTTP/1.0\r\n\r\n").ok()?;
+    stream
+        .write_all(b"GET /api/v1/targets?state=active HTTP/1.0\r\n\r\n")
+        .ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;
     serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()
@@ -142,7 +197,9 @@ fn random_rules_come_to_the_same_labels_as_in_prometheus() {
     let mut jobs = Vec::new();
     let mut expected: BTreeMap<String, (Labels, Vec<Value>, Labels)> = BTreeMap::new();
     for job in 0..JOBS {
-        let rules: Vec<Value> = (0..1 + random.below(5)).map(|_| rule(&mut random)).collect();
+        let rules: Vec<Value> = (0..1 + random.below(5))
+            .map(|_| rule(&mut random))
+            .collect();
         let compiled = ours(&rules);
         let mut groups = Vec::new();
         for index in 0..TARGETS {
@@ -173,16 +230,24 @@ fn random_rules_come_to_the_same_labels_as_in_prometheus() {
             "static_configs": groups, "relabel_configs": rules }),
         );
     }
-    assert!(expected.len() > JOBS, "only {} targets are kept: the rules drop too much", expected.len());
+    assert!(
+        expected.len() > JOBS,
+        "only {} targets are kept: the rules drop too much",
+        expected.len()
+    );
 
     let folder = tempfile::tempdir().expect("a temporary folder");
     let config = folder.path().join("prometheus.yml");
     // JSON is YAML.
-    std::fs::write(&config, json!({ "scrape_configs": jobs }).to_string()).expect("a writable folder");
+    std::fs::write(&config, json!({ "scrape_configs": jobs }).to_string())
+        .expect("a writable folder");
     let address = free_addresses(1).expect("a free port")[0];
     let started = Command::new("prometheus")
         .arg(format!("--config.file={}", config.display()))
-        .arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()))
+        .arg(format!(
+            "--storage.tsdb.path={}",
+            folder.path().join("data").display()
+        ))
         .arg(format!("--web.listen-address={address}"))
         .arg("--log.level=error")
         .stdout(Stdio::null())
@@ -191,15 +256,29 @@ fn random_rules_come_to_the_same_labels_as_in_prometheus() {
 
     let deadline = Instant::now() + PATIENCE;
     let seen: BTreeMap<String, Labels> = loop {
-        assert!(Instant::now() < deadline, "Prometheus does not show its targets");
+        assert!(
+            Instant::now() < deadline,
+            "Prometheus does not show its targets"
+        );
         std::thread::sleep(Duration::from_millis(200));
-        let Some(answer) = targets_of(address) else { continue };
-        let active = answer["data"]["activeTargets"].as_array().cloned().unwrap_or_default();
+        let Some(answer) = targets_of(address) else {
+            continue;
+        };
+        let active = answer["data"]["activeTargets"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
         let seen: BTreeMap<String, Labels> = active
             .iter()
             .map(|target| {
                 let labels = serde_json::from_value(target["labels"].clone()).expect("texts");
-                (target["discoveredLabels"]["__address__"].as_str().unwrap_or_default().to_owned(), labels)
+                (
+                    target["discoveredLabels"]["__address__"]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned(),
+                    labels,
+                )
             })
             .collect();
         // All jobs are synced together some seconds after the start.
@@ -215,6 +294,14 @@ fn random_rules_come_to_the_same_labels_as_in_prometheus() {
             rules.iter().map(block).collect::<String>()
         );
     }
-    assert_eq!(seen.len(), expected.len(), "Prometheus keeps targets that we drop");
-    println!("{} targets kept of {}, all alike", seen.len(), JOBS * TARGETS);
+    assert_eq!(
+        seen.len(),
+        expected.len(),
+        "Prometheus keeps targets that we drop"
+    );
+    println!(
+        "{} targets kept of {}, all alike",
+        seen.len(),
+        JOBS * TARGETS
+    );
 }

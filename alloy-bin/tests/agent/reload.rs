@@ -67,26 +67,49 @@ impl Run {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let receiver = Receiver::start().await.expect("a free port");
         let targets = Targets::start(TARGETS, 5).await.expect("a free port");
-        let logs: Vec<PathBuf> =
-            (0..FILES).map(|index| folder.path().join(format!("app-{index}.log"))).collect();
-        let files = logs.iter().map(LogWriter::create).collect::<Result<_, _>>().expect("a writable folder");
+        let logs: Vec<PathBuf> = (0..FILES)
+            .map(|index| folder.path().join(format!("app-{index}.log")))
+            .collect();
+        let files = logs
+            .iter()
+            .map(LogWriter::create)
+            .collect::<Result<_, _>>()
+            .expect("a writable folder");
         let config = folder.path().join("config.alloy");
-        std::fs::write(&config, steady(&receiver, &targets, folder.path(), 0, 0)).expect("a writable folder");
+        std::fs::write(&config, steady(&receiver, &targets, folder.path(), 0, 0))
+            .expect("a writable folder");
         let address = free_addresses(1).expect("a free port")[0];
-        let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
-        let agent =
-            Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+        let flags = Flags {
+            config,
+            folder: folder.path().to_owned(),
+            name: "agent",
+            address,
+            join: &[],
+        };
+        let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags))
+            .expect("it starts");
         let deadline = Instant::now() + PATIENCE;
         while !agent.is_ready() {
-            assert!(Instant::now() < deadline, "it is not ready:\n{}", agent.last_words(20));
+            assert!(
+                Instant::now() < deadline,
+                "it is not ready:\n{}",
+                agent.last_words(20)
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        Run { folder, receiver, targets, files, agent }
+        Run {
+            folder,
+            receiver,
+            targets,
+            files,
+            agent,
+        }
     }
 
     fn write(&mut self, random: &mut Random) {
         for file in &mut self.files {
-            file.write_lines(random.below(6)).expect("a writable folder");
+            file.write_lines(random.below(6))
+                .expect("a writable folder");
         }
     }
 
@@ -103,7 +126,10 @@ impl Run {
             .lines()
             .find(|line| line.starts_with(name))
             .unwrap_or_else(|| panic!("{name} is not in {page}"));
-        line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number")
+        line.rsplit(' ')
+            .next()
+            .and_then(|value| value.parse().ok())
+            .expect("a number")
     }
 
     async fn judge(&mut self, refused: usize) {
@@ -114,7 +140,9 @@ impl Run {
         let failures = self.metric("alloy_config_load_failures_total");
         assert!(failures >= refused as f64, "{failures} of {refused}");
         assert_eq!(
-            self.metric("alloy_scrape_slots_missed_total{component_id=\"prometheus.scrape.steady\""),
+            self.metric(
+                "alloy_scrape_slots_missed_total{component_id=\"prometheus.scrape.steady\""
+            ),
             0.0
         );
         assert_eq!(
@@ -126,15 +154,17 @@ impl Run {
     /// SIGHUP has the same configuration loaded again, and what it says to the agent itself takes effect without a restart.
     async fn end_with_other_settings(&mut self) {
         let folder = self.folder.path();
-        let text =
-            steady(&self.receiver, &self.targets, folder, 0, 0) + "logging {\n  format = \"json\"\n}\n";
+        let text = steady(&self.receiver, &self.targets, folder, 0, 0)
+            + "logging {\n  format = \"json\"\n}\n";
         self.configure(&text);
         self.agent.get("/-/reload").expect("it is right");
 
         let json = |agent: &Process| {
             let said = agent.last_words(usize::MAX);
             said.lines()
-                .filter(|line| line.starts_with('{') && line.contains("the configuration is loaded"))
+                .filter(|line| {
+                    line.starts_with('{') && line.contains("the configuration is loaded")
+                })
                 .count()
         };
         assert!(json(&self.agent) > 0, "{}", self.agent.last_words(5));
@@ -143,15 +173,30 @@ impl Run {
         self.agent.hang_up().expect("it runs");
         let deadline = Instant::now() + PATIENCE;
         while self.metric("alloy_config_last_load_success_timestamp_seconds") == before {
-            assert!(Instant::now() < deadline, "SIGHUP is not heard:\n{}", self.agent.last_words(20));
+            assert!(
+                Instant::now() < deadline,
+                "SIGHUP is not heard:\n{}",
+                self.agent.last_words(20)
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let status = self.agent.terminate(PATIENCE).expect("it ends when asked to");
-        assert!(status.success(), "it ends with {status}:\n{}", self.agent.last_words(20));
+        let status = self
+            .agent
+            .terminate(PATIENCE)
+            .expect("it ends when asked to");
+        assert!(
+            status.success(),
+            "it ends with {status}:\n{}",
+            self.agent.last_words(20)
+        );
     }
 
     fn judge_deliveries(&self, taken: usize, refused: usize) {
-        let restarted = self.agent.last_words(usize::MAX).matches("a component is restarted").count();
+        let restarted = self
+            .agent
+            .last_words(usize::MAX)
+            .matches("a component is restarted")
+            .count();
         let counts = self.receiver.counts();
         let lines: u64 = self.files.iter().map(LogWriter::written).sum();
         let scrapes: usize = self.targets.scrape_counts().iter().sum();
@@ -161,7 +206,11 @@ impl Run {
         assert_eq!(self.lost_lines(), Vec::<String>::new());
         assert_eq!(counts.doubled_lines, 0);
         assert_eq!(
-            (counts.duplicate_samples, counts.conflicting_samples, counts.out_of_order_samples),
+            (
+                counts.duplicate_samples,
+                counts.conflicting_samples,
+                counts.out_of_order_samples
+            ),
             (0, 0, 0)
         );
         for index in 0..TARGETS {
@@ -170,18 +219,32 @@ impl Run {
             let expected: BTreeMap<u64, usize> = (1..=asked).map(|number| (number, 1)).collect();
             assert_eq!(pages, expected, "target {index}");
         }
-        assert!(lines > 500 && scrapes >= TARGETS * 3, "hardly anything happened");
+        assert!(
+            lines > 500 && scrapes >= TARGETS * 3,
+            "hardly anything happened"
+        );
         assert!(restarted >= 3, "the endpoints hardly changed: {restarted}");
-        let complaints = self.receiver.inspect(|recorded| recorded.complaints.clone());
+        let complaints = self
+            .receiver
+            .inspect(|recorded| recorded.complaints.clone());
         assert_eq!(complaints, Vec::<String>::new());
     }
 
     fn lost_lines(&self) -> Vec<String> {
-        let lines = self.files.iter().flat_map(|file| (0..file.written()).map(|number| file.line(number)));
+        let lines = self
+            .files
+            .iter()
+            .flat_map(|file| (0..file.written()).map(|number| file.line(number)));
         self.receiver.inspect(|recorded| {
-            let arrivals = recorded.streams.values().flat_map(|stream| &stream.arrivals);
-            let arrived: std::collections::HashSet<&str> = arrivals.map(|arrival| &*arrival.line).collect();
-            lines.filter(|line| !arrived.contains(line.as_str())).collect()
+            let arrivals = recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals);
+            let arrived: std::collections::HashSet<&str> =
+                arrivals.map(|arrival| &*arrival.line).collect();
+            lines
+                .filter(|line| !arrived.contains(line.as_str()))
+                .collect()
         })
     }
 
@@ -197,8 +260,13 @@ impl Run {
         self.receiver.inspect(|recorded| {
             let mut pages = BTreeMap::new();
             // A series that ends has a mark that is no number.
-            let arrivals = recorded.series_with(&labels).flat_map(|(_, series)| &series.arrivals);
-            for value in arrivals.map(|arrival| arrival.value()).filter(|value| !value.is_nan()) {
+            let arrivals = recorded
+                .series_with(&labels)
+                .flat_map(|(_, series)| &series.arrivals);
+            for value in arrivals
+                .map(|arrival| arrival.value())
+                .filter(|value| !value.is_nan())
+            {
                 *pages.entry(value as u64).or_default() += 1;
             }
             pages
@@ -208,7 +276,13 @@ impl Run {
 
 /// What works all the time. `variant` changes what makes the logs close and open again, `unused` a rule that nothing falls
 /// under.
-fn steady(receiver: &Receiver, targets: &Targets, folder: &Path, variant: u64, unused: u64) -> String {
+fn steady(
+    receiver: &Receiver,
+    targets: &Targets,
+    folder: &Path,
+    variant: u64,
+    unused: u64,
+) -> String {
     format!(
         r#"discovery.relabel "steady" {{
   targets = {targets}
@@ -289,8 +363,18 @@ loki.write "steady" {{
 fn random_configuration(random: &mut Random, run: &Run, is_wrong: bool) -> String {
     let folder = run.folder.path();
     // One in eight changes the endpoints themselves.
-    let variant = if random.below(8) == 0 { random.below(5) } else { 0 };
-    let mut text = steady(&run.receiver, &run.targets, folder, variant, random.below(3));
+    let variant = if random.below(8) == 0 {
+        random.below(5)
+    } else {
+        0
+    };
+    let mut text = steady(
+        &run.receiver,
+        &run.targets,
+        folder,
+        variant,
+        random.below(3),
+    );
     for number in 0..random.below(4) {
         let period = 1 + random.below(3);
         text += &match random.below(4) {

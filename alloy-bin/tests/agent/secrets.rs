@@ -70,7 +70,9 @@ fn secret_paths<'a>(body: &'a AskedBody, above: &[&'a str], paths: &mut BTreeSet
     for asked in body.asked.iter().filter(|asked| !asked.is_refused) {
         let path = [above, &[asked.name.as_str()]].concat();
         match &asked.what {
-            What::Attribute { type_name, .. } if type_name.contains("secret") => drop(paths.insert(path)),
+            What::Attribute { type_name, .. } if type_name.contains("secret") => {
+                drop(paths.insert(path))
+            }
             What::Block(inner) => secret_paths(inner, &path, paths),
             _ => {}
         }
@@ -89,7 +91,11 @@ fn write_body(body: &AskedBody, path: &[&str], beside: &str) -> String {
         "proxy_connect_header" => &["proxy_url"],
         _ => &[],
     };
-    for asked in body.asked.iter().filter(|asked| !asked.is_refused && written.insert(&asked.name)) {
+    for asked in body
+        .asked
+        .iter()
+        .filter(|asked| !asked.is_refused && written.insert(&asked.name))
+    {
         let name = asked.name.as_str();
         let is_address = ["url", "endpoint", "host", "api_server", "token_url"].contains(&name);
         let is_needed = is_address
@@ -164,7 +170,9 @@ fn blocks(beside: &str) -> Vec<String> {
 fn get(address: SocketAddr, path: &str) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a time");
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("it reads");
+    stream
+        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+        .expect("it reads");
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).expect("it answers");
     answer
@@ -173,7 +181,11 @@ fn get(address: SocketAddr, path: &str) -> Vec<u8> {
 fn assert_hidden(place: &str, text: &[u8]) {
     let text = String::from_utf8_lossy(text);
     let line = text.lines().find(|line| line.contains(MARK));
-    assert!(line.is_none(), "{place} shows a secret: {:.2000}", line.unwrap_or_default());
+    assert!(
+        line.is_none(),
+        "{place} shows a secret: {:.2000}",
+        line.unwrap_or_default()
+    );
 }
 
 /// Records the heads of requests, and redirects them if it has another server.
@@ -188,22 +200,36 @@ impl Handler for Origin {
         _: SocketAddr,
         request: http::Request<hyper::body::Incoming>,
     ) -> Result<http::Response<Body>, HangUp> {
-        self.heads.lock().expect("no panic").push(format!("{} {:?}", request.uri(), request.headers()));
+        self.heads.lock().expect("no panic").push(format!(
+            "{} {:?}",
+            request.uri(),
+            request.headers()
+        ));
         if request.uri().path() == "/token" {
             return Ok(answer(200, r#"{"access_token": "probed"}"#));
         }
-        let Some(next) = self.next else { return Ok(answer(200, r#"{"data": {}}"#)) };
+        let Some(next) = self.next else {
+            return Ok(answer(200, r#"{"data": {}}"#));
+        };
         let mut response = answer(307, "");
         let location = format!("http://{next}{}", request.uri().path());
-        response.headers_mut().insert("location", location.parse().expect("a URL"));
+        response
+            .headers_mut()
+            .insert("location", location.parse().expect("a URL"));
         Ok(response)
     }
 }
 
 async fn origin(next: Option<SocketAddr>) -> Server<Origin> {
-    Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Origin { next, heads: Mutex::default() }))
-        .await
-        .expect("a free port")
+    Server::start(
+        ([127, 0, 0, 1], 0).into(),
+        Arc::new(Origin {
+            next,
+            heads: Mutex::default(),
+        }),
+    )
+    .await
+    .expect("a free port")
 }
 
 /// An agent whose configuration is replaced.
@@ -216,22 +242,37 @@ struct Agent {
 
 impl Agent {
     fn start(folder: &Path) -> Self {
-        let (address, config) = (free_addresses(1).expect("a free port")[0], folder.join("config.alloy"));
+        let (address, config) = (
+            free_addresses(1).expect("a free port")[0],
+            folder.join("config.alloy"),
+        );
         std::fs::write(&config, "").expect("writable");
-        let flags =
-            Flags { config: config.clone(), folder: folder.to_owned(), name: "one", address, join: &[] };
+        let flags = Flags {
+            config: config.clone(),
+            folder: folder.to_owned(),
+            name: "one",
+            address,
+            join: &[],
+        };
         let start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
         let (log, process) = (start.log.clone(), Process::start(start).expect("it starts"));
         until("it is ready", [&process], || process.is_ready());
-        Agent { process, address, config, log }
+        Agent {
+            process,
+            address,
+            config,
+            log,
+        }
     }
 
     /// Loads a configuration, and returns the answer.
     fn load(&self, text: &str, server: SocketAddr) -> String {
-        let text =
-            format!("logging {{\nlevel = \"debug\"\n}}\n{text}").replace("SERVER", &server.to_string());
+        let text = format!("logging {{\nlevel = \"debug\"\n}}\n{text}")
+            .replace("SERVER", &server.to_string());
         let new = self.config.with_extension("new");
-        std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &self.config)).expect("writable");
+        std::fs::write(&new, text)
+            .and_then(|()| std::fs::rename(&new, &self.config))
+            .expect("writable");
         let answer = get(self.address, "/-/reload");
         assert_hidden("the answer to a reload", &answer);
         String::from_utf8_lossy(&answer).into_owned()
@@ -245,11 +286,21 @@ impl Agent {
             "/api/v0/cluster/members",
             "/api/v0/cluster/ownership",
         ];
-        let mut open: Vec<String> =
-            ["/", "/metrics", "/-/healthy"].iter().chain(&api).map(|path| (*path).to_owned()).collect();
-        let components = self.process.get("/api/v0/web/components").expect("it answers");
-        for component in serde_json::from_str::<Vec<serde_json::Value>>(&components).expect("JSON") {
-            open.push(format!("/api/v0/web/components/{}", component["localID"].as_str().expect("an id")));
+        let mut open: Vec<String> = ["/", "/metrics", "/-/healthy"]
+            .iter()
+            .chain(&api)
+            .map(|path| (*path).to_owned())
+            .collect();
+        let components = self
+            .process
+            .get("/api/v0/web/components")
+            .expect("it answers");
+        for component in serde_json::from_str::<Vec<serde_json::Value>>(&components).expect("JSON")
+        {
+            open.push(format!(
+                "/api/v0/web/components/{}",
+                component["localID"].as_str().expect("an id")
+            ));
         }
         let mut seen = BTreeSet::new();
         while let Some(path) = open.pop() {
@@ -259,7 +310,10 @@ impl Agent {
             let page = get(self.address, &path);
             assert_hidden(&path, &page);
             let page = String::from_utf8_lossy(&page);
-            let links = page.split("href=\"").skip(1).filter_map(|rest| rest.split(['"', '#']).next());
+            let links = page
+                .split("href=\"")
+                .skip(1)
+                .filter_map(|rest| rest.split(['"', '#']).next());
             open.extend(
                 links
                     .filter(|link| link.starts_with('/') && !link.starts_with("/-/"))
@@ -269,7 +323,9 @@ impl Agent {
         let bundle = get(self.address, "/-/support?duration=1");
         let files = unzipped(&bundle);
         assert!(files.len() > 5, "{} files", files.len());
-        files.iter().for_each(|file| assert_hidden("the support bundle", file));
+        files
+            .iter()
+            .for_each(|file| assert_hidden("the support bundle", file));
         assert_hidden("the log", &std::fs::read(&self.log).expect("readable"));
         seen.len()
     }
@@ -277,11 +333,17 @@ impl Agent {
 
 /// Returns the name and the content of each file in a ZIP archive.
 fn unzipped(answer: &[u8]) -> Vec<Vec<u8>> {
-    let mut rest = &answer[answer.windows(4).position(|start| start == b"PK\x03\x04").expect("an archive")..];
+    let mut rest = &answer[answer
+        .windows(4)
+        .position(|start| start == b"PK\x03\x04")
+        .expect("an archive")..];
     let mut files = Vec::new();
     while rest.starts_with(b"PK\x03\x04") {
         let number = |at: usize, bytes: usize| {
-            rest[at..at + bytes].iter().rev().fold(0, |sum, byte| sum << 8 | usize::from(*byte))
+            rest[at..at + bytes]
+                .iter()
+                .rev()
+                .fold(0, |sum, byte| sum << 8 | usize::from(*byte))
         };
         let (start, length) = (30 + number(26, 2) + number(28, 2), number(18, 4));
         let mut file = rest[30..start].to_vec();
@@ -298,10 +360,16 @@ fn unzipped(answer: &[u8]) -> Vec<Vec<u8>> {
 fn a_typing_error_beside_a_secret_does_not_show_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("broken.alloy");
-    for beside in ["typo = 1\n", "typo = = 1\n", &format!("// {MARK}\ntypo = coalesce(\"{MARK}\")\n")] {
+    for beside in [
+        "typo = 1\n",
+        "typo = = 1\n",
+        &format!("// {MARK}\ntypo = coalesce(\"{MARK}\")\n"),
+    ] {
         for block in blocks(beside) {
             std::fs::write(&path, &block).expect("writable");
-            let Err(error) = Checked::load(&path, &registrations(), "host") else { panic!("{block}") };
+            let Err(error) = Checked::load(&path, &registrations(), "host") else {
+                panic!("{block}")
+            };
             assert!(error.contains("typo"), "{error}");
             assert_hidden(&block, error.as_bytes());
         }
@@ -309,7 +377,10 @@ fn a_typing_error_beside_a_secret_does_not_show_it() {
     let agent = Agent::start(folder.path());
     assert!(
         agent
-            .load(&(blocks("typo = 1\n")[..10].concat() + URLS + "typo = 1"), agent.address)
+            .load(
+                &(blocks("typo = 1\n")[..10].concat() + URLS + "typo = 1"),
+                agent.address
+            )
             .contains("typo")
     );
     agent.search();
@@ -333,8 +404,13 @@ async fn a_running_agent_shows_no_secret_and_sends_none_to_another_origin() {
             .filter(|answer| !answer.contains("config reloaded"))
         {
             let text = std::fs::read_to_string(&agent.config).expect("readable");
-            let line =
-                error.lines().find_map(|line| line.strip_prefix("Error: ")?.split(':').nth(1)?.parse().ok());
+            let line = error.lines().find_map(|line| {
+                line.strip_prefix("Error: ")?
+                    .split(':')
+                    .nth(1)?
+                    .parse()
+                    .ok()
+            });
             let headers = text
                 .lines()
                 .take(line.expect("a place"))
@@ -344,11 +420,20 @@ async fn a_running_agent_shows_no_secret_and_sends_none_to_another_origin() {
             refused.push(error);
             assert!(refused.len() < all.len() / 10, "{refused:#?}");
         }
-        until("the probe is redirected", [&agent.process], || heads(&other).contains("Blackbox"));
+        until("the probe is redirected", [&agent.process], || {
+            heads(&other).contains("Blackbox")
+        });
         assert!(agent.search() > running.len());
     }
-    println!("{} of {} arguments were refused: {refused:#?}", refused.len(), all.len());
+    println!(
+        "{} of {} arguments were refused: {refused:#?}",
+        refused.len(),
+        all.len()
+    );
     for secret in [MARK, "probed", "authorization"] {
-        assert!(heads(&first).contains(secret) && !heads(&other).contains(secret), "{secret}");
+        assert!(
+            heads(&first).contains(secret) && !heads(&other).contains(secret),
+            "{secret}"
+        );
     }
 }

@@ -18,10 +18,17 @@ impl World {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let socket = UnixDatagram::bind(folder.path().join("notify")).expect("a free path");
         // A debug build on a busy machine takes its time.
-        socket.set_read_timeout(Some(Duration::from_secs(60))).expect("not zero");
+        socket
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .expect("not zero");
         std::fs::write(folder.path().join("a.alloy"), "logging { }\n").expect("writable");
         let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
-            .args(["run", "a.alloy", "--storage.path=data", "--server.http.listen-addr=127.0.0.1:0"])
+            .args([
+                "run",
+                "a.alloy",
+                "--storage.path=data",
+                "--server.http.listen-addr=127.0.0.1:0",
+            ])
             .current_dir(folder.path())
             .env("NOTIFY_SOCKET", folder.path().join("notify"))
             .envs(environment.iter().copied())
@@ -29,7 +36,11 @@ impl World {
             .stderr(Stdio::null())
             .spawn()
             .expect("it starts");
-        World { folder, socket, agent }
+        World {
+            folder,
+            socket,
+            agent,
+        }
     }
 
     fn hear(&self) -> String {
@@ -54,14 +65,27 @@ impl Drop for World {
 fn systemd_hears_that_it_is_ready_reloads_and_stops() {
     let mut world = World::new(&[]);
     assert_eq!(world.hear(), "READY=1");
-    for (text, word) in [("logging {\n}\n", "was loaded"), ("logging", "does not run")] {
+    for (text, word) in [
+        ("logging {\n}\n", "was loaded"),
+        ("logging", "does not run"),
+    ] {
         std::fs::write(world.folder.path().join("a.alloy"), text).expect("writable");
         world.signal(Signal::HUP);
         let told = world.hear();
-        let since = told.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect("it begins");
-        assert!(since.parse::<u64>().is_ok_and(|microseconds| microseconds > 0), "{told}");
+        let since = told
+            .strip_prefix("RELOADING=1\nMONOTONIC_USEC=")
+            .expect("it begins");
+        assert!(
+            since
+                .parse::<u64>()
+                .is_ok_and(|microseconds| microseconds > 0),
+            "{told}"
+        );
         let told = world.hear();
-        assert!(told.starts_with("READY=1\nSTATUS=") && told.contains(word), "{told}");
+        assert!(
+            told.starts_with("READY=1\nSTATUS=") && told.contains(word),
+            "{told}"
+        );
     }
     world.signal(Signal::TERM);
     assert_eq!(world.hear(), "STOPPING=1");

@@ -30,7 +30,8 @@ impl Cluster {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::create_dir(folder.path().join("logs")).expect("a writable folder");
         let create = |index| {
-            LogWriter::create(folder.path().join(format!("logs/{index}.log"))).expect("a writable folder")
+            LogWriter::create(folder.path().join(format!("logs/{index}.log")))
+                .expect("a writable folder")
         };
         let files = (0..FILES).map(create).collect();
         let mut cluster = Cluster {
@@ -45,22 +46,43 @@ impl Cluster {
             fs::create_dir(&home).expect("a writable folder");
             cluster.mount(index);
             cluster.configure(index, "a");
-            let (config, folder) = (cluster.path(index, "alloy"), cluster.folder.path().to_owned());
-            let flags = Flags { config, folder, name, address: addresses[index], join: &addresses };
+            let (config, folder) = (
+                cluster.path(index, "alloy"),
+                cluster.folder.path().to_owned(),
+            );
+            let flags = Flags {
+                config,
+                folder,
+                name,
+                address: addresses[index],
+                join: &addresses,
+            };
             let mut start = Start::new("env".into(), &flags);
-            let before: [OsString; 3] = ["-C".into(), home.into(), env!("CARGO_BIN_EXE_alloy").into()];
+            let before: [OsString; 3] =
+                ["-C".into(), home.into(), env!("CARGO_BIN_EXE_alloy").into()];
             start.arguments.splice(0..0, before);
-            cluster.agents.push(Process::start(start).expect("it starts"));
+            cluster
+                .agents
+                .push(Process::start(start).expect("it starts"));
         }
-        cluster.until("all members read their shares", Cluster::is_shared).await;
+        cluster
+            .until("all members read their shares", Cluster::is_shared)
+            .await;
         // With `tail_from_end`, a file is read from the moment at which it is open.
-        cluster.until("all files are open", |cluster| cluster.positions() >= 2 * FILES).await;
+        cluster
+            .until("all files are open", |cluster| {
+                cluster.positions() >= 2 * FILES
+            })
+            .await;
         cluster.write_and_check().await;
         cluster
     }
 
     fn path(&self, member: usize, extension: &str) -> PathBuf {
-        self.folder.path().join(NAMES[member]).with_extension(extension)
+        self.folder
+            .path()
+            .join(NAMES[member])
+            .with_extension(extension)
     }
 
     fn storage(&self, member: usize) -> PathBuf {
@@ -100,9 +122,13 @@ impl Cluster {
     /// Returns the sum of a metric over its labels on one member.
     fn metric(&self, member: usize, name: &str) -> usize {
         let page = self.agents[member].get("/metrics").unwrap_or_default();
-        let values =
-            page.lines().filter(|line| line.starts_with(name)).filter_map(|line| line.rsplit(' ').next());
-        values.filter_map(|value| value.parse::<f64>().ok()).sum::<f64>() as usize
+        let values = page
+            .lines()
+            .filter(|line| line.starts_with(name))
+            .filter_map(|line| line.rsplit(' ').next());
+        values
+            .filter_map(|value| value.parse::<f64>().ok())
+            .sum::<f64>() as usize
     }
 
     fn files_of(&self, member: usize) -> usize {
@@ -119,7 +145,9 @@ impl Cluster {
         let count = |member| {
             let saved = fs::read(self.storage(member).join("states.log")).unwrap_or_default();
             let saved = String::from_utf8_lossy(&saved);
-            (0..FILES).filter(|index| saved.contains(&format!("logs/{index}.log"))).count()
+            (0..FILES)
+                .filter(|index| saved.contains(&format!("logs/{index}.log")))
+                .count()
         };
         (0..NAMES.len()).map(count).sum()
     }
@@ -133,7 +161,11 @@ impl Cluster {
     async fn until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !is_so(self) {
-            assert!(Instant::now() < deadline, "not in time: {what}:\n{}", self.last_words());
+            assert!(
+                Instant::now() < deadline,
+                "not in time: {what}:\n{}",
+                self.last_words()
+            );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -142,7 +174,11 @@ impl Cluster {
     async fn write_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !is_so(self) {
-            assert!(Instant::now() < deadline, "not in time: {what}:\n{}", self.last_words());
+            assert!(
+                Instant::now() < deadline,
+                "not in time: {what}:\n{}",
+                self.last_words()
+            );
             self.write();
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -157,7 +193,10 @@ impl Cluster {
         };
         let before = accepted(self);
         self.write();
-        self.until("the lines are in the logs", |cluster| accepted(cluster) >= before + FILES).await;
+        self.until("the lines are in the logs", |cluster| {
+            accepted(cluster) >= before + FILES
+        })
+        .await;
     }
 
     /// Returns the streams and times with which each line is stored.
@@ -180,24 +219,49 @@ impl Cluster {
     async fn write_and_check(&mut self) {
         self.write();
         let written = self.files.iter().map(LogWriter::written).sum::<u64>() as usize;
-        self.until("no line is lost", |cluster| cluster.stored().len() == written).await;
+        self.until("no line is lost", |cluster| {
+            cluster.stored().len() == written
+        })
+        .await;
         let stored = self.stored();
-        let twice: Vec<_> = stored.iter().filter(|(_, copies)| copies.len() > 1).take(5).collect();
-        assert!(twice.is_empty(), "stored twice: {twice:?}\n{}", self.last_words());
+        let twice: Vec<_> = stored
+            .iter()
+            .filter(|(_, copies)| copies.len() > 1)
+            .take(5)
+            .collect();
+        assert!(
+            twice.is_empty(),
+            "stored twice: {twice:?}\n{}",
+            self.last_words()
+        );
     }
 
     /// Stops all members, which sends what their logs still have, and checks the lines again.
     async fn end(mut self) {
         self.write_and_check().await;
         self.stop_all().await;
-        assert!(self.stored().values().all(|copies| copies.len() == 1), "{}", self.last_words());
+        assert!(
+            self.stored().values().all(|copies| copies.len() == 1),
+            "{}",
+            self.last_words()
+        );
     }
 
     async fn stop_all(&mut self) {
-        self.agents.iter_mut().for_each(|agent| agent.ask_to_end().expect("a child"));
+        self.agents
+            .iter_mut()
+            .for_each(|agent| agent.ask_to_end().expect("a child"));
         let deadline = Instant::now() + PATIENCE;
-        while self.agents.iter_mut().any(|agent| agent.is_running().expect("a child")) {
-            assert!(Instant::now() < deadline, "they do not end:\n{}", self.last_words());
+        while self
+            .agents
+            .iter_mut()
+            .any(|agent| agent.is_running().expect("a child"))
+        {
+            assert!(
+                Instant::now() < deadline,
+                "they do not end:\n{}",
+                self.last_words()
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -206,17 +270,25 @@ impl Cluster {
     async fn start_again(&mut self, order: [usize; 3]) {
         for member in order {
             self.agents[member].start_again().expect("it starts");
-            self.write_until("it is ready", |cluster| cluster.agents[member].is_ready()).await;
+            self.write_until("it is ready", |cluster| cluster.agents[member].is_ready())
+                .await;
         }
     }
 
     fn signal(&self, member: usize, signal: Signal) {
-        kill_process(Pid::from_raw(self.agents[member].id() as i32).expect("a child"), signal)
-            .expect("a child");
+        kill_process(
+            Pid::from_raw(self.agents[member].id() as i32).expect("a child"),
+            signal,
+        )
+        .expect("a child");
     }
 
     fn last_words(&self) -> String {
-        self.agents.iter().map(|agent| agent.last_words(12)).collect::<Vec<_>>().join("\n---\n")
+        self.agents
+            .iter()
+            .map(|agent| agent.last_words(12))
+            .collect::<Vec<_>>()
+            .join("\n---\n")
     }
 }
 
@@ -228,12 +300,17 @@ async fn positions_survive_a_kill_of_all_members_in_an_outage_and_the_loss_of_on
     cluster.write();
     let written = 2 * FILES;
     cluster
-        .until("some lines are stored without an answer", |cluster| cluster.stored().len() > written / 2)
+        .until("some lines are stored without an answer", |cluster| {
+            cluster.stored().len() > written / 2
+        })
         .await;
     cluster.write_into_logs().await;
     // The members write their copies within milliseconds, which nothing shows from the outside.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    cluster.agents.iter_mut().for_each(|agent| agent.kill().unwrap());
+    cluster
+        .agents
+        .iter_mut()
+        .for_each(|agent| agent.kill().unwrap());
     fs::remove_dir_all(cluster.path(1, "")).unwrap();
     cluster.write();
     cluster.receiver.answer(Answer::Accept);
@@ -246,7 +323,8 @@ async fn positions_survive_a_kill_of_all_members_in_an_outage_and_the_loss_of_on
 async fn the_bookmarks_of_a_release_without_states_are_used_even_with_new_labels() {
     let mut cluster = Cluster::start().await;
     // After a rollback, the states are outdated and the bookmarks lack the mark of a run with states.
-    let states = [0, 1, 2].map(|member| fs::read(cluster.storage(member).join("states.log")).unwrap());
+    let states =
+        [0, 1, 2].map(|member| fs::read(cluster.storage(member).join("states.log")).unwrap());
     cluster.write_and_check().await;
     cluster.stop_all().await;
     for (member, states) in states.into_iter().enumerate() {
@@ -273,9 +351,15 @@ async fn new_labels_that_reach_one_member_after_the_other_lose_and_repeat_no_lin
             cluster.configure(member, job);
             cluster.agents[member].hang_up().unwrap();
             let next = Instant::now() + Duration::from_secs(2);
-            cluster.write_until("it is the turn of the next member", |_| Instant::now() > next).await;
+            cluster
+                .write_until("it is the turn of the next member", |_| {
+                    Instant::now() > next
+                })
+                .await;
         }
-        cluster.write_until("all members read their shares", Cluster::is_shared).await;
+        cluster
+            .write_until("all members read their shares", Cluster::is_shared)
+            .await;
         cluster.receiver.answer(Answer::Accept);
         cluster.write_and_check().await;
         cluster.write_and_check().await;
@@ -294,11 +378,16 @@ async fn files_that_only_their_owner_cannot_read_are_read_by_others_until_it_can
     cluster.agents[0].terminate(PATIENCE).unwrap();
     fs::remove_file(cluster.path(0, "home").join("logs")).unwrap();
     cluster.agents[0].start_again().unwrap();
-    let has_failed = |cluster: &Cluster| cluster.metric(0, "loki_source_file_read_errors_total") > 0;
-    cluster.write_until("the member gets its files and cannot read them", has_failed).await;
+    let has_failed =
+        |cluster: &Cluster| cluster.metric(0, "loki_source_file_read_errors_total") > 0;
+    cluster
+        .write_until("the member gets its files and cannot read them", has_failed)
+        .await;
     cluster.write_and_check().await;
     cluster.mount(0);
-    cluster.write_until("the member has its files back", Cluster::is_shared).await;
+    cluster
+        .write_until("the member has its files back", Cluster::is_shared)
+        .await;
     cluster.end().await;
 }
 
@@ -308,9 +397,13 @@ async fn a_member_that_was_stalled_repeats_no_line() {
     cluster.write();
     cluster.signal(0, Signal::STOP);
     let is_replaced = |cluster: &Cluster| cluster.files_of(1) + cluster.files_of(2) == FILES;
-    cluster.write_until("the others have taken over", is_replaced).await;
+    cluster
+        .write_until("the others have taken over", is_replaced)
+        .await;
     cluster.write_and_check().await;
     cluster.signal(0, Signal::CONT);
-    cluster.write_until("the member has its files back", Cluster::is_shared).await;
+    cluster
+        .write_until("the member has its files back", Cluster::is_shared)
+        .await;
     cluster.end().await;
 }

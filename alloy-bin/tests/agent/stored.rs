@@ -33,7 +33,8 @@ fn unpack(from: &Path, to: &Path) {
             unpack(&path, &target);
         } else if path.extension().is_some_and(|extension| extension == "zst") {
             let packed = std::fs::File::open(&path).expect("readable");
-            let mut file = std::fs::File::create(target.with_extension("")).expect("a writable folder");
+            let mut file =
+                std::fs::File::create(target.with_extension("")).expect("a writable folder");
             zstd::stream::copy_decode(packed, &mut file).expect("it is packed");
         } else {
             std::fs::copy(&path, &target).expect("a writable folder");
@@ -72,11 +73,21 @@ fn every_sink_maps_its_segments_if_its_wal_block_says_so() {
     // The folder for temporary files may be on a file system that is refused.
     let folder = tempfile::tempdir_in("/dev/shm").expect("a temporary folder");
     let endpoint = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let sinks = SINKS.replace("ADDRESS", &endpoint.local_addr().expect("bound").to_string());
-    let config = sinks.replace("WAL", r#"wal { mmap = true; segment_bytes = "1MiB" }"#).replace(';', "\n");
+    let sinks = SINKS.replace(
+        "ADDRESS",
+        &endpoint.local_addr().expect("bound").to_string(),
+    );
+    let config = sinks
+        .replace("WAL", r#"wal { mmap = true; segment_bytes = "1MiB" }"#)
+        .replace(';', "\n");
     std::fs::write(folder.path().join("config.alloy"), config).expect("writable");
     let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
-        .args(["run", "config.alloy", "--storage.path=.", "--server.http.listen-addr=127.0.0.1:0"])
+        .args([
+            "run",
+            "config.alloy",
+            "--storage.path=.",
+            "--server.http.listen-addr=127.0.0.1:0",
+        ])
         .current_dir(folder.path())
         .stdin(Stdio::null())
         .stderr(std::fs::File::create(folder.path().join("stderr")).expect("writable"))
@@ -89,14 +100,19 @@ fn every_sink_maps_its_segments_if_its_wal_block_says_so() {
             break;
         }
         let is_running = agent.0.try_wait().expect("a child").is_none();
-        assert!(is_running && !said.contains("mmap=false") && started.elapsed() < PATIENCE, "{said}");
+        assert!(
+            is_running && !said.contains("mmap=false") && started.elapsed() < PATIENCE,
+            "{said}"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 async fn check_release(release: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage").join(release);
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/fixtures/storage")
+        .join(release);
     unpack(&fixture, folder.path());
     let log = folder.path().join("app.log");
     let old = std::fs::read_to_string(&log).expect("a text");
@@ -104,47 +120,78 @@ async fn check_release(release: &str) {
 
     // The endpoints have other URLs than before: what waited for the old ones is theirs.
     let receiver = Receiver::start().await.expect("a free port");
-    let traces = Scripted::start([("/v1/traces", 200, String::new())]).await.expect("a free port");
+    let traces = Scripted::start([("/v1/traces", 200, String::new())])
+        .await
+        .expect("a free port");
     let ports = free_addresses(2).expect("free ports");
     let config = std::fs::read_to_string(folder.path().join("config.alloy")).expect("a text");
     let config = config
         .replace("http://127.0.0.1:17777/api/v1/write", &receiver.write_url())
-        .replace("http://127.0.0.1:17777/loki/api/v1/push", &receiver.push_url())
+        .replace(
+            "http://127.0.0.1:17777/loki/api/v1/push",
+            &receiver.push_url(),
+        )
         .replace("http://127.0.0.1:17777", &traces.url())
         .replace("127.0.0.1:17778", &ports[0].to_string());
     std::fs::write(folder.path().join("config.alloy"), config).expect("writable");
 
-    let started = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis() as i64;
+    let started = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a clock")
+        .as_millis() as i64;
     let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
-        .args(["run", "config.alloy", "--storage.path=.", &format!("--server.http.listen-addr={}", ports[1])])
+        .args([
+            "run",
+            "config.alloy",
+            "--storage.path=.",
+            &format!("--server.http.listen-addr={}", ports[1]),
+        ])
         .current_dir(folder.path())
         .stdin(Stdio::null())
         .stderr(std::fs::File::create(folder.path().join("stderr")).expect("writable"))
         .spawn();
     let agent = Agent(agent.expect("it starts"));
     let last_words = || std::fs::read_to_string(folder.path().join("stderr")).unwrap_or_default();
-    let has_all =
-        receiver.wait_for(PATIENCE, |counts| counts.lines >= 61 && counts.samples > OLD_SAMPLES as u64);
-    let counts = has_all.await.unwrap_or_else(|counts| panic!("{counts:?}\n{}", last_words()));
-    assert_eq!((counts.lines, counts.doubled_lines, counts.duplicate_samples), (61, 0, 0), "{counts:?}");
+    let has_all = receiver.wait_for(PATIENCE, |counts| {
+        counts.lines >= 61 && counts.samples > OLD_SAMPLES as u64
+    });
+    let counts = has_all
+        .await
+        .unwrap_or_else(|counts| panic!("{counts:?}\n{}", last_words()));
+    assert_eq!(
+        (counts.lines, counts.doubled_lines, counts.duplicate_samples),
+        (61, 0, 0),
+        "{counts:?}"
+    );
     let sent = async {
         let is_sent = |page: String| {
-            page.lines()
-                .any(|line| line.starts_with("otelcol_exporter_sent_spans_total") && line.ends_with(" 1"))
+            page.lines().any(|line| {
+                line.starts_with("otelcol_exporter_sent_spans_total") && line.ends_with(" 1")
+            })
         };
         while !get(ports[1], "/metrics").is_ok_and(is_sent) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, sent).await.unwrap_or_else(|_| panic!("{}", last_words()));
+    tokio::time::timeout(PATIENCE, sent)
+        .await
+        .unwrap_or_else(|_| panic!("{}", last_words()));
     drop(agent);
 
     receiver.inspect(|recorded| {
-        let lines = recorded.streams.values().flat_map(|stream| &stream.arrivals);
+        let lines = recorded
+            .streams
+            .values()
+            .flat_map(|stream| &stream.arrivals);
         let lines: Vec<&str> = lines.map(|arrival| &*arrival.line).collect();
         assert_eq!(lines.join("\n"), format!("{old}line 61 is new"));
         let samples = recorded.series.values().flat_map(|series| &series.arrivals);
-        assert_eq!(samples.filter(|sample| sample.timestamp_ms < started - 1000).count(), OLD_SAMPLES);
+        assert_eq!(
+            samples
+                .filter(|sample| sample.timestamp_ms < started - 1000)
+                .count(),
+            OLD_SAMPLES
+        );
     });
     assert_eq!(traces.mistakes(), [""; 0]);
 }

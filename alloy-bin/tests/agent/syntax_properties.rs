@@ -23,11 +23,15 @@ fn line_gap() -> impl Strategy<Value = &'static str> + Clone {
 }
 
 fn name() -> impl Strategy<Value = String> {
-    "[a-z_][a-z0-9_]{0,8}".prop_filter("not a keyword", |name| !["null", "true", "false"].contains(&&**name))
+    "[a-z_][a-z0-9_]{0,8}".prop_filter("not a keyword", |name| {
+        !["null", "true", "false"].contains(&&**name)
+    })
 }
 
 fn expression() -> impl Strategy<Value = String> {
-    let operator = proptest::sample::select(vec!["+", "-", "*", "/", "%", "^", "==", "<", ">=", "&&", "||"]);
+    let operator = proptest::sample::select(vec![
+        "+", "-", "*", "/", "%", "^", "==", "<", ">=", "&&", "||",
+    ]);
     let leaf = prop_oneof![
         name(),
         "[0-9]{1,20}",
@@ -41,19 +45,31 @@ fn expression() -> impl Strategy<Value = String> {
         let list = proptest::collection::vec((inner.clone(), gap(), line_gap()), 0..4);
         let fields = proptest::collection::vec((name(), gap(), inner.clone(), line_gap()), 0..4);
         let joined = |items: Vec<(String, &str, &str)>| -> String {
-            items.into_iter().map(|(item, gap, line_gap)| format!("{item}{gap},{line_gap}")).collect()
+            items
+                .into_iter()
+                .map(|(item, gap, line_gap)| format!("{item}{gap},{line_gap}"))
+                .collect()
         };
         prop_oneof![
-            (inner.clone(), gap(), operator.clone(), line_gap(), inner.clone())
-                .prop_map(|(a, gap, operator, line_gap, b)| format!("{a}{gap} {operator}{line_gap}{b}")),
+            (
+                inner.clone(),
+                gap(),
+                operator.clone(),
+                line_gap(),
+                inner.clone()
+            )
+                .prop_map(|(a, gap, operator, line_gap, b)| format!(
+                    "{a}{gap} {operator}{line_gap}{b}"
+                )),
             (inner.clone(), gap()).prop_map(|(a, gap)| format!("-{gap}{a}")),
             (inner.clone(), line_gap()).prop_map(|(a, line_gap)| format!("({line_gap}{a})")),
             (name(), name(), inner.clone()).prop_map(|(a, b, c)| format!("{a} . {b}[{c}]")),
             (name(), list.clone()).prop_map(move |(a, list)| format!("{a} ({})", joined(list))),
             (line_gap(), list).prop_map(move |(gap, list)| format!("[{gap}{}]", joined(list))),
             (line_gap(), fields).prop_map(|(gap, fields)| {
-                let fields =
-                    fields.into_iter().map(|(key, gap, value, end)| format!("{key}{gap}={value},{end}"));
+                let fields = fields
+                    .into_iter()
+                    .map(|(key, gap, value, end)| format!("{key}{gap}={value},{end}"));
                 format!("{{{gap}{}}}", fields.collect::<String>())
             }),
         ]
@@ -61,12 +77,25 @@ fn expression() -> impl Strategy<Value = String> {
 }
 
 fn body() -> impl Strategy<Value = String> {
-    let end = prop_oneof![Just("\n"), Just("\n\n\n"), Just(" // c\n"), Just("\r\n"), Just(" /* c\n*/ \n")];
+    let end = prop_oneof![
+        Just("\n"),
+        Just("\n\n\n"),
+        Just(" // c\n"),
+        Just("\r\n"),
+        Just(" /* c\n*/ \n")
+    ];
     let attribute = (name(), gap(), expression(), end.clone())
         .prop_map(|(name, gap, value, end)| format!("{name}{gap}={gap}{value}{end}"));
     attribute.prop_recursive(4, 30, 5, move |inner| {
-        let statements = proptest::collection::vec(inner, 0..5).prop_map(|statements| statements.concat());
-        (name(), name(), prop_oneof![Just(" {"), Just(" { // c\n"), Just("{\n\n")], statements, end.clone())
+        let statements =
+            proptest::collection::vec(inner, 0..5).prop_map(|statements| statements.concat());
+        (
+            name(),
+            name(),
+            prop_oneof![Just(" {"), Just(" { // c\n"), Just("{\n\n")],
+            statements,
+            end.clone(),
+        )
             .prop_map(|(name, label, open, statements, end)| {
                 format!("{name}.x \"{label}\"{open}{statements}}}{end}")
             })
@@ -162,28 +191,38 @@ fn secret_expression() -> impl Strategy<Value = String> {
         "planted.list[planted.secret]",
         "planted[planted.secret]",
     ]);
-    leaf.prop_map(str::to_owned).prop_recursive(4, 20, 3, move |inner| {
-        let arguments = proptest::collection::vec(inner.clone(), 0..4).prop_map(|list| list.join(", "));
-        let operator = proptest::sample::select(vec!["+", "-", "*", "==", "<", "&&", "^"]);
-        prop_oneof![
-            (proptest::sample::select(functions.clone()), arguments)
-                .prop_map(|(name, list)| format!("{name}({list})")),
-            (inner.clone(), operator, inner.clone())
-                .prop_map(|(a, operator, b)| format!("({a} {operator} {b})")),
-            inner.clone().prop_map(|a| format!("-{a}")),
-            inner.clone().prop_map(|a| format!("[{a}]")),
-            inner.prop_map(|a| format!("{{a = {a}}}")),
-        ]
-    })
+    leaf.prop_map(str::to_owned)
+        .prop_recursive(4, 20, 3, move |inner| {
+            let arguments =
+                proptest::collection::vec(inner.clone(), 0..4).prop_map(|list| list.join(", "));
+            let operator = proptest::sample::select(vec!["+", "-", "*", "==", "<", "&&", "^"]);
+            prop_oneof![
+                (proptest::sample::select(functions.clone()), arguments)
+                    .prop_map(|(name, list)| format!("{name}({list})")),
+                (inner.clone(), operator, inner.clone())
+                    .prop_map(|(a, operator, b)| format!("({a} {operator} {b})")),
+                inner.clone().prop_map(|a| format!("-{a}")),
+                inner.clone().prop_map(|a| format!("[{a}]")),
+                inner.prop_map(|a| format!("{{a = {a}}}")),
+            ]
+        })
 }
 
 #[test]
 #[ignore = "very large inputs, which take long"]
 fn deep_nesting_is_an_error_and_no_stack_overflow() {
-    for (open, close) in
-        [("(", ")"), ("[", "]"), ("{a=", "}"), ("a(", ")"), ("a[", "]"), ("-", ""), ("!", ""), ("2^", "")]
-    {
-        let nested = |levels: usize| format!("x = {}1{}", open.repeat(levels), close.repeat(levels));
+    for (open, close) in [
+        ("(", ")"),
+        ("[", "]"),
+        ("{a=", "}"),
+        ("a(", ")"),
+        ("a[", "]"),
+        ("-", ""),
+        ("!", ""),
+        ("2^", ""),
+    ] {
+        let nested =
+            |levels: usize| format!("x = {}1{}", open.repeat(levels), close.repeat(levels));
         assert!(tree(&nested(40)).is_some(), "{open}");
         check(&nested(40));
         assert!(tree(&nested(100_000)).is_none(), "{open}");
@@ -205,8 +244,12 @@ fn long_rows_are_not_deep() {
 fn time_grows_with_the_length_of_the_text() {
     type Trap = (&'static str, fn(usize) -> String);
     let traps: &[Trap] = &[
-        ("attributes", |n| (0..n).map(|i| format!("a{i} = {i}\n")).collect()),
-        ("one line", |n| format!("x = [{}]", "\"abcdef\", ".repeat(n))),
+        ("attributes", |n| {
+            (0..n).map(|i| format!("a{i} = {i}\n")).collect()
+        }),
+        ("one line", |n| {
+            format!("x = [{}]", "\"abcdef\", ".repeat(n))
+        }),
         ("fields", |n| format!("x = a{}", ".abc".repeat(n))),
         ("operators", |n| format!("x = 1{}", " + 1".repeat(n))),
         ("a long name", |n| format!("{} = 1", "abcdefgh".repeat(n))),
@@ -216,7 +259,9 @@ fn time_grows_with_the_length_of_the_text() {
         ("open blocks", |n| "\ta {\n".repeat(n)),
         ("comments", |n| "// x\n".repeat(n)),
         ("comments behind", |n| "a = 1 // x\n".repeat(n)),
-        ("comments in a line", |n| format!("x = [{}]", "/* x */ 1, ".repeat(n))),
+        ("comments in a line", |n| {
+            format!("x = [{}]", "/* x */ 1, ".repeat(n))
+        }),
         ("opened comments", |n| format!("x = 1 {}", "/*".repeat(n))),
         ("opened strings", |n| "\"\n`\n".repeat(n)),
         ("blocks", |n| "a \"b\" {\n\tc = 1\n\n\td { }\n}\n".repeat(n)),
@@ -239,6 +284,9 @@ fn time_grows_with_the_length_of_the_text() {
         let (short, long) = (took(2_000), took(32_000));
         // 16 times the text: 16 times the time if it is linear, 256 times if it is quadratic.
         let allowed = short * 80 + std::time::Duration::from_millis(50);
-        assert!(long < allowed, "{name}: {short:?} for 2,000 and {long:?} for 32,000");
+        assert!(
+            long < allowed,
+            "{name}: {short:?} for 2,000 and {long:?} for 32,000"
+        );
     }
 }

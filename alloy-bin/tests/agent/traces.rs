@@ -24,7 +24,9 @@ fn post(address: SocketAddr, path: &str, content_type: &str, body: &[u8]) -> Str
         "POST {path} HTTP/1.1\r\nhost: a\r\ncontent-type: {content_type}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    stream.write_all(&[head.as_bytes(), body].concat()).expect("it reads");
+    stream
+        .write_all(&[head.as_bytes(), body].concat())
+        .expect("it reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     answer.split(' ').nth(1).unwrap_or_default().to_owned()
@@ -35,13 +37,23 @@ fn read(path: &Path) -> BTreeMap<String, BTreeSet<String>> {
     let mut traces: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     // The last line may not be complete yet.
     let text = std::fs::read_to_string(path).unwrap_or_default();
-    for line in text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok()) {
-        let members =
-            |value: &serde_json::Value, name: &str| value[name].as_array().cloned().unwrap_or_default();
+    for line in text
+        .lines()
+        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
+    {
+        let members = |value: &serde_json::Value, name: &str| {
+            value[name].as_array().cloned().unwrap_or_default()
+        };
         for resource in members(&line, "resourceSpans") {
-            for span in members(&resource, "scopeSpans").iter().flat_map(|scope| members(scope, "spans")) {
+            for span in members(&resource, "scopeSpans")
+                .iter()
+                .flat_map(|scope| members(scope, "spans"))
+            {
                 let text = |name: &str| span[name].as_str().unwrap_or_default().to_owned();
-                traces.entry(text("traceId")).or_default().insert(text("name"));
+                traces
+                    .entry(text("traceId"))
+                    .or_default()
+                    .insert(text("name"));
             }
         }
     }
@@ -76,8 +88,13 @@ fn all_spans_of_a_trace_go_to_the_same_endpoint() {
     );
     let config = file("config.alloy");
     std::fs::write(&config, text).expect("a writable folder");
-    let flags =
-        Flags { config, folder: folder.path().to_owned(), name: "agent", address: addresses[0], join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address: addresses[0],
+        join: &[],
+    };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
     until("it is ready", [&agent], || agent.is_ready());
@@ -85,23 +102,63 @@ fn all_spans_of_a_trace_go_to_the_same_endpoint() {
     for span in 0..SPANS {
         let spans: Vec<String> = (1..=TRACES)
             .map(|trace| {
-                format!(r#"{{"traceId":"{trace:032x}","spanId":"{:016x}","name":"{span}"}}"#, span + 1)
+                format!(
+                    r#"{{"traceId":"{trace:032x}","spanId":"{:016x}","name":"{span}"}}"#,
+                    span + 1
+                )
             })
             .collect();
-        let body = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#, spans.join(","));
-        assert_eq!(post(addresses[1], "/v1/traces", "application/json", body.as_bytes()), "200");
+        let body = format!(
+            r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
+            spans.join(",")
+        );
+        assert_eq!(
+            post(
+                addresses[1],
+                "/v1/traces",
+                "application/json",
+                body.as_bytes()
+            ),
+            "200"
+        );
     }
     let spans = |name: &str| read(&file(name)).values().map(BTreeSet::len).sum::<usize>();
-    until("all spans", [&agent], || spans("one") + spans("two") == SPANS * TRACES as usize);
+    until("all spans", [&agent], || {
+        spans("one") + spans("two") == SPANS * TRACES as usize
+    });
     let (one, two) = (read(&file("one")), read(&file("two")));
-    assert!(one.values().chain(two.values()).all(|spans| spans.len() == SPANS), "a trace is in two places");
-    assert!(one.len() > 25 && two.len() > 25, "{} and {}", one.len(), two.len());
+    assert!(
+        one.values()
+            .chain(two.values())
+            .all(|spans| spans.len() == SPANS),
+        "a trace is in two places"
+    );
+    assert!(
+        one.len() > 25 && two.len() > 25,
+        "{} and {}",
+        one.len(),
+        two.len()
+    );
 
-    assert_eq!(post(addresses[4], "/api/traces", "application/x-thrift", JAEGER), "202");
+    assert_eq!(
+        post(addresses[4], "/api/traces", "application/x-thrift", JAEGER),
+        "202"
+    );
     let expected = BTreeMap::from([(format!("{:032x}", 1), BTreeSet::from(["GET".to_owned()]))]);
     assert_eq!(read(&file("jaeger")), expected);
-    assert_eq!(post(addresses[4], "/api/traces", "application/x-thrift", &JAEGER[..50]), "400");
-    assert_eq!(post(addresses[4], "/api/traces", "application/json", b"{}"), "415");
+    assert_eq!(
+        post(
+            addresses[4],
+            "/api/traces",
+            "application/x-thrift",
+            &JAEGER[..50]
+        ),
+        "400"
+    );
+    assert_eq!(
+        post(addresses[4], "/api/traces", "application/json", b"{}"),
+        "415"
+    );
     let ended = agent.terminate(PATIENCE).expect("it ends");
     assert!(ended.success(), "{ended}: {}", agent.last_words(20));
 }

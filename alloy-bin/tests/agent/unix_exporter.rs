@@ -48,20 +48,26 @@ type Series = BTreeMap<(String, BTreeMap<String, String>), f64>;
 fn read(page: &str) -> (Families, Series) {
     let (mut families, mut series) = (Families::new(), Series::new());
     let is_apart = |name: &str| APART.iter().any(|prefix| name.starts_with(prefix));
-    parse_text(page.as_bytes(), TextFormat::Prometheus, &mut |item| match item {
-        Item::Metadata(name, _) if is_apart(name) => {}
-        Item::Metadata(name, Statement::Type(kind)) => {
-            families.insert(name.to_owned(), format!("{kind:?}"));
-        }
-        Item::Metadata(..) => {}
-        Item::Series(one) if is_apart(one.name) => {}
-        Item::Series(one) => {
-            let labels = one.labels.iter().filter(|(_, value)| !value.is_empty());
-            let labels = labels.map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            let before = series.insert((one.name.to_owned(), labels), one.value);
-            assert!(before.is_none(), "twice on the page: {}", one.text);
-        }
-    })
+    parse_text(
+        page.as_bytes(),
+        TextFormat::Prometheus,
+        &mut |item| match item {
+            Item::Metadata(name, _) if is_apart(name) => {}
+            Item::Metadata(name, Statement::Type(kind)) => {
+                families.insert(name.to_owned(), format!("{kind:?}"));
+            }
+            Item::Metadata(..) => {}
+            Item::Series(one) if is_apart(one.name) => {}
+            Item::Series(one) => {
+                let labels = one.labels.iter().filter(|(_, value)| !value.is_empty());
+                let labels = labels
+                    .map(|(name, value)| (name.to_string(), value.to_string()))
+                    .collect();
+                let before = series.insert((one.name.to_owned(), labels), one.value);
+                assert!(before.is_none(), "twice on the page: {}", one.text);
+            }
+        },
+    )
     .unwrap_or_else(|error| panic!("{error}\n{page}"));
     (families, series)
 }
@@ -69,7 +75,10 @@ fn read(page: &str) -> (Families, Series) {
 /// What ours lacks, what it has too much, and what is not as it should be.
 fn differences(theirs: &str, ours: &str, is_same: impl Fn(&str, f64, f64) -> bool) -> Vec<String> {
     let ((their_families, their_series), (our_families, our_series)) = (read(theirs), read(ours));
-    assert!(their_series.len() > 100, "an empty page proves nothing\n{theirs}");
+    assert!(
+        their_series.len() > 100,
+        "an empty page proves nothing\n{theirs}"
+    );
     let mut found = Vec::new();
     for (name, family) in &their_families {
         match our_families.get(name) {
@@ -84,7 +93,9 @@ fn differences(theirs: &str, ours: &str, is_same: impl Fn(&str, f64, f64) -> boo
         }
     }
     let is_newer = |name: &str| NEWER.contains(&name) && !their_families.contains_key(name);
-    let more = our_series.keys().filter(|key| !their_series.contains_key(key) && !is_newer(&key.0));
+    let more = our_series
+        .keys()
+        .filter(|key| !their_series.contains_key(key) && !is_newer(&key.0));
     found.extend(more.map(|key| format!("{key:?} is ours alone")));
     found
 }
@@ -101,12 +112,23 @@ struct NodeExporter {
 impl NodeExporter {
     fn start(arguments: &[String]) -> Self {
         let address = free_addresses(1).expect("a free port")[0];
-        let program = ["prometheus-node-exporter", "node_exporter"].into_iter().find_map(|name| {
-            let mut command = Command::new(name);
-            command.arg(format!("--web.listen-address={address}")).args(arguments);
-            command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()
-        });
-        NodeExporter { program: program.expect("a node_exporter is installed"), address }
+        let program = ["prometheus-node-exporter", "node_exporter"]
+            .into_iter()
+            .find_map(|name| {
+                let mut command = Command::new(name);
+                command
+                    .arg(format!("--web.listen-address={address}"))
+                    .args(arguments);
+                command
+                    .stdout(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn()
+                    .ok()
+            });
+        NodeExporter {
+            program: program.expect("a node_exporter is installed"),
+            address,
+        }
     }
 
     fn page(&self) -> String {
@@ -134,10 +156,19 @@ fn patiently(mut ask: impl FnMut() -> anyhow::Result<String>) -> String {
 
 fn agent(folder: &Path, block: &str) -> Process {
     let config = folder.join("main.alloy");
-    std::fs::write(&config, format!("prometheus.exporter.unix \"here\" {{\n{block}\n}}\n"))
-        .expect("a writable folder");
+    std::fs::write(
+        &config,
+        format!("prometheus.exporter.unix \"here\" {{\n{block}\n}}\n"),
+    )
+    .expect("a writable folder");
     let address = free_addresses(1).expect("a free port")[0];
-    let flags = Flags { config, folder: folder.to_owned(), name: "agent", address, join: &[] };
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name: "agent",
+        address,
+        join: &[],
+    };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
 }
 
@@ -149,8 +180,9 @@ fn page_of(agent: &Process) -> String {
 fn plant(root: &Path) {
     for file in include_str!("../fixtures/unix.tree").split("== ").skip(1) {
         let (head, text) = file.split_once('\n').expect("a line with the path");
-        let (path, target) =
-            head.split_once(" -> ").map_or((head, None), |(path, target)| (path, Some(target)));
+        let (path, target) = head
+            .split_once(" -> ")
+            .map_or((head, None), |(path, target)| (path, Some(target)));
         let path = root.join(path);
         std::fs::create_dir_all(path.parent().expect("a folder")).expect("a writable folder");
         match target {
@@ -214,7 +246,10 @@ fn the_page_has_the_values_of_a_made_up_machine() {
         "node_zfs_zpool_state{zpool=\"tank\",state=\"degraded\"} 1",
         "node_udp_queues{queue=\"rx\",ip=\"v4\"} 32",
     ] {
-        assert!(ours.lines().any(|other| other == line), "{line} is missing\n{ours}");
+        assert!(
+            ours.lines().any(|other| other == line),
+            "{line} is missing\n{ours}"
+        );
     }
     assert!(!ours.contains("left_out"), "{ours}");
 }
@@ -268,7 +303,10 @@ fn this_machine_looks_the_same_to_both() {
     ];
     let node_exporter = NodeExporter::start(&arguments);
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let agent = agent(folder.path(), "cpu {\nguest = true\n}\nnetdev {\naddress_info = true\n}");
+    let agent = agent(
+        folder.path(),
+        "cpu {\nguest = true\n}\nnetdev {\naddress_info = true\n}",
+    );
     let deadline = Instant::now() + PATIENCE;
     loop {
         let before = node_exporter.page();
@@ -276,8 +314,11 @@ fn this_machine_looks_the_same_to_both() {
         let after = node_exporter.page();
         let (_, later) = read(&after);
         let (families, earlier) = read(&before);
-        let grows =
-            |name: &str| families.get(name).is_some_and(|kind| kind == "Counter" || kind == "Unknown");
+        let grows = |name: &str| {
+            families
+                .get(name)
+                .is_some_and(|kind| kind == "Counter" || kind == "Unknown")
+        };
         let moved: Vec<_> = earlier
             .iter()
             .filter(|(key, value)| later.get(*key).is_none_or(|later| !nearly(**value, *later)))
@@ -305,7 +346,10 @@ fn this_machine_looks_the_same_to_both() {
 fn same_lints(theirs: &str, ours: &str) {
     let theirs = lints(theirs);
     let ours = lints(ours);
-    let more: Vec<&str> = ours.lines().filter(|line| !theirs.lines().any(|other| other == *line)).collect();
+    let more: Vec<&str> = ours
+        .lines()
+        .filter(|line| !theirs.lines().any(|other| other == *line))
+        .collect();
     assert!(more.is_empty(), "{more:?}");
 }
 
@@ -316,7 +360,12 @@ fn lints(page: &str) -> String {
         .stderr(Stdio::piped())
         .spawn()
         .expect("promtool is installed");
-    promtool.stdin.take().expect("a pipe").write_all(page.as_bytes()).expect("it reads");
+    promtool
+        .stdin
+        .take()
+        .expect("a pipe")
+        .write_all(page.as_bytes())
+        .expect("it reads");
     let output = promtool.wait_with_output().expect("it ends");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

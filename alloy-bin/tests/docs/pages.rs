@@ -28,7 +28,9 @@ pub(super) struct Code {
 }
 
 pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate lies in the workspace")
 }
 
 /// The README and everything below `docs`.
@@ -57,7 +59,11 @@ pub(super) fn pages() -> Vec<Page> {
 impl Page {
     fn read(path: &Path) -> Page {
         let text = std::fs::read_to_string(path).expect("readable");
-        let relative = path.strip_prefix(root()).expect("below the root").to_string_lossy().into_owned();
+        let relative = path
+            .strip_prefix(root())
+            .expect("below the root")
+            .to_string_lossy()
+            .into_owned();
         Page::new(&relative, &text)
     }
 
@@ -67,13 +73,23 @@ impl Page {
             let is_fence = line.trim_start().starts_with("```");
             let is_code = is_inside || is_fence;
             is_inside ^= is_fence;
-            Line { text: line.to_owned(), is_code }
+            Line {
+                text: line.to_owned(),
+                is_code,
+            }
         });
-        Page { path: path.to_owned(), lines: lines.collect() }
+        Page {
+            path: path.to_owned(),
+            lines: lines.collect(),
+        }
     }
 
     pub(super) fn prose(&self) -> impl Iterator<Item = (usize, &str)> {
-        let lines = self.lines.iter().enumerate().filter(|(_, line)| !line.is_code);
+        let lines = self
+            .lines
+            .iter()
+            .enumerate()
+            .filter(|(_, line)| !line.is_code);
         lines.map(|(index, line)| (index + 1, line.text.as_str()))
     }
 
@@ -88,7 +104,9 @@ impl Page {
     /// As GitHub and mdBook make them.
     pub(super) fn anchors(&self) -> Vec<String> {
         let anchor = |text: &str| {
-            let kept = text.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+            let kept = text
+                .chars()
+                .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
             kept.collect::<String>().to_lowercase().replace(' ', "-")
         };
         self.headings().map(|(_, _, text)| anchor(text)).collect()
@@ -114,8 +132,10 @@ impl Page {
             let fence = text.trim_start().strip_prefix("```");
             match (fence, is_open) {
                 (Some(language), false) => {
-                    let mark =
-                        before.trim().strip_prefix("<!-- test: ").and_then(|mark| mark.strip_suffix(" -->"));
+                    let mark = before
+                        .trim()
+                        .strip_prefix("<!-- test: ")
+                        .and_then(|mark| mark.strip_suffix(" -->"));
                     let mark = mark.unwrap_or_default().to_owned();
                     blocks.push(Code {
                         language: language.to_owned(),
@@ -144,9 +164,18 @@ impl Page {
 
 /// What stands between backticks.
 pub(super) fn quoted(text: &str) -> Vec<String> {
-    text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    text.split('`')
+        .skip(1)
+        .step_by(2)
+        .map(str::to_owned)
+        .collect()
 }
 
 pub(super) fn report(findings: &[String]) {
-    assert!(findings.is_empty(), "{} faults of the pages:\n{}\n", findings.len(), findings.join("\n"));
+    assert!(
+        findings.is_empty(),
+        "{} faults of the pages:\n{}\n",
+        findings.len(),
+        findings.join("\n")
+    );
 }

@@ -65,16 +65,27 @@ impl Run {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let receiver = Receiver::start().await.expect("a free port");
         let targets = Targets::start(TARGETS, 5).await.expect("a free port");
-        let logs: Vec<PathBuf> =
-            (0..FILES).map(|index| folder.path().join(format!("app-{index}.log"))).collect();
-        let files = logs.iter().map(LogWriter::create).collect::<Result<_, _>>().expect("a writable folder");
+        let logs: Vec<PathBuf> = (0..FILES)
+            .map(|index| folder.path().join(format!("app-{index}.log")))
+            .collect();
+        let files = logs
+            .iter()
+            .map(LogWriter::create)
+            .collect::<Result<_, _>>()
+            .expect("a writable folder");
         let config = folder.path().join("config.alloy");
         std::fs::write(&config, configuration(&receiver, &targets, folder.path()))
             .expect("a writable folder");
         let address: SocketAddr = free_addresses(1).expect("a free port")[0];
-        let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
-        let agent =
-            Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+        let flags = Flags {
+            config,
+            folder: folder.path().to_owned(),
+            name: "agent",
+            address,
+            join: &[],
+        };
+        let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags))
+            .expect("it starts");
         Run {
             _folder: folder,
             receiver,
@@ -154,8 +165,15 @@ impl Run {
         while !self.verdict().is_good() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        let status = self.agent.terminate(PATIENCE).expect("it ends when asked to");
-        assert!(status.success(), "it ends with {status}:\n{}", self.agent.last_words(20));
+        let status = self
+            .agent
+            .terminate(PATIENCE)
+            .expect("it ends when asked to");
+        assert!(
+            status.success(),
+            "it ends with {status}:\n{}",
+            self.agent.last_words(20)
+        );
     }
 
     fn judge(&self) {
@@ -173,9 +191,18 @@ impl Run {
             counts.requests,
             counts.recorded_requests,
         );
-        let complaints = self.receiver.inspect(|recorded| recorded.complaints.clone());
-        assert!(complaints.is_empty(), "requests that break their protocol: {complaints:?}");
-        assert!(verdict.is_good(), "{verdict:#?}\n{}", self.agent.last_words(20));
+        let complaints = self
+            .receiver
+            .inspect(|recorded| recorded.complaints.clone());
+        assert!(
+            complaints.is_empty(),
+            "requests that break their protocol: {complaints:?}"
+        );
+        assert!(
+            verdict.is_good(),
+            "{verdict:#?}\n{}",
+            self.agent.last_words(20)
+        );
         assert!(
             verdict.scrapes > TARGETS * KILLS / 2 && verdict.lines > 1000,
             "hardly anything happened: {verdict:?}"
@@ -189,13 +216,19 @@ impl Run {
         }
         let mut received: BTreeMap<String, u64> = BTreeMap::new();
         self.receiver.inspect(|recorded| {
-            for line in recorded.streams.values().flat_map(|stream| &stream.arrivals) {
+            for line in recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals)
+            {
                 *received.entry(line.line.to_string()).or_default() += 1;
             }
         });
         for file in &self.files {
             let lines = (0..file.written()).map(|number| file.line(number));
-            verdict.lines_lost.extend(lines.filter(|line| !received.contains_key(line)));
+            verdict
+                .lines_lost
+                .extend(lines.filter(|line| !received.contains_key(line)));
             verdict.lines += file.written();
         }
         verdict.lines_doubled = received.values().filter(|count| **count > 1).count() as u64;
@@ -204,14 +237,20 @@ impl Run {
 
     fn judge_target(&self, index: usize, verdict: &mut Verdict) {
         let instance = format!("target-{index}");
-        let labels = [("__name__", "test_scrapes_total"), ("instance", instance.as_str())];
+        let labels = [
+            ("__name__", "test_scrapes_total"),
+            ("instance", instance.as_str()),
+        ];
         let arrived: BTreeSet<u64> = self.receiver.inspect(|recorded| {
-            let arrivals = recorded.series_with(&labels).flat_map(|(_, series)| &series.arrivals);
+            let arrivals = recorded
+                .series_with(&labels)
+                .flat_map(|(_, series)| &series.arrivals);
             arrivals.map(|arrival| arrival.value() as u64).collect()
         });
         let asked = self.targets.scrapes(index);
-        for (number, scrape) in
-            (1..).zip(&asked).filter(|(_, scrape)| scrape.arrived_unix_ms < self.end_unix_ms)
+        for (number, scrape) in (1..)
+            .zip(&asked)
+            .filter(|(_, scrape)| scrape.arrived_unix_ms < self.end_unix_ms)
         {
             verdict.scrapes += 1;
             if arrived.contains(&number) {
@@ -223,7 +262,9 @@ impl Run {
             if self.kills_unix_ms.iter().any(died_within) {
                 verdict.scrapes_in_flight += 1;
             } else {
-                verdict.scrapes_lost.push(format!("{instance} scrape {number}"));
+                verdict
+                    .scrapes_lost
+                    .push(format!("{instance} scrape {number}"));
             }
         }
     }
@@ -258,11 +299,17 @@ prometheus.remote_write "all" {{
 {logs}"#,
         targets = targets.to_configuration(),
         write = receiver.write_url(),
-        logs = tail_to_loki(&logs.join("app-*.log"), &receiver.push_url(), ["", endpoint, ""]),
+        logs = tail_to_loki(
+            &logs.join("app-*.log"),
+            &receiver.push_url(),
+            ["", endpoint, ""]
+        ),
     )
 }
 
 fn now_unix_ms() -> i64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock past 1970");
+    let since_epoch = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a clock past 1970");
     since_epoch.as_millis() as i64
 }

@@ -24,10 +24,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 async fn every_line_arrives_once_whatever_happens_to_files_agent_and_endpoint() {
     let _alone = crate::alone().await;
     let random = Random::from_environment("ROTATIONS_SEED", now().as_nanos() as u64);
-    let seconds = std::env::var("ROTATIONS_SECONDS").map_or(20, |text| text.parse().expect("a number"));
+    let seconds =
+        std::env::var("ROTATIONS_SECONDS").map_or(20, |text| text.parse().expect("a number"));
     let mut run = Run::begin(random).await;
     // What was rotated before a file was first seen is not read.
-    run.receiver.wait_for(PATIENCE, |counts| counts.lines >= FILES as u64).await.expect("the first lines");
+    run.receiver
+        .wait_for(PATIENCE, |counts| counts.lines >= FILES as u64)
+        .await
+        .expect("the first lines");
     let end = Instant::now() + Duration::from_secs(seconds);
     while Instant::now() < end || run.is_dead {
         run.step().await;
@@ -53,16 +57,36 @@ impl Run {
     async fn begin(mut random: Random) -> Run {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let receiver = Receiver::start().await.expect("a free port");
-        let files = (0..FILES).map(|index| Log::create(folder.path(), index)).collect();
+        let files = (0..FILES)
+            .map(|index| Log::create(folder.path(), index))
+            .collect();
         configure(folder.path(), &receiver, 0);
         let config = folder.path().join("config.alloy");
         let address = free_addresses(1).expect("a free port")[0];
-        let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
-        let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("starts");
+        let flags = Flags {
+            config,
+            folder: folder.path().to_owned(),
+            name: "agent",
+            address,
+            join: &[],
+        };
+        let agent =
+            Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("starts");
         let change_agent = Instant::now() + random.millis(300..3000);
         let change_receiver = Instant::now() + random.millis(100..1500);
         let (is_dead, is_away, done) = (false, false, BTreeMap::new());
-        Run { random, folder, receiver, agent, files, is_dead, is_away, change_agent, change_receiver, done }
+        Run {
+            random,
+            folder,
+            receiver,
+            agent,
+            files,
+            is_dead,
+            is_away,
+            change_agent,
+            change_receiver,
+            done,
+        }
     }
 
     async fn step(&mut self) {
@@ -105,7 +129,11 @@ impl Run {
             return;
         }
         let is_running = self.agent.is_running().expect("a child");
-        assert!(is_running, "it ended by itself:\n{}", self.agent.last_words(20));
+        assert!(
+            is_running,
+            "it ended by itself:\n{}",
+            self.agent.last_words(20)
+        );
         let what = match self.random.below(3) {
             0 => {
                 configure(self.folder.path(), &self.receiver, self.random.below(50));
@@ -113,7 +141,9 @@ impl Run {
                 "reload"
             }
             1 => {
-                self.agent.terminate(PATIENCE).expect("it ends when asked to");
+                self.agent
+                    .terminate(PATIENCE)
+                    .expect("it ends when asked to");
                 self.is_dead = true;
                 "restart"
             }
@@ -139,11 +169,23 @@ impl Run {
         while !self.count().0.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let status = self.agent.terminate(PATIENCE).expect("it ends when asked to");
-        assert!(status.success(), "it ends with {status}:\n{}", self.agent.last_words(20));
+        let status = self
+            .agent
+            .terminate(PATIENCE)
+            .expect("it ends when asked to");
+        assert!(
+            status.success(),
+            "it ends with {status}:\n{}",
+            self.agent.last_words(20)
+        );
         let (lost, doubled) = self.count();
         let written: u64 = self.files.iter().map(|file| file.next).sum();
-        println!("{written} lines, {} lost, {} doubled; {:?}", lost.len(), doubled.len(), self.done);
+        println!(
+            "{written} lines, {} lost, {} doubled; {:?}",
+            lost.len(),
+            doubled.len(),
+            self.done
+        );
         let first = |lines: &[String]| lines.iter().take(5).cloned().collect::<Vec<_>>();
         assert!(
             lost.is_empty() && doubled.is_empty(),
@@ -151,20 +193,37 @@ impl Run {
             first(&lost),
             first(&doubled)
         );
-        assert!(written > 1000 && self.done.len() >= 6, "hardly anything happened: {:?}", self.done);
+        assert!(
+            written > 1000 && self.done.len() >= 6,
+            "hardly anything happened: {:?}",
+            self.done
+        );
     }
 
     /// Lines that are missing, and lines that came with two times.
     fn count(&self) -> (Vec<String>, Vec<String>) {
         let mut arrived: BTreeMap<String, BTreeSet<i64>> = BTreeMap::new();
         self.receiver.inspect(|recorded| {
-            for line in recorded.streams.values().flat_map(|stream| &stream.arrivals) {
-                arrived.entry(line.line.to_string()).or_default().insert(line.timestamp_ns);
+            for line in recorded
+                .streams
+                .values()
+                .flat_map(|stream| &stream.arrivals)
+            {
+                arrived
+                    .entry(line.line.to_string())
+                    .or_default()
+                    .insert(line.timestamp_ns);
             }
         });
-        let written = self.files.iter().flat_map(|file| (0..file.next).map(|number| file.line(number)));
+        let written = self
+            .files
+            .iter()
+            .flat_map(|file| (0..file.next).map(|number| file.line(number)));
         let lost = written.filter(|line| !arrived.contains_key(line)).collect();
-        let doubled = arrived.into_iter().filter(|(_, times)| times.len() > 1).map(|(line, _)| line);
+        let doubled = arrived
+            .into_iter()
+            .filter(|(_, times)| times.len() > 1)
+            .map(|(line, _)| line);
         (lost, doubled.collect())
     }
 }
@@ -180,7 +239,12 @@ struct Log {
 impl Log {
     fn create(folder: &Path, index: usize) -> Log {
         let path = folder.join(format!("app-{index}.log"));
-        let mut log = Log { file: open(&path), path, index, next: 1 };
+        let mut log = Log {
+            file: open(&path),
+            path,
+            index,
+            next: 1,
+        };
         let first = log.text(0, "\n", &mut Random::new(0));
         log.file.write_all(first.as_bytes()).expect("writable");
         log
@@ -188,7 +252,11 @@ impl Log {
 
     /// Two files have entries of two lines.
     fn line(&self, number: u64) -> String {
-        let more = if self.index % 2 == 1 { "\n  and more of it" } else { "" };
+        let more = if self.index % 2 == 1 {
+            "\n  and more of it"
+        } else {
+            ""
+        };
         format!("file={} number={number}{more}", self.index)
     }
 
@@ -214,10 +282,13 @@ impl Log {
     fn write(&mut self, random: &mut Random) {
         let count = random.below(6);
         let end = if random.below(2) == 0 { "\r\n" } else { "\n" };
-        let text: String =
-            (self.next..self.next + count).map(|number| self.text(number, end, random)).collect();
+        let text: String = (self.next..self.next + count)
+            .map(|number| self.text(number, end, random))
+            .collect();
         self.next += count;
-        let (head, tail) = text.as_bytes().split_at(random.below(text.len() as u64 + 1) as usize);
+        let (head, tail) = text
+            .as_bytes()
+            .split_at(random.below(text.len() as u64 + 1) as usize);
         self.file.write_all(head).expect("writable");
         if random.below(10) == 0 {
             std::thread::sleep(Duration::from_millis(2));
@@ -286,16 +357,22 @@ impl Log {
 /// As compressors do it: the result grows under its name, then the original goes.
 fn compress(path: &Path, random: &mut Random) {
     let mut content = Vec::new();
-    File::open(path).expect("there").read_to_end(&mut content).expect("readable");
-    let create = |suffix: &str| File::create(format!("{}{suffix}", path.display())).expect("writable");
+    File::open(path)
+        .expect("there")
+        .read_to_end(&mut content)
+        .expect("readable");
+    let create =
+        |suffix: &str| File::create(format!("{}{suffix}", path.display())).expect("writable");
     match random.below(3) {
         0 => {
-            let mut packed = flate2::write::GzEncoder::new(create(".gz"), flate2::Compression::fast());
+            let mut packed =
+                flate2::write::GzEncoder::new(create(".gz"), flate2::Compression::fast());
             packed.write_all(&content).expect("writable");
             packed.finish().expect("writable");
         }
         1 => {
-            let mut packed = bzip2::write::BzEncoder::new(create(".bz2"), bzip2::Compression::fast());
+            let mut packed =
+                bzip2::write::BzEncoder::new(create(".bz2"), bzip2::Compression::fast());
             packed.write_all(&content).expect("writable");
             packed.finish().expect("writable");
         }
@@ -307,7 +384,11 @@ fn compress(path: &Path, random: &mut Random) {
 }
 
 fn open(path: &Path) -> File {
-    File::options().create(true).append(true).open(path).expect("writable")
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .expect("writable")
 }
 
 fn configure(folder: &Path, receiver: &Receiver, wait_ms: u64) {
@@ -360,5 +441,7 @@ loki.write "all" {{
 }
 
 fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock past 1970")
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a clock past 1970")
 }

@@ -50,10 +50,14 @@ fn drill() {
             start(&config, folder.path(), index, members)
         })
         .collect();
-    agents.iter().for_each(|agent| until("an agent is ready", &agents, || agent.is_ready()));
+    agents
+        .iter()
+        .for_each(|agent| until("an agent is ready", &agents, || agent.is_ready()));
     until("the agents see each other", &agents, || {
         agents.iter().all(|agent| {
-            agent.get("/api/v0/web/peers").is_ok_and(|peers| peers.matches("participant").count() == AGENTS)
+            agent
+                .get("/api/v0/web/peers")
+                .is_ok_and(|peers| peers.matches("participant").count() == AGENTS)
         })
     });
 
@@ -77,13 +81,19 @@ fn drill() {
     // The traces that it had under decision are decided when the others had time to send what they have of them.
     std::thread::sleep(RETURN_WAIT);
     stop.store(true, Ordering::Relaxed);
-    let sent: Vec<Sent> = senders.into_iter().flat_map(|sender| sender.join().expect("no panic")).collect();
+    let sent: Vec<Sent> = senders
+        .into_iter()
+        .flat_map(|sender| sender.join().expect("no panic"))
+        .collect();
 
     // Sampled traces are passed on soon after the decision.
     std::thread::sleep(WAIT + Duration::from_secs(2));
     let arrived = arrived.lock().expect("no panic").clone();
-    let spans =
-        |trace: &Sent| (0..SPANS).filter(|span| arrived.contains_key(&name(&trace.name, *span))).count();
+    let spans = |trace: &Sent| {
+        (0..SPANS)
+            .filter(|span| arrived.contains_key(&name(&trace.name, *span)))
+            .count()
+    };
     let (mut whole, mut partial, mut lost, mut unwanted) = (0, 0, 0, 0);
     for trace in &sent {
         match (trace.is_wanted, spans(trace)) {
@@ -99,7 +109,13 @@ fn drill() {
         "{} traces: {whole} sampled as a whole, {lost} lost, {partial} incomplete, {doubled} spans doubled",
         sent.len()
     );
-    let last_words = || agents.iter().map(|agent| agent.last_words(10)).collect::<Vec<_>>().join("\n--\n");
+    let last_words = || {
+        agents
+            .iter()
+            .map(|agent| agent.last_words(10))
+            .collect::<Vec<_>>()
+            .join("\n--\n")
+    };
     assert_eq!((lost, partial), (0, 0), "{}", last_words());
     assert_eq!(unwanted, 0, "traces that no policy wants");
     assert!(whole > 500, "the drill has shown nothing: {whole} whole");
@@ -168,11 +184,15 @@ fn send(sender: usize, receivers: &[SocketAddr], stop: &AtomicBool) -> Vec<Sent>
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let traces: Vec<usize> = (0..TRACES).map(|index| (round * TRACES + index) * 4 + sender).collect();
+        let traces: Vec<usize> = (0..TRACES)
+            .map(|index| (round * TRACES + index) * 4 + sender)
+            .collect();
         for span in 0..SPANS {
             let spans: Vec<String> = traces.iter().map(|trace| json(*trace, span)).collect();
-            let body =
-                format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#, spans.join(","));
+            let body = format!(
+                r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
+                spans.join(",")
+            );
             let mut turn = round + span;
             while !post(receivers[turn % receivers.len()], &body) {
                 turn += 1;
@@ -180,7 +200,10 @@ fn send(sender: usize, receivers: &[SocketAddr], stop: &AtomicBool) -> Vec<Sent>
             }
             std::thread::sleep(PAUSE);
         }
-        let sent = |trace: usize| Sent { name: trace.to_string(), is_wanted: is_wanted(trace) };
+        let sent = |trace: usize| Sent {
+            name: trace.to_string(),
+            is_wanted: is_wanted(trace),
+        };
         all.extend(traces.into_iter().map(sent));
     }
     all
@@ -193,7 +216,11 @@ fn is_wanted(trace: usize) -> bool {
 /// Only the last span says whether the trace is wanted.
 fn json(trace: usize, span: usize) -> String {
     let id = (trace as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
-    let verdict = if is_wanted(trace) && span == SPANS - 1 { "yes" } else { "no" };
+    let verdict = if is_wanted(trace) && span == SPANS - 1 {
+        "yes"
+    } else {
+        "no"
+    };
     format!(
         r#"{{"traceId":"{id:032x}","spanId":"{:016x}","name":"{}","attributes":[{{"key":"wanted","value":{{"stringValue":"{verdict}"}}}}]}}"#,
         span + 1,
@@ -203,12 +230,17 @@ fn json(trace: usize, span: usize) -> String {
 
 /// Returns true if the agent has acknowledged the message.
 fn post(address: SocketAddr, body: &str) -> bool {
-    let Ok(mut stream) = TcpStream::connect(address) else { return false };
+    let Ok(mut stream) = TcpStream::connect(address) else {
+        return false;
+    };
     let request = format!(
         "POST /v1/traces HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
-    let answer = stream.write_all(request.as_bytes()).ok().and_then(|()| message(&mut stream));
+    let answer = stream
+        .write_all(request.as_bytes())
+        .ok()
+        .and_then(|()| message(&mut stream));
     answer.is_some_and(|(head, _)| head.starts_with("http/1.1 200"))
 }
 
@@ -221,7 +253,9 @@ fn message(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
         head.push(byte[0]);
     }
     let head = String::from_utf8(head).ok()?.to_ascii_lowercase();
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let length = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(0, |length| length.parse().expect("a number"))];
     stream.read_exact(&mut body).ok()?;
     Some((head, body))
@@ -242,7 +276,10 @@ fn endpoint(arrived: Arrived) -> SocketAddr {
                         *arrived.entry(span.name().to_owned()).or_default() += 1
                     });
                     drop(arrived);
-                    if stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").is_err() {
+                    if stream
+                        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                        .is_err()
+                    {
                         return;
                     }
                 }

@@ -9,11 +9,16 @@ use super::text::{root, rust_files};
 use super::{component_files, report};
 
 /// The dependencies that break a rule, each with the released path that forces it.
-const EXCEPTIONS: [(&str, &str, &str); 1] =
-    [("alloy-otelcol", "alloy-processors", "alloy_otelcol::processor_batch and the other processors")];
+const EXCEPTIONS: [(&str, &str, &str); 1] = [(
+    "alloy-otelcol",
+    "alloy-processors",
+    "alloy_otelcol::processor_batch and the other processors",
+)];
 
 /// Libraries for I/O, by the first word of their names.
-const NOT_IN_BASE: [&str; 9] = ["axum", "h2", "hickory", "hyper", "libc", "mio", "nix", "rustix", "tokio"];
+const NOT_IN_BASE: [&str; 9] = [
+    "axum", "h2", "hickory", "hyper", "libc", "mio", "nix", "rustix", "tokio",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Layer {
@@ -52,8 +57,15 @@ fn a_forbidden_dependency_is_found() {
         ("alloy-docker", "alloy-prometheus"),
     ] {
         let mut workspace = workspace();
-        workspace.get_mut(user).expect("a member").dependencies.insert(used.to_owned());
-        assert!(forbidden_dependencies(&workspace).contains(&format!("{user} -> {used}")), "{user} {used}");
+        workspace
+            .get_mut(user)
+            .expect("a member")
+            .dependencies
+            .insert(used.to_owned());
+        assert!(
+            forbidden_dependencies(&workspace).contains(&format!("{user} -> {used}")),
+            "{user} {used}"
+        );
     }
 }
 
@@ -66,7 +78,10 @@ fn components_are_defined_only_in_their_layer() {
         if !["logging", "remotecfg"].contains(&name.as_str())
             && !file.path.starts_with("alloy-bin/crates/components/")
         {
-            findings.push(file.finding(1, &format!("`{name}` belongs into alloy-bin/crates/components")));
+            findings.push(file.finding(
+                1,
+                &format!("`{name}` belongs into alloy-bin/crates/components"),
+            ));
         }
     }
     report(&findings);
@@ -94,7 +109,10 @@ fn forbidden_dependencies(workspace: &Workspace) -> Vec<String> {
                 // Tests of the base may use the runtime, such as the helpers in alloy-testing.
                 (Layer::Base, _) if !member.dependencies.contains(used) => false,
                 (Layer::Base, Some(layer)) => layer != Layer::Base,
-                (Layer::Base, None) => used.split('-').next().is_some_and(|word| NOT_IN_BASE.contains(&word)),
+                (Layer::Base, None) => used
+                    .split('-')
+                    .next()
+                    .is_some_and(|word| NOT_IN_BASE.contains(&word)),
                 _ => false,
             };
             if is_forbidden {
@@ -111,7 +129,11 @@ fn workspace() -> Workspace {
         .current_dir(root())
         .output()
         .expect("cargo starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let mut workspace = Workspace::new();
     for package in metadata["packages"].as_array().expect("a list") {
@@ -133,7 +155,9 @@ fn workspace() -> Workspace {
 }
 
 fn layer_of(manifest: &str) -> Layer {
-    let Some((_, below)) = manifest.rsplit_once("/alloy-bin/crates/") else { return Layer::Outside };
+    let Some((_, below)) = manifest.rsplit_once("/alloy-bin/crates/") else {
+        return Layer::Outside;
+    };
     match below.split('/').next() {
         Some("base") => Layer::Base,
         Some("runtime") => Layer::Runtime,

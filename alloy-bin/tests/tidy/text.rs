@@ -17,9 +17,21 @@ pub(super) struct File {
 impl File {
     pub(super) fn new(path: &str, text: &str) -> Self {
         let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-        let end = if is_test { 0 } else { text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()) };
-        let code = text[..end].lines().map(without_comment).collect::<Vec<_>>().join("\n");
-        File { path: path.to_owned(), text: text.to_owned(), code }
+        let end = if is_test {
+            0
+        } else {
+            text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len())
+        };
+        let code = text[..end]
+            .lines()
+            .map(without_comment)
+            .collect::<Vec<_>>()
+            .join("\n");
+        File {
+            path: path.to_owned(),
+            text: text.to_owned(),
+            code,
+        }
     }
 
     pub(super) fn finding(&self, line: usize, what: &str) -> String {
@@ -28,11 +40,14 @@ impl File {
 }
 
 pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate lies in the workspace")
 }
 
 fn read(path: &Path) -> File {
-    let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let text =
+        std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let relative = path.strip_prefix(root()).expect("found below the root");
     File::new(&relative.to_string_lossy().replace('\\', "/"), &text)
 }
@@ -43,7 +58,9 @@ pub(super) fn rust_files() -> Vec<File> {
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(
-                std::fs::read_dir(&path).expect("readable").map(|entry| entry.expect("readable").path()),
+                std::fs::read_dir(&path)
+                    .expect("readable")
+                    .map(|entry| entry.expect("readable").path()),
             );
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             files.push(read(&path));
@@ -55,9 +72,14 @@ pub(super) fn rust_files() -> Vec<File> {
 
 /// The pages of components, the folder's table left out.
 pub(super) fn pages() -> Vec<File> {
-    let Ok(folder) = std::fs::read_dir(root().join("docs/components")) else { return Vec::new() };
+    let Ok(folder) = std::fs::read_dir(root().join("docs/components")) else {
+        return Vec::new();
+    };
     let paths = folder.map(|entry| entry.expect("readable").path());
-    paths.filter(|path| !path.ends_with("README.md")).map(|path| read(&path)).collect()
+    paths
+        .filter(|path| !path.ends_with("README.md"))
+        .map(|path| read(&path))
+        .collect()
 }
 
 /// The line up to its comment. A `//` inside a string is none.
@@ -79,9 +101,9 @@ pub(super) fn without_comment(line: &str) -> &str {
 pub(super) fn lines_with<'a>(code: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     code.lines().enumerate().filter_map(move |(index, line)| {
-        let hit = line
-            .match_indices(name)
-            .any(|(at, _)| !line[..at].ends_with(is_word) && !line[at + name.len()..].starts_with(is_word));
+        let hit = line.match_indices(name).any(|(at, _)| {
+            !line[..at].ends_with(is_word) && !line[at + name.len()..].starts_with(is_word)
+        });
         hit.then_some(index + 1)
     })
 }

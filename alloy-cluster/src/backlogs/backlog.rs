@@ -29,7 +29,11 @@ impl Backlog {
         oldest.sort_unstable();
         oldest.dedup_by_key(|(key, _)| *key);
         oldest.truncate(KEYS_MAX);
-        Backlog { oldest, records, delivered }
+        Backlog {
+            oldest,
+            records,
+            delivered,
+        }
     }
 
     /// Returns true if the backlog has a record of the key that is older than `time`.

@@ -22,7 +22,13 @@ pub(super) struct CutOff {
 
 impl CutOff {
     /// Sets since when the node is cut off. `own` is its backlog, for which the others wait at most `wait`.
-    pub(super) fn set_since(&mut self, now: Instant, since: Option<Instant>, own: &Backlog, wait: Duration) {
+    pub(super) fn set_since(
+        &mut self,
+        now: Instant,
+        since: Option<Instant>,
+        own: &Backlog,
+        wait: Duration,
+    ) {
         if std::mem::replace(&mut self.since, since) == since {
             return;
         }
@@ -35,7 +41,9 @@ impl CutOff {
     /// Handles the node's next backlog. If the destination has taken a record, either the network is back, or the others
     /// are gone.
     pub(super) fn handle_own(&mut self, now: Instant, own: &Backlog) {
-        let Some((before, _)) = &self.hold else { return };
+        let Some((before, _)) = &self.hold else {
+            return;
+        };
         let is_delivered = |(key, time): (Key, u64)| !own.precedes(key, time.saturating_add(1));
         if own.delivered != before.delivered || before.keys().any(is_delivered) {
             self.end_soon(now);
@@ -45,7 +53,9 @@ impl CutOff {
     /// Returns true if the record has to wait. The oldest one of each key does not, so the node finds out when the
     /// destination is back.
     pub(super) fn holds(&self, key: Key, time: u64) -> bool {
-        self.hold.as_ref().is_some_and(|(before, _)| before.precedes(key, time))
+        self.hold
+            .as_ref()
+            .is_some_and(|(before, _)| before.precedes(key, time))
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {

@@ -89,8 +89,13 @@ struct Other {
 
 #[derive(Clone, Copy)]
 enum Presence {
-    Present { delivered_at: Instant },
-    Absent { awaited_until: Instant, kept_until: Instant },
+    Present {
+        delivered_at: Instant,
+    },
+    Absent {
+        awaited_until: Instant,
+        kept_until: Instant,
+    },
 }
 
 /// Another member that has a backlog.
@@ -118,7 +123,10 @@ impl Backlogs {
             wait: wait.min(WAIT_MAX),
             view: Arc::new(View::new(0, Vec::new())),
             own: None,
-            revision: Revision { incarnation: 0, sequence: 1 },
+            revision: Revision {
+                incarnation: 0,
+                sequence: 1,
+            },
             announced: 0,
             peers: Peers::new(now),
             others: BTreeMap::new(),
@@ -150,8 +158,11 @@ impl Backlogs {
         if may_lack_reports {
             self.peers.forget_attempts();
             self.report_by(now);
-            self.recovery =
-                Some(Recovery { since: now, sequence: self.revision.sequence, has_view_recovered: false });
+            self.recovery = Some(Recovery {
+                since: now,
+                sequence: self.revision.sequence,
+                has_view_recovered: false,
+            });
         }
         if let Some(me) = self.view.member(&self.me)
             && me.node.incarnation != self.revision.incarnation
@@ -165,7 +176,8 @@ impl Backlogs {
     /// Sets this node's current lease, which tells whether it is cut off. Call this at least once a second.
     pub fn set_lease(&mut self, now: Instant, lease: &Lease) {
         if let Some(own) = &self.own {
-            self.cut_off.set_since(now, lease.cut_off_since(now), own, self.wait);
+            self.cut_off
+                .set_since(now, lease.cut_off_since(now), own, self.wait);
         }
     }
 
@@ -215,7 +227,10 @@ impl Backlogs {
     pub fn may_send(&self, key: Key, time: u64) -> bool {
         self.is_ready()
             && !self.cut_off.holds(key, time)
-            && !self.others.values().any(|other| other.is_awaited && other.backlog.precedes(key, time))
+            && !self
+                .others
+                .values()
+                .any(|other| other.is_awaited && other.backlog.precedes(key, time))
     }
 
     /// Returns true if the member is in the view and has this destination, too.
@@ -225,22 +240,32 @@ impl Backlogs {
 
     /// Returns the other members that have a backlog. One that is gone is listed until an hour after the wait for it.
     pub fn statuses(&self) -> impl Iterator<Item = BacklogStatus> {
-        self.others.iter().filter(|(_, other)| !other.backlog.is_empty()).map(|(name, other)| BacklogStatus {
-            name: name.clone(),
-            records: other.backlog.records,
-            is_gone: self.view.member(name).is_none(),
-            is_awaited: other.is_awaited && !other.backlog.oldest.is_empty(),
-            is_overdue: !other.is_awaited,
-        })
+        self.others
+            .iter()
+            .filter(|(_, other)| !other.backlog.is_empty())
+            .map(|(name, other)| BacklogStatus {
+                name: name.clone(),
+                records: other.backlog.records,
+                is_gone: self.view.member(name).is_none(),
+                is_awaited: other.is_awaited && !other.backlog.oldest.is_empty(),
+                is_overdue: !other.is_awaited,
+            })
     }
 
     /// Processes a message that a peer returned from [`poll_message`](Backlogs::poll_message). Late, duplicate,
     /// reordered and damaged messages are safe. Messages from nodes that are not in the view are ignored.
     pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: &[u8]) {
-        let Some(node) = self.view.member(from).map(|member| member.node.clone()) else { return };
+        let Some(node) = self.view.member(from).map(|member| member.node.clone()) else {
+            return;
+        };
         match Message::decode(message) {
-            Ok(Message::Report { revision, own, absent }) if revision.incarnation == node.incarnation => {
-                self.outgoing.push_back((from.clone(), Message::Received(revision).encode()));
+            Ok(Message::Report {
+                revision,
+                own,
+                absent,
+            }) if revision.incarnation == node.incarnation => {
+                self.outgoing
+                    .push_back((from.clone(), Message::Received(revision).encode()));
                 self.peers.handle_report(now, &node, own.is_some());
                 if let Some(backlog) = own {
                     self.keep_own_report(now, from, revision, backlog);
@@ -249,8 +274,11 @@ impl Backlogs {
                     self.keep_absent(now, member);
                 }
             }
-            Ok(Message::Received(revision)) if revision.incarnation == self.revision.incarnation => {
-                self.peers.handle_received(from, revision.sequence, self.revision.sequence);
+            Ok(Message::Received(revision))
+                if revision.incarnation == self.revision.incarnation =>
+            {
+                self.peers
+                    .handle_received(from, revision.sequence, self.revision.sequence);
             }
             Ok(Message::NoDestination) => self.peers.handle_no_destination(from),
             // The sender repeats a report until it is received.
@@ -267,24 +295,50 @@ impl Backlogs {
         if due.is_empty() {
             return;
         }
-        let gone = self.others.iter().filter(|(_, other)| matches!(other.presence, Presence::Absent { .. }));
-        let absent = gone.map(|(name, other)| self.as_absent(now, name, other)).collect();
-        let report = Message::Report { revision: self.revision, own: self.own.clone(), absent }.encode();
+        let gone = self
+            .others
+            .iter()
+            .filter(|(_, other)| matches!(other.presence, Presence::Absent { .. }));
+        let absent = gone
+            .map(|(name, other)| self.as_absent(now, name, other))
+            .collect();
+        let report = Message::Report {
+            revision: self.revision,
+            own: self.own.clone(),
+            absent,
+        }
+        .encode();
         self.peers.handle_sent(now, report.len() * due.len());
-        self.outgoing.extend(due.into_iter().map(|name| (name, report.clone())));
+        self.outgoing
+            .extend(due.into_iter().map(|name| (name, report.clone())));
     }
 
     /// Returns the time at which [`handle_timeout`](Backlogs::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
-        let others = self.others.values().filter_map(|other| match other.presence {
-            _ if other.is_awaited && !other.backlog.is_empty() => self.awaited_until(other.presence),
-            Presence::Absent { kept_until, .. } => Some(kept_until),
-            Presence::Present { .. } => None,
-        });
+        let others = self
+            .others
+            .values()
+            .filter_map(|other| match other.presence {
+                _ if other.is_awaited && !other.backlog.is_empty() => {
+                    self.awaited_until(other.presence)
+                }
+                Presence::Absent { kept_until, .. } => Some(kept_until),
+                Presence::Present { .. } => None,
+            });
         let recovery = self.recovery.as_ref().map(|recovery| {
-            recovery.since + if recovery.has_view_recovered { START_PATIENCE } else { VIEW_RECOVERY }
+            recovery.since
+                + if recovery.has_view_recovered {
+                    START_PATIENCE
+                } else {
+                    VIEW_RECOVERY
+                }
         });
-        let own = [self.peers.deadline(), self.ready_at(), recovery, self.cut_off.deadline()];
+        let own = [
+            self.peers.deadline(),
+            self.ready_at(),
+            recovery,
+            self.cut_off.deadline(),
+        ];
         others.chain(own.into_iter().flatten()).min()
     }
 
@@ -301,8 +355,15 @@ impl Backlogs {
     /// Returns the backlogs of the other members. A caller that keeps them on its disk and passes them to
     /// [`restore`](Backlogs::restore) keeps the order over a restart of all members.
     pub fn save(&self, now: Instant) -> Bytes {
-        let behind = self.others.iter().filter(|(_, other)| !other.backlog.is_empty());
-        wire::encode_saved(behind.map(|(name, other)| self.as_absent(now, name, other)).collect())
+        let behind = self
+            .others
+            .iter()
+            .filter(|(_, other)| !other.backlog.is_empty());
+        wire::encode_saved(
+            behind
+                .map(|(name, other)| self.as_absent(now, name, other))
+                .collect(),
+        )
     }
 
     /// Takes the result of [`save`](Backlogs::save) from before a restart. The time in between does not count as
@@ -320,10 +381,18 @@ impl Backlogs {
     }
 
     /// Keeps the backlog that a member has reported itself.
-    fn keep_own_report(&mut self, now: Instant, from: &NodeName, revision: Revision, backlog: Backlog) {
+    fn keep_own_report(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        revision: Revision,
+        backlog: Backlog,
+    ) {
         let mut presence = Presence::Present { delivered_at: now };
         let before = self.others.get(from);
-        if let Some(before) = before.filter(|before| before.revision.incarnation == revision.incarnation) {
+        if let Some(before) =
+            before.filter(|before| before.revision.incarnation == revision.incarnation)
+        {
             if before.revision > revision {
                 return;
             }
@@ -334,12 +403,26 @@ impl Backlogs {
         if !(backlog.is_empty() && before.is_none_or(|before| before.backlog.is_empty())) {
             self.changes += 1;
         }
-        self.others.insert(from.clone(), Other { revision, backlog, presence, is_awaited: true });
+        self.others.insert(
+            from.clone(),
+            Other {
+                revision,
+                backlog,
+                presence,
+                is_awaited: true,
+            },
+        );
     }
 
     /// Keeps the backlog of a member that is gone for another node, or was saved before a restart.
     fn keep_absent(&mut self, now: Instant, member: Absent) {
-        let Absent { name, revision, awaited_for, kept_for, backlog } = member;
+        let Absent {
+            name,
+            revision,
+            awaited_for,
+            kept_for,
+            backlog,
+        } = member;
         let until = now + awaited_for.min(self.wait);
         match self.others.get_mut(&name) {
             _ if name == self.me => {}
@@ -351,12 +434,26 @@ impl Backlogs {
                 }
             }
             // The clock was set back between two starts of the member, or this node's view is about to change.
-            Some(Other { revision: known, presence: Presence::Present { .. }, .. })
-                if known.incarnation != revision.incarnation => {}
+            Some(Other {
+                revision: known,
+                presence: Presence::Present { .. },
+                ..
+            }) if known.incarnation != revision.incarnation => {}
             _ => {
                 let kept_until = now + kept_for.min(self.wait + LISTED_FOR);
-                let presence = Presence::Absent { awaited_until: until, kept_until };
-                self.others.insert(name, Other { revision, backlog, presence, is_awaited: true });
+                let presence = Presence::Absent {
+                    awaited_until: until,
+                    kept_until,
+                };
+                self.others.insert(
+                    name,
+                    Other {
+                        revision,
+                        backlog,
+                        presence,
+                        is_awaited: true,
+                    },
+                );
                 self.changes += 1;
             }
         }
@@ -365,15 +462,25 @@ impl Backlogs {
     fn as_absent(&self, now: Instant, name: &NodeName, other: &Other) -> Absent {
         let (awaited_for, kept_for) = match other.presence {
             Presence::Present { .. } => (self.wait, self.wait + LISTED_FOR),
-            Presence::Absent { awaited_until, kept_until } => {
-                (awaited_until.saturating_duration_since(now), kept_until.saturating_duration_since(now))
-            }
+            Presence::Absent {
+                awaited_until,
+                kept_until,
+            } => (
+                awaited_until.saturating_duration_since(now),
+                kept_until.saturating_duration_since(now),
+            ),
         };
         let backlog = match other.is_awaited {
             true => other.backlog.clone(),
             false => Backlog::new([], other.backlog.records, other.backlog.delivered),
         };
-        Absent { name: name.clone(), revision: other.revision, awaited_for, kept_for, backlog }
+        Absent {
+            name: name.clone(),
+            revision: other.revision,
+            awaited_for,
+            kept_for,
+            backlog,
+        }
     }
 
     /// Finds the members that have gone or returned, and those that are not awaited any longer.
@@ -382,17 +489,26 @@ impl Backlogs {
         let mut has_lost_a_backlog = false;
         for (name, other) in &mut others {
             let incarnation = self.view.member(name).map(|member| member.node.incarnation);
-            match (other.presence, incarnation == Some(other.revision.incarnation)) {
-                (Presence::Absent { .. }, true) => other.presence = Presence::Present { delivered_at: now },
+            match (
+                other.presence,
+                incarnation == Some(other.revision.incarnation),
+            ) {
+                (Presence::Absent { .. }, true) => {
+                    other.presence = Presence::Present { delivered_at: now }
+                }
                 (Presence::Present { .. }, false) => {
                     let awaited_until = now + self.wait;
-                    other.presence =
-                        Presence::Absent { awaited_until, kept_until: awaited_until + LISTED_FOR };
+                    other.presence = Presence::Absent {
+                        awaited_until,
+                        kept_until: awaited_until + LISTED_FOR,
+                    };
                     has_lost_a_backlog |= !other.backlog.is_empty();
                 }
                 _ => {}
             }
-            let is_awaited = self.awaited_until(other.presence).is_none_or(|until| now < until);
+            let is_awaited = self
+                .awaited_until(other.presence)
+                .is_none_or(|until| now < until);
             self.changes += u64::from(is_awaited != other.is_awaited && !other.backlog.is_empty());
             other.is_awaited = is_awaited;
         }
@@ -408,8 +524,10 @@ impl Backlogs {
         }
         if let Some(recovery) = &mut self.recovery {
             recovery.has_view_recovered = now >= recovery.since + VIEW_RECOVERY;
-            let is_informed = self.peers.have_answered() && self.peers.have_received(recovery.sequence);
-            if recovery.has_view_recovered && is_informed || now >= recovery.since + START_PATIENCE {
+            let is_informed =
+                self.peers.have_answered() && self.peers.have_received(recovery.sequence);
+            if recovery.has_view_recovered && is_informed || now >= recovery.since + START_PATIENCE
+            {
                 self.recovery = None;
             }
         }
@@ -419,7 +537,12 @@ impl Backlogs {
         let mut absent = Vec::new();
         for (name, other) in &self.others {
             if let Presence::Absent { kept_until, .. } = other.presence {
-                absent.push((kept_until > now, !other.backlog.is_empty(), kept_until, name.clone()));
+                absent.push((
+                    kept_until > now,
+                    !other.backlog.is_empty(),
+                    kept_until,
+                    name.clone(),
+                ));
             }
         }
         absent.sort_unstable();
@@ -436,15 +559,22 @@ impl Backlogs {
     fn awaited_until(&self, presence: Presence) -> Option<Instant> {
         match presence {
             // The member may itself be waiting for one that is gone, so its time is longer.
-            Presence::Present { delivered_at } => {
-                Some(delivered_at.max(self.delivering_since?) + STUCK_PATIENCE_MIN.max(2 * self.wait))
-            }
+            Presence::Present { delivered_at } => Some(
+                delivered_at.max(self.delivering_since?) + STUCK_PATIENCE_MIN.max(2 * self.wait),
+            ),
             Presence::Absent { awaited_until, .. } => Some(awaited_until),
         }
     }
 
     /// Returns the time at which a node that is starting goes on without further reports.
     fn ready_at(&self) -> Option<Instant> {
-        Some(self.starting_since? + if self.peers.is_empty() { JOIN_PATIENCE } else { START_PATIENCE })
+        Some(
+            self.starting_since?
+                + if self.peers.is_empty() {
+                    JOIN_PATIENCE
+                } else {
+                    START_PATIENCE
+                },
+        )
     }
 }

@@ -41,18 +41,24 @@ enum Answer {
 
 impl Peers {
     pub(super) fn new(now: Instant) -> Self {
-        Peers { by_name: BTreeMap::new(), next_report: now }
+        Peers {
+            by_name: BTreeMap::new(),
+            next_report: now,
+        }
     }
 
     /// Returns true if a member that has not told its backlog yet is missing in the view.
     pub(super) fn has_lost_unknown(&self, view: &View) -> bool {
-        self.by_name.iter().any(|(name, peer)| peer.answer == Answer::Nothing && view.member(name).is_none())
+        self.by_name
+            .iter()
+            .any(|(name, peer)| peer.answer == Answer::Nothing && view.member(name).is_none())
     }
 
     /// Follows the view. A new or restarted member gets a report at once.
     pub(super) fn follow(&mut self, now: Instant, view: &View, me: &NodeName) {
         self.by_name.retain(|name, peer| {
-            view.member(name).is_some_and(|now| now.node.incarnation == peer.incarnation)
+            view.member(name)
+                .is_some_and(|now| now.node.incarnation == peer.incarnation)
         });
         for node in view.members().iter().map(|member| &member.node) {
             if node.name != *me && view.understands(&node.name, SINCE_VERSION) {
@@ -64,7 +70,10 @@ impl Peers {
     /// Sends the report with this sequence number by `due` to the members that lack it.
     pub(super) fn schedule(&mut self, sequence: u64, due: Instant) {
         for peer in self.by_name.values_mut() {
-            if peer.received < sequence && peer.unanswered == 0 && peer.answer != Answer::NoDestination {
+            if peer.received < sequence
+                && peer.unanswered == 0
+                && peer.answer != Answer::NoDestination
+            {
                 peer.send_at = Some(peer.send_at.map_or(due, |at| at.min(due)));
             }
         }
@@ -92,12 +101,15 @@ impl Peers {
 
     /// Notes that reports of this total size were sent.
     pub(super) fn handle_sent(&mut self, now: Instant, bytes: usize) {
-        self.next_report = now + INTERVAL_MIN.max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
+        self.next_report =
+            now + INTERVAL_MIN.max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
     }
 
     /// Notes that a member has the report `received`, while `sequence` is the newest.
     pub(super) fn handle_received(&mut self, from: &NodeName, received: u64, sequence: u64) {
-        let Some(peer) = self.by_name.get_mut(from) else { return };
+        let Some(peer) = self.by_name.get_mut(from) else {
+            return;
+        };
         peer.received = peer.received.max(received);
         peer.unanswered = 0;
         peer.send_at = (peer.received < sequence).then_some(self.next_report);
@@ -120,23 +132,33 @@ impl Peers {
 
     pub(super) fn handle_no_destination(&mut self, from: &NodeName) {
         // A member keeps a destination until it restarts, so this answer may be late.
-        if let Some(peer) = self.by_name.get_mut(from).filter(|peer| peer.answer == Answer::Nothing) {
+        if let Some(peer) = self
+            .by_name
+            .get_mut(from)
+            .filter(|peer| peer.answer == Answer::Nothing)
+        {
             (peer.answer, peer.send_at, peer.unanswered) = (Answer::NoDestination, None, 0);
         }
     }
 
     /// Returns true if all members that need it have the report with this sequence number.
     pub(super) fn have_received(&self, sequence: u64) -> bool {
-        self.by_name.values().all(|peer| peer.received >= sequence || peer.answer == Answer::NoDestination)
+        self.by_name
+            .values()
+            .all(|peer| peer.received >= sequence || peer.answer == Answer::NoDestination)
     }
 
     /// Returns true if each member has told its backlog, or that it has no such destination.
     pub(super) fn have_answered(&self) -> bool {
-        self.by_name.values().all(|peer| peer.answer != Answer::Nothing)
+        self.by_name
+            .values()
+            .all(|peer| peer.answer != Answer::Nothing)
     }
 
     pub(super) fn has_destination(&self, name: &NodeName) -> bool {
-        self.by_name.get(name).is_some_and(|peer| peer.answer == Answer::Backlog)
+        self.by_name
+            .get(name)
+            .is_some_and(|peer| peer.answer == Answer::Backlog)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -35,7 +35,11 @@ pub(super) struct Revision {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
     /// The sender's backlog, and those of members that are gone.
-    Report { revision: Revision, own: Option<Backlog>, absent: Vec<Absent> },
+    Report {
+        revision: Revision,
+        own: Option<Backlog>,
+        absent: Vec<Absent>,
+    },
     /// The sender has this report of the receiver.
     Received(Revision),
     /// The sender has no such destination, and needs no reports.
@@ -57,7 +61,11 @@ impl Message {
         let mut out = BytesMut::new();
         out.put_u8(VERSION);
         match self {
-            Message::Report { revision, own, absent } => {
+            Message::Report {
+                revision,
+                own,
+                absent,
+            } => {
                 out.put_u8(0);
                 put_revision(&mut out, *revision);
                 out.put_u8(u8::from(own.is_some()));
@@ -87,12 +95,20 @@ impl Message {
         match take_u8(bytes)? {
             0 => {
                 let revision = take_revision(bytes)?;
-                let own = if take_u8(bytes)? == 0 { None } else { Some(take_backlog(bytes)?) };
+                let own = if take_u8(bytes)? == 0 {
+                    None
+                } else {
+                    Some(take_backlog(bytes)?)
+                };
                 let mut absent = Vec::new();
                 while bytes.has_remaining() {
                     absent.push(take_absent(bytes)?);
                 }
-                Ok(Message::Report { revision, own, absent })
+                Ok(Message::Report {
+                    revision,
+                    own,
+                    absent,
+                })
             }
             1 => Ok(Message::Received(take_revision(bytes)?)),
             2 => Ok(Message::NoDestination),
@@ -103,15 +119,26 @@ impl Message {
 
 /// Encodes the state that a node saves on its disk.
 pub(super) fn encode_saved(absent: Vec<Absent>) -> Bytes {
-    let report = Message::Report { revision: Revision::default(), own: None, absent }.encode();
-    [&report[..], &XxHash3_64::oneshot(&report).to_le_bytes()].concat().into()
+    let report = Message::Report {
+        revision: Revision::default(),
+        own: None,
+        absent,
+    }
+    .encode();
+    [&report[..], &XxHash3_64::oneshot(&report).to_le_bytes()]
+        .concat()
+        .into()
 }
 
 /// Decodes a saved state. A damaged one has no members.
 pub(super) fn decode_saved(saved: &[u8]) -> Vec<Absent> {
-    let Some((report, sum)) = saved.split_last_chunk() else { return Vec::new() };
+    let Some((report, sum)) = saved.split_last_chunk() else {
+        return Vec::new();
+    };
     match Message::decode(report) {
-        Ok(Message::Report { absent, .. }) if XxHash3_64::oneshot(report) == u64::from_le_bytes(*sum) => {
+        Ok(Message::Report { absent, .. })
+            if XxHash3_64::oneshot(report) == u64::from_le_bytes(*sum) =>
+        {
             absent
         }
         _ => Vec::new(),
@@ -124,7 +151,10 @@ fn put_revision(out: &mut BytesMut, revision: Revision) {
 }
 
 fn take_revision(bytes: &mut &[u8]) -> Result<Revision, CodecError> {
-    Ok(Revision { incarnation: take_u64(bytes)?, sequence: take_u64(bytes)? })
+    Ok(Revision {
+        incarnation: take_u64(bytes)?,
+        sequence: take_u64(bytes)?,
+    })
 }
 
 fn put_backlog(out: &mut BytesMut, backlog: &Backlog) {
@@ -172,7 +202,10 @@ mod tests {
     fn absent() -> Absent {
         Absent {
             name: "a".into(),
-            revision: Revision { incarnation: 3, sequence: 4 },
+            revision: Revision {
+                incarnation: 3,
+                sequence: 4,
+            },
             awaited_for: Duration::from_secs(5),
             kept_for: Duration::from_secs(6),
             backlog: Backlog::new([(9, 1), (7, 2)], 10, 11),
@@ -181,10 +214,20 @@ mod tests {
 
     #[test]
     fn messages_survive_the_wire_and_cuts_never_panic() {
-        let Absent { revision, backlog, .. } = absent();
+        let Absent {
+            revision, backlog, ..
+        } = absent();
         for message in [
-            Message::Report { revision, own: Some(backlog), absent: vec![absent(), absent()] },
-            Message::Report { revision, own: None, absent: Vec::new() },
+            Message::Report {
+                revision,
+                own: Some(backlog),
+                absent: vec![absent(), absent()],
+            },
+            Message::Report {
+                revision,
+                own: None,
+                absent: Vec::new(),
+            },
             Message::Received(revision),
             Message::NoDestination,
         ] {
@@ -203,7 +246,11 @@ mod tests {
         for index in 0..saved.len() {
             let mut damaged = saved.to_vec();
             damaged[index] ^= 1;
-            assert_eq!((decode_saved(&damaged), decode_saved(&saved[..index])), (vec![], vec![]), "{index}");
+            assert_eq!(
+                (decode_saved(&damaged), decode_saved(&saved[..index])),
+                (vec![], vec![]),
+                "{index}"
+            );
         }
     }
 }

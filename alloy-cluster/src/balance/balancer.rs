@@ -105,17 +105,34 @@ impl Balancer {
 
     /// Sets the current view of the cluster.
     pub fn set_view(&mut self, now: Instant, view: Arc<View>) {
-        let identity = |member: &Member| (member.node.name.hash(), member.node.incarnation, member.weight);
-        if !active(&view).map(identity).eq(active(&self.view).map(identity)) {
+        let identity = |member: &Member| {
+            (
+                member.node.name.hash(),
+                member.node.incarnation,
+                member.weight,
+            )
+        };
+        if !active(&view)
+            .map(identity)
+            .eq(active(&self.view).map(identity))
+        {
             if now >= self.settled_at() {
                 self.first_changed_at = now;
             }
             self.changed_at = now;
         }
         // Both lists are sorted by name.
-        let mut known = self.view.members().iter().zip(std::mem::take(&mut self.reports)).peekable();
+        let mut known = self
+            .view
+            .members()
+            .iter()
+            .zip(std::mem::take(&mut self.reports))
+            .peekable();
         for member in view.members() {
-            while known.next_if(|(old, _)| old.node.name < member.node.name).is_some() {}
+            while known
+                .next_if(|(old, _)| old.node.name < member.node.name)
+                .is_some()
+            {}
             let same = known.next_if(|(old, _)| old.node == member.node);
             self.reports.push(same.and_then(|(_, report)| report));
         }
@@ -140,7 +157,12 @@ impl Balancer {
             report.take_if(|(at, _)| *at < oldest);
         }
         self.note_own_load(now);
-        if self.reports.iter().flatten().any(|(_, report)| report.load > 0.0) {
+        if self
+            .reports
+            .iter()
+            .flatten()
+            .any(|(_, report)| report.load > 0.0)
+        {
             self.gossip(now);
             self.relieve(now, workload);
         }
@@ -156,9 +178,15 @@ impl Balancer {
         workload: &mut impl Workload,
     ) {
         let view = self.view.clone();
-        let Some(sender) = view.member(from).filter(|_| *from != self.me) else { return };
+        let Some(sender) = view.member(from).filter(|_| *from != self.me) else {
+            return;
+        };
         match Message::decode(message) {
-            Ok(Message::Loads { is_question, digest, reports }) => {
+            Ok(Message::Loads {
+                is_question,
+                digest,
+                reports,
+            }) => {
                 if digest == view.digest() {
                     self.merge(now, reports);
                 }
@@ -171,7 +199,15 @@ impl Balancer {
                 self.take(now, from, &keys, workload);
             }
             Ok(Message::Exchange { load, keys }) => {
-                self.exchange(now, Loaded { member: sender, load: load.into() }, &keys, workload);
+                self.exchange(
+                    now,
+                    Loaded {
+                        member: sender,
+                        load: load.into(),
+                    },
+                    &keys,
+                    workload,
+                );
             }
             Err(_damaged_or_newer) => {}
         }
@@ -193,7 +229,11 @@ impl Balancer {
         let loads = self.reported().map(|(loaded, _)| MemberLoad {
             name: loaded.member.node.name.clone(),
             per_second: loaded.load,
-            relative: if mean > 0.0 { loaded.level() / mean } else { 1.0 },
+            relative: if mean > 0.0 {
+                loaded.level() / mean
+            } else {
+                1.0
+            },
         });
         loads.collect()
     }
@@ -202,16 +242,30 @@ impl Balancer {
     fn relieve(&mut self, now: Instant, workload: &impl Workload) {
         // Most members are even in most rounds, and need no further look at the others.
         let mean = mean_level(self.reported().map(|(loaded, _)| loaded));
-        let me = self.view.member(&self.me).map(|member| Loaded { member, load: self.load.per_second });
+        let me = self.view.member(&self.me).map(|member| Loaded {
+            member,
+            load: self.load.per_second,
+        });
         let is_even = me.is_none_or(|me| me.level() <= LOWER_LIMIT * mean);
-        if is_even || !self.situation(now).is_some_and(|situation| situation.is_overloaded()) {
+        if is_even
+            || !self
+                .situation(now)
+                .is_some_and(|situation| situation.is_overloaded())
+        {
             (self.overloaded_since, self.exchanges) = (None, 0);
             return;
         }
         let since = *self.overloaded_since.get_or_insert(now);
-        let Some(situation) = self.situation(now) else { return };
-        let delay = if situation.me.level() > URGENT * situation.mean { Duration::ZERO } else { PRECEDENCE };
-        let is_brief = !self.is_fine_tuning(now) && now < since + OVERLOAD_INTERVALS * self.interval();
+        let Some(situation) = self.situation(now) else {
+            return;
+        };
+        let delay = if situation.me.level() > URGENT * situation.mean {
+            Duration::ZERO
+        } else {
+            PRECEDENCE
+        };
+        let is_brief =
+            !self.is_fine_tuning(now) && now < since + OVERLOAD_INTERVALS * self.interval();
         if now < self.settled_at() + delay || is_brief {
             return;
         }
@@ -219,7 +273,13 @@ impl Balancer {
         let name = |index: usize| situation.others[index].member.node.name.clone();
         let mut messages = Vec::new();
         for (index, offer) in situation.offers(&keys, self.chance()) {
-            messages.push((name(index), Message::Offer { ceiling: offer.ceiling as f32, keys: offer.keys }));
+            messages.push((
+                name(index),
+                Message::Offer {
+                    ceiling: offer.ceiling as f32,
+                    keys: offer.keys,
+                },
+            ));
         }
         if messages.is_empty()
             && let Some((index, keys)) = situation.exchange(&keys, self.exchanges)
@@ -228,13 +288,22 @@ impl Balancer {
             messages.push((name(index), Message::Exchange { load, keys }));
             self.exchanges += 1;
         }
-        self.outbox.extend(messages.into_iter().map(|(name, message)| (name, message.encode())));
+        self.outbox.extend(
+            messages
+                .into_iter()
+                .map(|(name, message)| (name, message.encode())),
+        );
     }
 
     /// Returns the offered keys that keep this member below the ceiling.
     fn fitting(&self, ceiling: f64, mut keys: Vec<KeyCost>) -> Vec<KeyCost> {
-        let Some(member) = self.view.member(&self.me).filter(|_| !self.is_paused) else { return Vec::new() };
-        let mut me = Loaded { member, load: self.load.per_second };
+        let Some(member) = self.view.member(&self.me).filter(|_| !self.is_paused) else {
+            return Vec::new();
+        };
+        let mut me = Loaded {
+            member,
+            load: self.load.per_second,
+        };
         keys.retain(|key| {
             let fits = me.level_with(key.per_second()) <= ceiling;
             me.load += if fits { key.per_second() } else { 0.0 };
@@ -267,27 +336,49 @@ impl Balancer {
     ) {
         // Keys that this member has offered since its last round may be gone.
         self.load = workload.measure(now);
-        let Some(situation) = self.situation(now) else { return };
-        let Some((key, keys)) = situation.answer_exchange(busier, theirs, &heaviest_first(workload)) else {
+        let Some(situation) = self.situation(now) else {
+            return;
+        };
+        let Some((key, keys)) =
+            situation.answer_exchange(busier, theirs, &heaviest_first(workload))
+        else {
             return;
         };
         let from = &busier.member.node.name;
         if self.take(now, from, &[key], workload) && !keys.is_empty() {
-            self.outbox.push_back((from.clone(), Message::Offer { ceiling: f32::MAX, keys }.encode()));
+            self.outbox.push_back((
+                from.clone(),
+                Message::Offer {
+                    ceiling: f32::MAX,
+                    keys,
+                }
+                .encode(),
+            ));
         }
     }
 
     /// Returns `None` if this member may not move keys.
     fn situation(&self, now: Instant) -> Option<Situation<'_>> {
-        let member = self.view.member(&self.me).filter(|me| me.phase == Phase::Active && !self.is_paused)?;
+        let member = self
+            .view
+            .member(&self.me)
+            .filter(|me| me.phase == Phase::Active && !self.is_paused)?;
         let all = || self.reported().map(|(loaded, _)| loaded);
         let mean = mean_level(all());
-        let others =
-            self.reported().filter(|(other, report)| report.takes_keys && other.member.node.name != self.me);
+        let others = self
+            .reported()
+            .filter(|(other, report)| report.takes_keys && other.member.node.name != self.me);
         let is_fine_tuning = self.is_fine_tuning(now);
         Some(Situation {
-            me: Loaded { member, load: self.load.per_second },
-            noise: if is_fine_tuning { 0.0 } else { STANDARD_ERRORS * self.load.uncertainty.sqrt() },
+            me: Loaded {
+                member,
+                load: self.load.per_second,
+            },
+            noise: if is_fine_tuning {
+                0.0
+            } else {
+                STANDARD_ERRORS * self.load.uncertainty.sqrt()
+            },
             trigger: if is_fine_tuning { LOWER_LIMIT } else { LIMIT },
             mean,
             zone_mean: mean_level(all().filter(|other| other.member.zone == member.zone)).max(mean),
@@ -316,26 +407,52 @@ impl Balancer {
     }
 
     fn reported(&self) -> impl Iterator<Item = (Loaded<'_>, Report)> {
-        self.view.members().iter().zip(&self.reports).filter_map(|(member, report)| {
-            let (_, report) = report.filter(|_| member.phase == Phase::Active)?;
-            Some((Loaded { member, load: report.load.into() }, report))
-        })
+        self.view
+            .members()
+            .iter()
+            .zip(&self.reports)
+            .filter_map(|(member, report)| {
+                let (_, report) = report.filter(|_| member.phase == Phase::Active)?;
+                Some((
+                    Loaded {
+                        member,
+                        load: report.load.into(),
+                    },
+                    report,
+                ))
+            })
     }
 
     fn note_own_load(&mut self, now: Instant) {
-        let Some(index) = self.view.index_of(&self.me) else { return };
-        let Load { per_second, weighted_intervals, .. } = self.load;
-        let interval_seconds = (weighted_intervals / per_second.max(f64::MIN_POSITIVE)).round() as u16;
-        let report = Report { load: per_second as f32, interval_seconds, takes_keys: !self.is_paused };
+        let Some(index) = self.view.index_of(&self.me) else {
+            return;
+        };
+        let Load {
+            per_second,
+            weighted_intervals,
+            ..
+        } = self.load;
+        let interval_seconds =
+            (weighted_intervals / per_second.max(f64::MIN_POSITIVE)).round() as u16;
+        let report = Report {
+            load: per_second as f32,
+            interval_seconds,
+            takes_keys: !self.is_paused,
+        };
         self.reports[index] = Some((self.tenths(now), report));
     }
 
     fn gossip(&mut self, now: Instant) {
         let members = self.view.members();
         let first = (self.chance() % members.len() as u64) as usize;
-        let mut names =
-            members.iter().cycle().skip(first).take(members.len()).map(|member| &member.node.name);
-        let name = names.find(|name| **name != self.me && self.view.understands(name, PLACEMENT_VERSION));
+        let mut names = members
+            .iter()
+            .cycle()
+            .skip(first)
+            .take(members.len())
+            .map(|member| &member.node.name);
+        let name =
+            names.find(|name| **name != self.me && self.view.understands(name, PLACEMENT_VERSION));
         if let Some(name) = name.cloned() {
             self.send_loads(now, &name, true);
         }
@@ -349,7 +466,11 @@ impl Balancer {
             None => (AGE_UNKNOWN, Report::default()),
         };
         let reports = self.reports.iter().map(aged).collect();
-        let message = Message::Loads { is_question, digest: self.view.digest(), reports };
+        let message = Message::Loads {
+            is_question,
+            digest: self.view.digest(),
+            reports,
+        };
         self.outbox.push_back((to.clone(), message.encode()));
     }
 
@@ -375,12 +496,15 @@ impl Balancer {
 }
 
 fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members().iter().filter(|member| member.phase == Phase::Active)
+    view.members()
+        .iter()
+        .filter(|member| member.phase == Phase::Active)
 }
 
 fn mean_level<'a>(members: impl Iterator<Item = Loaded<'a>>) -> f64 {
-    let (load, shares) =
-        members.fold((0.0, 0.0), |sum, member| (sum.0 + member.load, sum.1 + member.shares()));
+    let (load, shares) = members.fold((0.0, 0.0), |sum, member| {
+        (sum.0 + member.load, sum.1 + member.shares())
+    });
     load / f64::max(shares, f64::MIN_POSITIVE)
 }
 

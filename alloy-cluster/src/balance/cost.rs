@@ -55,7 +55,10 @@ impl Cost {
 
     /// Turns the reports of the elapsed time into a sample.
     pub(crate) fn sample(&mut self, elapsed: Duration) {
-        let (pending, reports) = (std::mem::take(&mut self.pending), std::mem::take(&mut self.reports));
+        let (pending, reports) = (
+            std::mem::take(&mut self.pending),
+            std::mem::take(&mut self.reports),
+        );
         if self.interval_seconds == 0.0 {
             self.observe(pending / elapsed.as_secs_f32());
         } else if reports > 0 {
@@ -64,9 +67,14 @@ impl Cost {
     }
 
     fn observe(&mut self, sample: f32) {
-        let difference = if self.samples == 0 { 0.0 } else { sample - self.last };
+        let difference = if self.samples == 0 {
+            0.0
+        } else {
+            sample - self.last
+        };
         let step = (STEP_SHARE * self.mean).max(STEP_DEVIATIONS * self.variance.sqrt());
-        let is_step = sample.min(self.last) > self.mean + step || sample.max(self.last) < self.mean - step;
+        let is_step =
+            sample.min(self.last) > self.mean + step || sample.max(self.last) < self.mean - step;
         if self.samples >= 2 {
             let product = (difference * self.last_difference).abs() / PRODUCT_VARIANCES;
             self.variance += (product - self.variance) / f32::from(self.samples - 1);
@@ -82,7 +90,11 @@ impl Cost {
 
 /// Returns a cost whose sums and squares stay finite. Negative numbers and NaN count as 0.
 pub(super) fn bounded(amount: f64) -> f32 {
-    if amount > 0.0 { amount.min(1e12) as f32 } else { 0.0 }
+    if amount > 0.0 {
+        amount.min(1e12) as f32
+    } else {
+        0.0
+    }
 }
 
 #[cfg(test)]
@@ -125,12 +137,18 @@ mod tests {
             assert_eq!(cost.per_second(), 10.0);
             (0..30).for_each(|_| cost.sample(4 * SECOND));
         }
-        assert!(reported.per_second() == 10.0 && counted.per_second() < 0.1, "{counted:?}");
+        assert!(
+            reported.per_second() == 10.0 && counted.per_second() < 0.1,
+            "{counted:?}"
+        );
     }
 
     #[test]
     fn impossible_costs_stay_finite() {
         let cost = after([f64::NAN, f64::INFINITY, -1.0, f64::MAX, 0.0, f64::MAX]);
-        assert!(cost.per_second().is_finite() && cost.uncertainty().is_finite(), "{cost:?}");
+        assert!(
+            cost.per_second().is_finite() && cost.uncertainty().is_finite(),
+            "{cost:?}"
+        );
     }
 }

@@ -77,13 +77,17 @@ impl Situation<'_> {
         let (mut me, mut others) = (self.me, self.others.clone());
         let receivers = self.receivers(seed);
         let (mut offers, mut count) = (BTreeMap::<usize, Offer>::new(), 0);
-        let lowest = receivers.iter().map(|index| others[*index].level()).fold(f64::INFINITY, f64::min);
+        let lowest = receivers
+            .iter()
+            .map(|index| others[*index].level())
+            .fold(f64::INFINITY, f64::min);
         let shares_max = others.iter().map(Loaded::shares).fold(0.0, f64::max);
         for key in keys.iter().filter(|key| self.exceeds(self.trigger, key)) {
             let (mean, cost) = (self.mean_for(key), key.per_second());
             let goal = GOAL * mean;
             // A key that makes up most of the excess may overload its receiver, which then offers lighter keys.
-            let is_needed = me.level() > LIMIT * mean && cost <= 1.5 * (me.load - mean * me.shares());
+            let is_needed =
+                me.level() > LIMIT * mean && cost <= 1.5 * (me.load - mean * me.shares());
             let relieved = me.level_with(-self.noise) - GAIN_MIN * mean;
             let ceiling = if is_needed { relieved.max(goal) } else { goal };
             if me.level() <= goal || lowest + cost / shares_max > ceiling {
@@ -93,17 +97,26 @@ impl Situation<'_> {
             let preference = |index: usize| {
                 let room = goal - others[index].level_with(cost);
                 let chance = (mix(seed ^ mix(key.key) ^ index as u64) % 1024) as f64 / 1024.0;
-                if room > 0.0 { room * (1.0 + chance) } else { room }
+                if room > 0.0 {
+                    room * (1.0 + chance)
+                } else {
+                    room
+                }
             };
             let fitting = receivers.iter().copied().filter(|index| {
                 others[*index].level_with(cost) <= ceiling && me.may_give(key, &others[*index])
             });
-            let best = fitting.map(|index| (index, preference(index))).max_by(|a, b| a.1.total_cmp(&b.1));
+            let best = fitting
+                .map(|index| (index, preference(index)))
+                .max_by(|a, b| a.1.total_cmp(&b.1));
             let Some((index, _)) = best else { continue };
             me.load -= cost;
             others[index].load += cost;
             let offer = offers.entry(index).or_default();
-            offer.ceiling = offer.ceiling.max(goal).max(others[index].level() + GAIN_MIN * mean / 2.0);
+            offer.ceiling = offer
+                .ceiling
+                .max(goal)
+                .max(others[index].level() + GAIN_MIN * mean / 2.0);
             offer.keys.push(key.clone());
             count += 1;
             if count == OFFERED_MAX {
@@ -119,16 +132,22 @@ impl Situation<'_> {
     /// Returns the index of a member to exchange keys with, and the keys that it may choose from. Successive rounds ask
     /// all members with a lower level in turn.
     pub(super) fn exchange(&self, keys: &[KeyCost], round: usize) -> Option<(usize, Vec<KeyCost>)> {
-        let keys: Vec<&KeyCost> =
-            keys.iter().filter(|key| self.exceeds(LIMIT, key)).take(EXCHANGED_MAX).collect();
+        let keys: Vec<&KeyCost> = keys
+            .iter()
+            .filter(|key| self.exceeds(LIMIT, key))
+            .take(EXCHANGED_MAX)
+            .collect();
         let is_partner = |other: &Loaded<'_>| {
             other.level() < self.me.level() && keys.iter().any(|key| self.me.may_give(key, other))
         };
-        let mut partners: Vec<usize> =
-            (0..self.others.len()).filter(|index| is_partner(&self.others[*index])).collect();
+        let mut partners: Vec<usize> = (0..self.others.len())
+            .filter(|index| is_partner(&self.others[*index]))
+            .collect();
         partners.sort_by(|a, b| self.others[*a].level().total_cmp(&self.others[*b].level()));
         let index = *partners.get(round % partners.len().max(1))?;
-        let keys = keys.into_iter().filter(|key| self.me.may_give(key, &self.others[index]));
+        let keys = keys
+            .into_iter()
+            .filter(|key| self.me.may_give(key, &self.others[index]));
         Some((index, keys.cloned().collect()))
     }
 
@@ -140,8 +159,12 @@ impl Situation<'_> {
         theirs: &[KeyCost],
         mine: &[KeyCost],
     ) -> Option<(KeyCost, Vec<KeyCost>)> {
-        let me = Loaded { load: self.me.load + self.noise, ..self.me };
-        let even = (busier.load * me.shares() - me.load * busier.shares()) / (me.shares() + busier.shares());
+        let me = Loaded {
+            load: self.me.load + self.noise,
+            ..self.me
+        };
+        let even = (busier.load * me.shares() - me.load * busier.shares())
+            / (me.shares() + busier.shares());
         let mut best = None;
         let mut best_score = (busier.level() - GAIN_MIN * self.mean, 0);
         for key in theirs.iter().take(EXCHANGED_MAX) {
@@ -149,13 +172,17 @@ impl Situation<'_> {
             for overshoot in [1.0, 2.0] {
                 let (mut net, mut returned) = (key.per_second(), Vec::new());
                 for own in mine.iter().filter(|own| me.may_give(own, &busier)) {
-                    let is_enough = me.level_with(net) <= GOAL * self.mean || returned.len() == OFFERED_MAX;
+                    let is_enough =
+                        me.level_with(net) <= GOAL * self.mean || returned.len() == OFFERED_MAX;
                     if !is_enough && own.per_second() <= overshoot * (net - even) {
                         net -= own.per_second();
                         returned.push(own);
                     }
                 }
-                let level = me.level_with(net).max(busier.level_with(-net)).max(GOAL * self.mean);
+                let level = me
+                    .level_with(net)
+                    .max(busier.level_with(-net))
+                    .max(GOAL * self.mean);
                 if (level, returned.len()) < best_score {
                     best_score = (level, returned.len());
                     best = Some((key, returned));
@@ -173,13 +200,21 @@ impl Situation<'_> {
         }
         all.retain(|index| self.others[*index].level() < self.me.level());
         all.sort_by_cached_key(|index| mix(seed ^ *index as u64));
-        let (near, far): (Vec<usize>, Vec<usize>) =
-            all.into_iter().partition(|index| self.others[*index].member.zone == self.me.member.zone);
-        [near, far].into_iter().flat_map(|some| some.into_iter().take(RECEIVERS_MAX)).collect()
+        let (near, far): (Vec<usize>, Vec<usize>) = all
+            .into_iter()
+            .partition(|index| self.others[*index].member.zone == self.me.member.zone);
+        [near, far]
+            .into_iter()
+            .flat_map(|some| some.into_iter().take(RECEIVERS_MAX))
+            .collect()
     }
 
     fn mean_for(&self, key: &KeyCost) -> f64 {
-        if key.stays_in_zone { self.zone_mean } else { self.mean }
+        if key.stays_in_zone {
+            self.zone_mean
+        } else {
+            self.mean
+        }
     }
 
     /// Returns true if this member is above a multiple of the level that the key can help to reach.

@@ -28,15 +28,9 @@ pub(super) enum Message {
         reports: Vec<(u16, Report)>,
     },
     /// The receiver may take these keys, as long as its load per share stays below the ceiling.
-    Offer {
-        ceiling: f32,
-        keys: Vec<KeyCost>,
-    },
+    Offer { ceiling: f32, keys: Vec<KeyCost> },
     /// The receiver may take one of these keys, and offer lighter ones in return.
-    Exchange {
-        load: f32,
-        keys: Vec<KeyCost>,
-    },
+    Exchange { load: f32, keys: Vec<KeyCost> },
 }
 
 /// The load of a member, as it has measured it.
@@ -51,7 +45,11 @@ impl Message {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = vec![MARK];
         match self {
-            Message::Loads { is_question, digest, reports } => {
+            Message::Loads {
+                is_question,
+                digest,
+                reports,
+            } => {
                 out.reserve(9 + reports.len() * REPORT_BYTES);
                 out.put_u8(u8::from(*is_question));
                 out.put_u64_le(*digest);
@@ -76,10 +74,20 @@ impl Message {
             kind @ (0 | 1) => {
                 let digest = take_u64(&mut bytes)?;
                 let reports = bytes.chunks_exact(REPORT_BYTES).map(read_report).collect();
-                Ok(Message::Loads { is_question: kind == 1, digest, reports })
+                Ok(Message::Loads {
+                    is_question: kind == 1,
+                    digest,
+                    reports,
+                })
             }
-            2 => Ok(Message::Offer { ceiling: take_number(&mut bytes)?, keys: take_keys(bytes)? }),
-            3 => Ok(Message::Exchange { load: take_number(&mut bytes)?, keys: take_keys(bytes)? }),
+            2 => Ok(Message::Offer {
+                ceiling: take_number(&mut bytes)?,
+                keys: take_keys(bytes)?,
+            }),
+            3 => Ok(Message::Exchange {
+                load: take_number(&mut bytes)?,
+                keys: take_keys(bytes)?,
+            }),
             _ => Err(CodecError::Unknown),
         }
     }
@@ -97,7 +105,10 @@ fn read_report(bytes: &[u8]) -> (u16, Report) {
 fn put_keys(out: &mut Vec<u8>, kind: u8, number: f32, keys: &[KeyCost]) {
     out.put_u8(kind);
     out.put_f32_le(number);
-    for KeyCost { group, key, cost, .. } in keys {
+    for KeyCost {
+        group, key, cost, ..
+    } in keys
+    {
         out.put_u64_le(*group);
         out.put_u64_le(*key);
         for number in [cost.mean, cost.variance, cost.last, cost.interval_seconds] {
@@ -119,7 +130,10 @@ fn take_keys(mut bytes: &[u8]) -> Result<Vec<KeyCost>, CodecError> {
             samples: take_u8(&mut bytes)?.min(u8::MAX - 1),
             ..Cost::default()
         };
-        keys.push(KeyCost { group, ..KeyCost::new(key, cost) });
+        keys.push(KeyCost {
+            group,
+            ..KeyCost::new(key, cost)
+        });
     }
     Ok(keys)
 }
@@ -134,15 +148,25 @@ mod tests {
 
     #[test]
     fn messages_survive_the_wire_and_cuts_never_panic() {
-        let keys = vec![KeyCost { group: 9, ..KeyCost::steady(7, 2.5) }];
-        let report = Report { load: 1.5, interval_seconds: 30, takes_keys: true };
+        let keys = vec![KeyCost {
+            group: 9,
+            ..KeyCost::steady(7, 2.5)
+        }];
+        let report = Report {
+            load: 1.5,
+            interval_seconds: 30,
+            takes_keys: true,
+        };
         for message in [
             Message::Loads {
                 is_question: true,
                 digest: 8,
                 reports: vec![(3, report), (AGE_UNKNOWN, report)],
             },
-            Message::Offer { ceiling: 4.0, keys: keys.clone() },
+            Message::Offer {
+                ceiling: 4.0,
+                keys: keys.clone(),
+            },
             Message::Exchange { load: 5.0, keys },
         ] {
             let bytes = message.encode();

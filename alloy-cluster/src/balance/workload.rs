@@ -32,13 +32,20 @@ pub struct Load {
 impl Load {
     /// Returns a load without noise.
     pub fn steady(per_second: f64) -> Self {
-        Load { per_second: f64::from(bounded(per_second)), ..Load::default() }
+        Load {
+            per_second: f64::from(bounded(per_second)),
+            ..Load::default()
+        }
     }
 
     pub(crate) fn of(cost: &Cost) -> Self {
         let per_second = cost.per_second();
         let weighted_intervals = per_second * f64::from(cost.interval_seconds);
-        Load { per_second, uncertainty: cost.uncertainty(), weighted_intervals }
+        Load {
+            per_second,
+            uncertainty: cost.uncertainty(),
+            weighted_intervals,
+        }
     }
 }
 
@@ -69,11 +76,25 @@ impl KeyCost {
     /// Returns a key whose cost has no noise, and that any member can take.
     pub fn steady(key: Key, per_second: f64) -> Self {
         let mean = bounded(per_second);
-        KeyCost::new(key, Cost { mean, last: mean, samples: 1, ..Cost::default() })
+        KeyCost::new(
+            key,
+            Cost {
+                mean,
+                last: mean,
+                samples: 1,
+                ..Cost::default()
+            },
+        )
     }
 
     pub(crate) fn new(key: Key, cost: Cost) -> Self {
-        KeyCost { group: 0, key, cost, stays_in_zone: false, excluded: Vec::new() }
+        KeyCost {
+            group: 0,
+            key,
+            cost,
+            stays_in_zone: false,
+            excluded: Vec::new(),
+        }
     }
 
     /// Returns the key.

@@ -65,9 +65,14 @@ impl Handover {
             Ability::Able => self.set_ability(now, Ability::Failing),
             Ability::Failing if now >= since + FAILING_MAX && self.is_another_able() => {
                 let failures = &mut self.failures;
-                let is_relapse = failures.recovered_at.is_some_and(|at| now < at + RELAPSE_WITHIN);
-                failures.recovery =
-                    if is_relapse { (failures.recovery * 2).min(RECOVERY_MAX) } else { RECOVERY_MIN };
+                let is_relapse = failures
+                    .recovered_at
+                    .is_some_and(|at| now < at + RELAPSE_WITHIN);
+                failures.recovery = if is_relapse {
+                    (failures.recovery * 2).min(RECOVERY_MAX)
+                } else {
+                    RECOVERY_MIN
+                };
                 self.set_ability(now, Ability::Unable);
             }
             Ability::Failing | Ability::Unable | Ability::Retired => {}

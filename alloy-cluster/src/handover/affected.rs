@@ -26,11 +26,17 @@ impl Handover {
     pub(super) fn affected(&self, before: &View) -> Vec<Key> {
         let phase_before = before.member(&self.me).map(|me| me.phase);
         let is_mine_changed = phase_before != self.view.member(&self.me).map(|me| me.phase);
-        if self.entries.len() < KEYS_MIN || is_mine_changed || !zones_are_uniform(before, &self.view) {
+        if self.entries.len() < KEYS_MIN
+            || is_mine_changed
+            || !zones_are_uniform(before, &self.view)
+        {
             return self.entries.keys().copied().collect();
         }
         let changes = Changes {
-            came: active(&self.view).filter(|member| !is_same(before, member)).cloned().collect(),
+            came: active(&self.view)
+                .filter(|member| !is_same(before, member))
+                .cloned()
+                .collect(),
             gone: active(before)
                 .filter(|member| !is_same(&self.view, member))
                 .map(|member| member.node.name.clone())
@@ -54,25 +60,37 @@ impl Handover {
         contests: &mut HashMap<(NodeName, NodeName), View>,
         rank: &mut Rank,
     ) -> bool {
-        let (Some(owner), Some(successor)) = (&entry.owner, &entry.successor) else { return true };
+        let (Some(owner), Some(successor)) = (&entry.owner, &entry.successor) else {
+            return true;
+        };
         if changes.gone.contains(owner) || changes.gone.contains(successor) {
             return true;
         }
         if changes.came.is_empty() {
             return false;
         }
-        let contest = contests.entry((owner.clone(), successor.clone())).or_insert_with(|| {
-            let two = [owner, successor].into_iter().filter_map(|name| self.view.member(name)).cloned();
-            View::new(0, changes.came.iter().cloned().chain(two).collect())
-        });
+        let contest = contests
+            .entry((owner.clone(), successor.clone()))
+            .or_insert_with(|| {
+                let two = [owner, successor]
+                    .into_iter()
+                    .filter_map(|name| self.view.member(name))
+                    .cloned();
+                View::new(0, changes.came.iter().cloned().chain(two).collect())
+            });
         self.sharder.rank(key, contest, 2, rank);
-        let name = |place: usize| rank.get(place).map(|index| &contest.members()[*index].node.name);
+        let name = |place: usize| {
+            rank.get(place)
+                .map(|index| &contest.members()[*index].node.name)
+        };
         name(0) != Some(owner) || name(1) != Some(successor)
     }
 }
 
 fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members().iter().filter(|member| member.phase == Phase::Active)
+    view.members()
+        .iter()
+        .filter(|member| member.phase == Phase::Active)
 }
 
 /// Returns true if the view ranks the member exactly as before.
@@ -85,7 +103,9 @@ fn is_same(view: &View, member: &Member) -> bool {
 /// Returns true if all zones are known or all are unknown. If only some are known, the third member
 /// in rank may become the second.
 fn zones_are_uniform(before: &View, after: &View) -> bool {
-    let mut zones = active(before).chain(active(after)).map(|member| member.zone.is_empty());
+    let mut zones = active(before)
+        .chain(active(after))
+        .map(|member| member.zone.is_empty());
     let first = zones.next();
     zones.all(|is_empty| Some(is_empty) == first)
 }
@@ -106,7 +126,11 @@ mod tests {
         };
         let member = |index: &usize| Member {
             phase: Phase::Active,
-            zone: if zones == 0 { "".into() } else { format!("zone-{}", index % zones).as_str().into() },
+            zone: if zones == 0 {
+                "".into()
+            } else {
+                format!("zone-{}", index % zones).as_str().into()
+            },
             ..Member::new(node(index))
         };
         Arc::new(View::new(epoch, names.iter().map(member).collect()))
@@ -115,20 +139,26 @@ mod tests {
     #[test]
     fn after_any_change_every_key_has_the_ranks_of_a_full_look() {
         for zones in [0, 1, 2, 3] {
-            let mut handover =
-                Handover::new("node-0".into(), HandoverOptions::default(), Arc::new(Rendezvous));
+            let mut handover = Handover::new(
+                "node-0".into(),
+                HandoverOptions::default(),
+                Arc::new(Rendezvous),
+            );
             let now = Instant::now();
             handover.set_keys(now, 0..2000);
             for step in 0..40_usize {
-                let here: Vec<usize> =
-                    (0..12).filter(|index| *index == 0 || (index * 5 + step * 7) % 11 > 3).collect();
+                let here: Vec<usize> = (0..12)
+                    .filter(|index| *index == 0 || (index * 5 + step * 7) % 11 > 3)
+                    .collect();
                 let view = view(step as u64, &here, zones);
                 handover.set_view(now, view.clone());
                 let mut rank = Rank::new();
                 for status in handover.statuses() {
                     Rendezvous.rank(status.key, &view, 2, &mut rank);
-                    let name =
-                        |place: usize| rank.get(place).map(|index| view.members()[*index].node.name.clone());
+                    let name = |place: usize| {
+                        rank.get(place)
+                            .map(|index| view.members()[*index].node.name.clone())
+                    };
                     assert_eq!(
                         (status.owner, status.successor),
                         (name(0), name(1)),

@@ -55,8 +55,15 @@ impl Handover {
     pub(super) fn send_attachments(&mut self, now: Instant) {
         let is_in_flight =
             |key: Key, at: Instant| self.unconfirmed.contains(key) && now < at + IN_FLIGHT_PATIENCE;
-        self.attachments.in_flight.retain(|(key, _, at)| is_in_flight(*key, *at));
-        while self.attachments.in_flight.iter().map(|(_, bytes, _)| bytes).sum::<usize>()
+        self.attachments
+            .in_flight
+            .retain(|(key, _, at)| is_in_flight(*key, *at));
+        while self
+            .attachments
+            .in_flight
+            .iter()
+            .map(|(_, bytes, _)| bytes)
+            .sum::<usize>()
             < IN_FLIGHT_BYTES_MAX
             && let Some((key, state, bytes)) = self.attachments.waiting.pop_front()
         {
@@ -64,7 +71,8 @@ impl Handover {
             self.stopped(now, key, Some(state));
             if let Some(to) = receiver {
                 self.attachments.in_flight.push((key, bytes.len(), now));
-                self.outbox.attachment(&to, Message::Attachment { key, bytes });
+                self.outbox
+                    .attachment(&to, Message::Attachment { key, bytes });
             }
         }
         if !self.attachments.waiting.is_empty() {
@@ -80,9 +88,15 @@ impl Handover {
 
     fn attachment_receiver(&self, key: Key) -> Option<NodeName> {
         let entry = self.entries.get(&key)?;
-        let Role::Stopping { claimants } = &entry.role else { return None };
-        let owner =
-            entry.owner.as_ref().filter(|owner| claimants.contains(owner) && entry.incoming.is_none())?;
-        self.view.understands(owner, PLACEMENT_VERSION).then(|| owner.clone())
+        let Role::Stopping { claimants } = &entry.role else {
+            return None;
+        };
+        let owner = entry
+            .owner
+            .as_ref()
+            .filter(|owner| claimants.contains(owner) && entry.incoming.is_none())?;
+        self.view
+            .understands(owner, PLACEMENT_VERSION)
+            .then(|| owner.clone())
     }
 }

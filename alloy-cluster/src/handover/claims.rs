@@ -62,7 +62,11 @@ impl Handover {
         match &entry.role {
             Role::Acting => {
                 // A key of another member continues until that member claims it, which it does not for a deleted key.
-                let must_stop = if is_mine { entry.is_in_doubt } else { is_deleted };
+                let must_stop = if is_mine {
+                    entry.is_in_doubt
+                } else {
+                    is_deleted
+                };
                 if !entry.wanted || phase == Phase::Joining || is_last || must_stop {
                     self.stop(now, key, None);
                 } else if is_mine {
@@ -82,7 +86,9 @@ impl Handover {
                 self.set_role(now, key, Role::Idle);
                 self.answer_early_claim(key);
             }
-            Role::Idle if is_mine && !is_on_hold => self.begin(now, key, owner_before, successor_before),
+            Role::Idle if is_mine && !is_on_hold => {
+                self.begin(now, key, owner_before, successor_before)
+            }
             Role::Idle => {
                 self.answer_early_claim(key);
                 if owner != owner_before {
@@ -122,14 +128,25 @@ impl Handover {
     }
 
     /// Starts to own a key by asking the members that may act on it or have its state.
-    fn begin(&mut self, now: Instant, key: Key, owner: Option<NodeName>, successor: Option<NodeName>) {
-        if owner.as_ref().is_some_and(|owner| self.view.member(owner).is_none()) {
+    fn begin(
+        &mut self,
+        now: Instant,
+        key: Key,
+        owner: Option<NodeName>,
+        successor: Option<NodeName>,
+    ) {
+        if owner
+            .as_ref()
+            .is_some_and(|owner| self.view.member(owner).is_none())
+        {
             self.entry(now, key).may_lack_state = true;
         }
         let trusts_copy = self.trusts_copies(now) && !self.has_living_writer(key);
         let lives = |name: &NodeName| self.view.member(name).is_some();
         let (waiting, asked) = match (owner, successor) {
-            (Some(owner), _) if owner != self.me && lives(&owner) => (vec![owner], Asked::OwnerBefore),
+            (Some(owner), _) if owner != self.me && lives(&owner) => {
+                (vec![owner], Asked::OwnerBefore)
+            }
             (Some(owner), Some(successor)) if owner != self.me && trusts_copy => {
                 if successor == self.me && self.has_copy(key) {
                     return self.start(now, key, Knowledge::Uncertain);
@@ -146,13 +163,17 @@ impl Handover {
 
     /// Returns false if the owner that is gone has sent no copy. It may have been the owner only in this node's view.
     fn has_copy(&self, key: Key) -> bool {
-        self.entries.get(&key).is_some_and(|entry| entry.copy.is_some())
+        self.entries
+            .get(&key)
+            .is_some_and(|entry| entry.copy.is_some())
     }
 
     /// Returns true if the key's state is from another member that is alive. That member may still act on the key,
     /// because the owner may have died before it claimed it.
     fn has_living_writer(&self, key: Key) -> bool {
-        let Some(held) = self.entries.get(&key).and_then(|entry| entry.copy.as_ref()) else { return false };
+        let Some(held) = self.entries.get(&key).and_then(|entry| entry.copy.as_ref()) else {
+            return false;
+        };
         held.copy.writer != self.me && self.view.member(&held.copy.writer).is_some()
     }
 
@@ -186,12 +207,17 @@ impl Handover {
     fn follow_view(&mut self, now: Instant, key: Key) {
         let view = self.view.clone();
         let others = self.others();
-        let Some(claim) = self.claim_of(key) else { return };
+        let Some(claim) = self.claim_of(key) else {
+            return;
+        };
         let before = claim.waiting.len();
         claim.waiting.retain(|name| view.member(name).is_some());
         let nobody_left = claim.waiting.is_empty() && before > 0;
         if claim.asked == Asked::Everybody {
-            let came: Vec<NodeName> = others.into_iter().filter(|name| !claim.told.contains(name)).collect();
+            let came: Vec<NodeName> = others
+                .into_iter()
+                .filter(|name| !claim.told.contains(name))
+                .collect();
             claim.waiting.extend(came.iter().cloned());
             claim.told.extend(came.iter().cloned());
             for name in &came {
@@ -210,8 +236,11 @@ impl Handover {
     /// Continues a claim for which no answers are missing.
     fn conclude(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
         let may_run_elsewhere = self.has_living_writer(key) || !self.has_copy(key);
-        let Some(claim) = self.claim_of(key) else { return };
-        if claim.asked == Asked::OwnerBefore || claim.asked == Asked::Successor && may_run_elsewhere {
+        let Some(claim) = self.claim_of(key) else {
+            return;
+        };
+        if claim.asked == Asked::OwnerBefore || claim.asked == Asked::Successor && may_run_elsewhere
+        {
             let others = self.others();
             self.claim(now, key, others, Asked::Everybody);
         } else {
@@ -224,8 +253,11 @@ impl Handover {
         let view = self.view.clone();
         let entry = self.entry(now, key);
         let held = entry.copy.take();
-        let knowledge =
-            if std::mem::take(&mut entry.may_lack_state) { Knowledge::Uncertain } else { knowledge };
+        let knowledge = if std::mem::take(&mut entry.may_lack_state) {
+            Knowledge::Uncertain
+        } else {
+            knowledge
+        };
         let term = match (&held, knowledge) {
             (Some(held), _) => held.copy.version.term + 1,
             (None, Knowledge::Certain) => 1,
@@ -238,16 +270,28 @@ impl Handover {
                     _ if copy.state.is_none() => Origin::Fresh,
                     Source::Own => Origin::Restored,
                     Source::Saved if copy.writer == me => Origin::Restored,
-                    Source::Saved => Origin::Replica { of: copy.writer, last_heard: None },
+                    Source::Saved => Origin::Replica {
+                        of: copy.writer,
+                        last_heard: None,
+                    },
                     Source::Writer => Origin::Handed { from: copy.writer },
-                    Source::Replica { heard } => Origin::Replica { of: copy.writer, last_heard: heard },
+                    Source::Replica { heard } => Origin::Replica {
+                        of: copy.writer,
+                        last_heard: heard,
+                    },
                 };
                 (copy.state, origin)
             }
         };
         let version = Version { term, sequence: 0 };
-        entry.copy =
-            Some(Held { copy: Copy { version, writer: me, state: state.clone() }, source: Source::Own });
+        entry.copy = Some(Held {
+            copy: Copy {
+                version,
+                writer: me,
+                state: state.clone(),
+            },
+            source: Source::Own,
+        });
         let counter = match origin {
             Origin::Fresh => &mut self.stats.started_fresh,
             Origin::Handed { .. } => &mut self.stats.started_handed,
@@ -255,7 +299,10 @@ impl Handover {
             Origin::Restored => &mut self.stats.started_restored,
         };
         *counter += 1;
-        debug_assert!(view.member(&self.me).is_some(), "only an active member starts");
+        debug_assert!(
+            view.member(&self.me).is_some(),
+            "only an active member starts"
+        );
         let state = match (state, self.attachments.received.remove(&key), &origin) {
             (Some(state), Some((sender, rest)), Origin::Handed { from }) if sender == *from => {
                 Some([state, rest].concat().into())
@@ -272,21 +319,35 @@ impl Handover {
     /// Stops a key on which this node acts. It starts again with its last state if this node still owns it.
     #[cfg(feature = "tokio")]
     pub(crate) fn restart_key(&mut self, now: Instant, key: Key) {
-        if self.entries.get(&key).is_some_and(|entry| matches!(entry.role, Role::Acting)) {
+        if self
+            .entries
+            .get(&key)
+            .is_some_and(|entry| matches!(entry.role, Role::Acting))
+        {
             self.stop(now, key, None);
         }
     }
 
     fn stop(&mut self, now: Instant, key: Key, claimant: Option<NodeName>) {
-        self.set_role(now, key, Role::Stopping { claimants: claimant.into_iter().collect() });
+        self.set_role(
+            now,
+            key,
+            Role::Stopping {
+                claimants: claimant.into_iter().collect(),
+            },
+        );
         self.events.push_back(Event::Stop { key });
     }
 
     pub(super) fn stopped(&mut self, now: Instant, key: Key, state: Option<bytes::Bytes>) {
         let me = self.me.clone();
         let is_active = self.phase() == Phase::Active;
-        let Some(entry) = self.entries.get_mut(&key) else { return };
-        let Role::Stopping { claimants } = &mut entry.role else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        let Role::Stopping { claimants } = &mut entry.role else {
+            return;
+        };
         let claimants = std::mem::take(claimants);
         if let Some(state) = state {
             entry.write(me.clone(), state);
@@ -320,7 +381,9 @@ impl Handover {
     /// Answers a claim that arrived before the claimant was the owner in this node's view. This node does not act
     /// on the key.
     fn answer_early_claim(&mut self, key: Key) {
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         if let Some(claimant) = entry.wanted_by.take() {
             self.answer_idle(&claimant, key);
         }
@@ -329,7 +392,8 @@ impl Handover {
     fn answer_idle(&mut self, claimant: &NodeName, key: Key) {
         let held = self.entries.get(&key).and_then(|entry| entry.copy.as_ref());
         let copy = held.map(|held| held.copy.clone());
-        self.outbox.answer(claimant, key, self.idle_answer(claimant, key), copy);
+        self.outbox
+            .answer(claimant, key, self.idle_answer(claimant, key), copy);
     }
 
     pub(super) fn handle_claim(&mut self, now: Instant, from: &NodeName, key: Key) {
@@ -339,7 +403,9 @@ impl Handover {
         self.tell_pin(from, key);
         self.note_known(now, from, key);
         self.loan_claimed(now, from, key);
-        let Some(entry) = self.entries.get_mut(&key) else { return self.answer_idle(from, key) };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return self.answer_idle(from, key);
+        };
         let is_theirs = !entry.wanted || entry.owner.as_ref() == Some(from);
         match &mut entry.role {
             Role::Idle => return self.answer_idle(from, key),
@@ -363,7 +429,9 @@ impl Handover {
         let is_on_hold = self.is_on_hold();
         let is_active = self.phase() == Phase::Active;
         let me = self.me.clone();
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         if !(entry.wanted && is_active && entry.owner.as_ref() == Some(&me)) {
             return;
         }
@@ -387,7 +455,9 @@ impl Handover {
         if matches!(kind, AnswerKind::Stopped | AnswerKind::Saved) {
             self.confirm(from, key);
         }
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         if let Some(mut copy) = copy {
             let ends_claim = kind == AnswerKind::Stopped && matches!(entry.role, Role::Claiming(_));
             if ends_claim
@@ -398,7 +468,8 @@ impl Handover {
                 // The next term has to be higher than that of every known copy.
                 copy.version = copy.version.max(known.copy.version);
             }
-            let is_writers = copy.writer == *from && matches!(kind, AnswerKind::Idle | AnswerKind::Stopped);
+            let is_writers =
+                copy.writer == *from && matches!(kind, AnswerKind::Idle | AnswerKind::Stopped);
             let source = match kind {
                 AnswerKind::Saved => Source::Saved,
                 _ if is_writers => Source::Writer,
@@ -421,7 +492,10 @@ impl Handover {
                     Role::Acting | Role::Stopping { .. } if self.prefers_handed_states => {
                         // This node's state stays, and only has to outrank the other one.
                         if let Some(own) = &mut entry.copy {
-                            own.copy.version = Version { term: held.copy.version.term + 1, sequence: 0 };
+                            own.copy.version = Version {
+                                term: held.copy.version.term + 1,
+                                sequence: 0,
+                            };
                         }
                         self.stats.conflicts += 1;
                         self.replicas.forget_key(key);
@@ -433,7 +507,10 @@ impl Handover {
                         return self.stop(now, key, None);
                     }
                     Role::Stopping { .. } => {
-                        if entry.incoming.as_ref().is_none_or(|known| held.copy.version > known.copy.version)
+                        if entry
+                            .incoming
+                            .as_ref()
+                            .is_none_or(|known| held.copy.version > known.copy.version)
                         {
                             entry.incoming = Some(Box::new(held));
                         }
@@ -441,7 +518,9 @@ impl Handover {
                 }
             }
         }
-        let Some(claim) = self.claim_of(key) else { return };
+        let Some(claim) = self.claim_of(key) else {
+            return;
+        };
         match kind {
             AnswerKind::Stopped => self.start(now, key, Knowledge::Certain),
             AnswerKind::Wait => {
@@ -464,15 +543,24 @@ impl Handover {
         let resend_interval = self.options.resend_interval;
         let (mut expired, mut repeated) = (Vec::new(), Vec::new());
         for key in &self.claiming {
-            let entry = self.entries.get_mut(key).expect("a claimed key has its entry");
-            let Role::Claiming(claim) = &mut entry.role else { continue };
+            let entry = self
+                .entries
+                .get_mut(key)
+                .expect("a claimed key has its entry");
+            let Role::Claiming(claim) = &mut entry.role else {
+                continue;
+            };
             if claim.deadline <= now {
                 expired.push(*key);
             } else if claim.resend_at <= now {
                 claim.resend_at = now + resend_interval;
                 for name in &claim.waiting {
                     self.outbox.claim(name, *key);
-                    repeated.extend(self.pins.of_key(*key, &self.view).map(|_| (name.clone(), *key)));
+                    repeated.extend(
+                        self.pins
+                            .of_key(*key, &self.view)
+                            .map(|_| (name.clone(), *key)),
+                    );
                 }
             }
         }
@@ -498,7 +586,10 @@ impl Handover {
     /// Changes the role of a key. All changes go through this function, which also updates the counters and
     /// indexes.
     pub(super) fn set_role(&mut self, now: Instant, key: Key, role: Role) {
-        let entry = self.entries.get_mut(&key).expect("only a known key changes its role");
+        let entry = self
+            .entries
+            .get_mut(&key)
+            .expect("only a known key changes its role");
         let is_claiming = matches!(role, Role::Claiming(_));
         let is_acting = matches!(role, Role::Acting);
         let is_stopping = matches!(role, Role::Stopping { .. });

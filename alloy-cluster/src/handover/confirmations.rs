@@ -51,13 +51,26 @@ impl Unconfirmed {
 
 impl Handover {
     /// Sends the state with which this node has stopped a key, or a saved state, to the key's new owner.
-    pub(super) fn hand_to(&mut self, now: Instant, claimant: &NodeName, key: Key, kind: AnswerKind) {
+    pub(super) fn hand_to(
+        &mut self,
+        now: Instant,
+        claimant: &NodeName,
+        key: Key,
+        kind: AnswerKind,
+    ) {
         let copy = self.entries.get(&key).and_then(|entry| entry.copy.as_ref());
         let copy = copy.map(|held| held.copy.clone());
         self.outbox.answer(claimant, key, kind, copy);
         if self.view.understands(claimant, SINCE_VERSION) {
             let resend_at = now + self.options.resend_interval;
-            self.unconfirmed.by_key.insert(key, HandedTo { name: claimant.clone(), kind, resend_at });
+            self.unconfirmed.by_key.insert(
+                key,
+                HandedTo {
+                    name: claimant.clone(),
+                    kind,
+                    resend_at,
+                },
+            );
             self.tick_at.get_or_insert(now + TICK);
         }
     }
@@ -71,7 +84,12 @@ impl Handover {
 
     pub(super) fn handle_taken(&mut self, from: &NodeName, keys: Vec<Key>) {
         for key in keys {
-            if self.unconfirmed.by_key.get(&key).is_some_and(|to| to.name == *from) {
+            if self
+                .unconfirmed
+                .by_key
+                .get(&key)
+                .is_some_and(|to| to.name == *from)
+            {
                 self.unconfirmed.remove(key);
             }
         }
@@ -79,11 +97,21 @@ impl Handover {
 
     /// Sends the states again whose new owners do not confirm them.
     pub(super) fn hand_over_again(&mut self, now: Instant) {
-        let due = self.unconfirmed.by_key.iter().filter(|(_, to)| to.resend_at <= now);
-        let due: Vec<_> = due.map(|(key, to)| (*key, to.name.clone(), to.kind)).collect();
+        let due = self
+            .unconfirmed
+            .by_key
+            .iter()
+            .filter(|(_, to)| to.resend_at <= now);
+        let due: Vec<_> = due
+            .map(|(key, to)| (*key, to.name.clone(), to.kind))
+            .collect();
         for (key, claimant, kind) in due {
             // A newer state may have replaced a saved one.
-            let kind = if kind == AnswerKind::Saved { self.idle_answer(&claimant, key) } else { kind };
+            let kind = if kind == AnswerKind::Saved {
+                self.idle_answer(&claimant, key)
+            } else {
+                kind
+            };
             match kind {
                 AnswerKind::Idle => self.unconfirmed.remove(key),
                 _ => self.hand_to(now, &claimant, key, kind),

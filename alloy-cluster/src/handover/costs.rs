@@ -39,7 +39,10 @@ impl Handover {
 
     /// Returns the keys of this node that have a cost, with that cost per second.
     pub fn costs(&self) -> impl Iterator<Item = (Key, f64)> {
-        self.costs.by_key.iter().map(|(key, cost)| (*key, cost.per_second()))
+        self.costs
+            .by_key
+            .iter()
+            .map(|(key, cost)| (*key, cost.per_second()))
     }
 
     fn cost_of_acting(&mut self, key: Key) -> Option<&mut Cost> {
@@ -48,15 +51,23 @@ impl Handover {
     }
 
     fn is_in_own_zone(&self, key: Key) -> bool {
-        self.zone_of(key).is_some_and(|zone| self.view.member(&self.me).is_some_and(|me| *me.zone == *zone))
+        self.zone_of(key).is_some_and(|zone| {
+            self.view
+                .member(&self.me)
+                .is_some_and(|me| *me.zone == *zone)
+        })
     }
 
     fn may_take(&self, from: &NodeName, key: Key) -> bool {
         let is_theirs = |entry: &Entry| entry.wanted && entry.owner.as_ref() == Some(from);
         let is_idle = |entry: &Entry| matches!(entry.role, Role::Idle) && entry.loan == Loan::None;
-        let is_in_their_zone =
-            self.view.member(from).is_some_and(|from| self.zone_of(key) == Some(&*from.zone));
-        self.entries.get(&key).is_some_and(|entry| is_theirs(entry) && is_idle(entry))
+        let is_in_their_zone = self
+            .view
+            .member(from)
+            .is_some_and(|from| self.zone_of(key) == Some(&*from.zone));
+        self.entries
+            .get(&key)
+            .is_some_and(|entry| is_theirs(entry) && is_idle(entry))
             && (!is_in_their_zone || self.is_in_own_zone(key))
     }
 }
@@ -64,11 +75,16 @@ impl Handover {
 impl Workload for Handover {
     fn measure(&mut self, now: Instant) -> Load {
         let is_mine = |entry: &Entry| entry.wanted && entry.owner.as_ref() == Some(&self.me);
-        self.costs.by_key.retain(|key, _| self.entries.get(key).is_some_and(|entry| is_mine(entry)));
+        self.costs
+            .by_key
+            .retain(|key, _| self.entries.get(key).is_some_and(|entry| is_mine(entry)));
         let elapsed = now.saturating_duration_since(*self.costs.sampled_at.get_or_insert(now));
         if elapsed >= SAMPLE_INTERVAL {
             self.costs.sampled_at = Some(now);
-            self.costs.by_key.values_mut().for_each(|cost| cost.sample(elapsed));
+            self.costs
+                .by_key
+                .values_mut()
+                .for_each(|cost| cost.sample(elapsed));
         }
         self.costs.by_key.values().map(Load::of).sum()
     }
@@ -78,14 +94,29 @@ impl Workload for Handover {
         if !self.may_pin(&self.me) || self.is_on_hold() {
             return keys;
         }
-        let doubtful = if self.has_obstacles() { self.others() } else { Vec::new() };
-        for (key, cost) in self.costs.by_key.iter().filter(|(_, cost)| cost.per_second() > 0.0) {
-            let Some(entry) = self.entries.get(key) else { continue };
+        let doubtful = if self.has_obstacles() {
+            self.others()
+        } else {
+            Vec::new()
+        };
+        for (key, cost) in self
+            .costs
+            .by_key
+            .iter()
+            .filter(|(_, cost)| cost.per_second() > 0.0)
+        {
+            let Some(entry) = self.entries.get(key) else {
+                continue;
+            };
             let is_settled = matches!(entry.role, Role::Acting) && entry.misplaced_since.is_none();
             if is_settled && entry.loan == Loan::None {
                 keys.push(KeyCost {
                     stays_in_zone: self.is_in_own_zone(*key),
-                    excluded: doubtful.iter().filter(|name| !self.is_eligible(name, *key)).cloned().collect(),
+                    excluded: doubtful
+                        .iter()
+                        .filter(|name| !self.is_eligible(name, *key))
+                        .cloned()
+                        .collect(),
                     ..KeyCost::new(*key, *cost)
                 });
             }
@@ -98,8 +129,14 @@ impl Workload for Handover {
             return 0.0;
         }
         let room = PINS_MAX.saturating_sub(self.pinned());
-        let keys: Vec<&KeyCost> = keys.iter().filter(|key| self.may_take(from, key.key)).take(room).collect();
-        self.costs.by_key.extend(keys.iter().map(|key| (key.key, key.cost)));
+        let keys: Vec<&KeyCost> = keys
+            .iter()
+            .filter(|key| self.may_take(from, key.key))
+            .take(room)
+            .collect();
+        self.costs
+            .by_key
+            .extend(keys.iter().map(|key| (key.key, key.cost)));
         self.pin(now, keys.iter().map(|key| key.key));
         keys.iter().map(|key| key.per_second()).sum()
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tokio::time::sleep_until;
 
 use crate::{
-    Balancer, Cluster, ClusterEvent, Handover, Incoming, Key, KeyCost, Load, MemberLoad, Membership,
-    NodeName, Phase, StableKey, View, Workload,
+    Balancer, Cluster, ClusterEvent, Handover, Incoming, Key, KeyCost, Load, MemberLoad,
+    Membership, NodeName, Phase, StableKey, View, Workload,
 };
 
 /// Time for which the driver sleeps if no handover has a deadline.
@@ -87,9 +87,19 @@ pub struct HandoverDriver<'a, G> {
 impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// Creates a driver, and passes the current view to the groups. `cluster` sends the messages; it is `None` if there
     /// is no network, as with [`Solo`](crate::Solo).
-    pub fn new(membership: &'a dyn Membership, cluster: Option<&'a Cluster>, groups: &'a G) -> Self {
+    pub fn new(
+        membership: &'a dyn Membership,
+        cluster: Option<&'a Cluster>,
+        groups: &'a G,
+    ) -> Self {
         let balancer = Balancer::new(Instant::now(), membership.me().clone());
-        let mut driver = HandoverDriver { membership, cluster, groups, view: membership.view(), balancer };
+        let mut driver = HandoverDriver {
+            membership,
+            cluster,
+            groups,
+            view: membership.view(),
+            balancer,
+        };
         driver.pass_view();
         driver.send();
         driver
@@ -99,12 +109,18 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
     ///
     /// `incoming` waits for the next message, as the `recv` of [`Cluster::incoming`] does. A message is returned if no
     /// group has its channel and the channel contains `#`: such channels are for the caller's own messages.
-    pub async fn turn(&mut self, incoming: impl Future<Output = Option<Incoming>>) -> Option<Incoming> {
+    pub async fn turn(
+        &mut self,
+        incoming: impl Future<Output = Option<Incoming>>,
+    ) -> Option<Incoming> {
         let (deadline, balances) = {
             let groups = self.groups.all();
             let is_any_shared = groups.iter().any(|group| group.is_shared());
             (
-                groups.iter().filter_map(|group| group.poll_deadline()).min(),
+                groups
+                    .iter()
+                    .filter_map(|group| group.poll_deadline())
+                    .min(),
                 is_any_shared && self.cluster.is_some(),
             )
         };
@@ -133,7 +149,10 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
     }
 
     fn shared_groups(&self) -> impl Iterator<Item = Arc<G::Group>> {
-        self.groups.all().into_iter().filter(|group| group.is_shared())
+        self.groups
+            .all()
+            .into_iter()
+            .filter(|group| group.is_shared())
     }
 
     fn pass_view(&mut self) {
@@ -152,8 +171,12 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// that it is told to join: they may be about to start.
     fn wait_if_first(&self, next: &View) {
         let phase = |view: &View| view.member(self.membership.me()).map(|me| me.phase);
-        let is_activated = phase(&self.view) == Some(Phase::Joining) && phase(next) == Some(Phase::Active);
-        if is_activated && next.members().len() == 1 && self.cluster.is_some_and(Cluster::expects_members) {
+        let is_activated =
+            phase(&self.view) == Some(Phase::Joining) && phase(next) == Some(Phase::Active);
+        if is_activated
+            && next.members().len() == 1
+            && self.cluster.is_some_and(Cluster::expects_members)
+        {
             for group in self.shared_groups() {
                 group.change(|handover, now| handover.wait_if_alone(now, FIRST_PATIENCE));
             }
@@ -162,16 +185,26 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
 
     /// Passes a message to its group. Returns it if it is for the caller.
     fn deliver(&mut self, message: Incoming) -> Option<Incoming> {
-        let group = self.groups.find(&message.channel).filter(|group| group.is_shared());
+        let group = self
+            .groups
+            .find(&message.channel)
+            .filter(|group| group.is_shared());
         if group.is_none() && message.channel.contains('#') {
             return Some(message);
         }
         if Balancer::is_message(&message.payload) {
             let mut workload = SharedGroups(self.shared_groups().collect());
             self.balancer.set_paused(!self.groups.may_balance());
-            self.balancer.handle_message(Instant::now(), &message.from, &message.payload, &mut workload);
+            self.balancer.handle_message(
+                Instant::now(),
+                &message.from,
+                &message.payload,
+                &mut workload,
+            );
         } else if let Some(group) = group {
-            group.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
+            group.change(|handover, now| {
+                handover.handle_message(now, &message.from, &message.payload)
+            });
         } else if let Some(cluster) = self.cluster
             && let Some(reply) = Handover::reply_without_group(&message.payload)
         {
@@ -204,13 +237,19 @@ struct SharedGroups<G>(Vec<Arc<G>>);
 
 impl<G: Group> Workload for SharedGroups<G> {
     fn measure(&mut self, now: Instant) -> Load {
-        self.0.iter().map(|group| group.with_handover(|handover| handover.measure(now))).sum()
+        self.0
+            .iter()
+            .map(|group| group.with_handover(|handover| handover.measure(now)))
+            .sum()
     }
 
     fn movable(&self) -> Vec<KeyCost> {
         let mut all = Vec::new();
         for group in &self.0 {
-            let (id, keys) = (Key::of(group.name()), group.with_handover(|handover| handover.movable()));
+            let (id, keys) = (
+                Key::of(group.name()),
+                group.with_handover(|handover| handover.movable()),
+            );
             all.extend(keys.into_iter().map(|key| KeyCost { group: id, ..key }));
         }
         all

@@ -33,7 +33,11 @@ pub(super) struct Eligibility {
 
 impl Default for Eligibility {
     fn default() -> Self {
-        Eligibility { is_enabled: false, skew: SKEW, deleted: BTreeSet::new() }
+        Eligibility {
+            is_enabled: false,
+            skew: SKEW,
+            deleted: BTreeSet::new(),
+        }
     }
 }
 
@@ -70,16 +74,27 @@ impl Handover {
             return problems;
         }
         for (key, entry) in self.entries.iter().filter(|(_, entry)| entry.wanted) {
-            let Some(owner) = self.first_ranked(*key, 1).pop() else { continue };
-            let Some(obstacle) = self.obstacle(&owner, *key) else { continue };
-            let is_unowned = entry.owner.as_ref().is_none_or(|name| !self.is_eligible(name, *key));
+            let Some(owner) = self.first_ranked(*key, 1).pop() else {
+                continue;
+            };
+            let Some(obstacle) = self.obstacle(&owner, *key) else {
+                continue;
+            };
+            let is_unowned = entry
+                .owner
+                .as_ref()
+                .is_none_or(|name| !self.is_eligible(name, *key));
             let kind = match obstacle {
                 _ if is_unowned => KeyProblemKind::NoOwner,
                 _ if !entry.acts() => continue,
                 Obstacle::UnknownKey => KeyProblemKind::UnknownToOwner,
                 Obstacle::Unable | Obstacle::Retired => KeyProblemKind::OwnerCannotWork,
             };
-            problems.push(KeyProblem { key: *key, owner, kind });
+            problems.push(KeyProblem {
+                key: *key,
+                owner,
+                kind,
+            });
         }
         problems
     }
@@ -89,17 +104,24 @@ impl Handover {
         let mut rank = Rank::new();
         self.rank(key, &self.view, 2, &mut rank);
         let members = self.view.members();
-        let is_skipped = rank.iter().any(|index| !self.is_eligible(&members[*index].node.name, key));
+        let is_skipped = rank
+            .iter()
+            .any(|index| !self.is_eligible(&members[*index].node.name, key));
         if is_skipped && !self.eligibility.deleted.contains(&key) {
             self.rank(key, &self.view, members.len(), &mut rank);
             // The sort is stable, so an obstacle that all members share changes nothing.
             let zone = self.zone_of(key);
             rank.sort_by_key(|index| {
                 let member = &members[*index];
-                (self.obstacle(&member.node.name, key), zone.is_some_and(|zone| *member.zone != *zone))
+                (
+                    self.obstacle(&member.node.name, key),
+                    zone.is_some_and(|zone| *member.zone != *zone),
+                )
             });
         }
-        let mut names = rank.into_iter().map(|index| members[index].node.name.clone());
+        let mut names = rank
+            .into_iter()
+            .map(|index| members[index].node.name.clone());
         (names.next(), names.next())
     }
 
@@ -107,7 +129,9 @@ impl Handover {
     pub(super) fn first_ranked(&self, key: Key, count: usize) -> Vec<NodeName> {
         let mut rank = Rank::new();
         self.rank(key, &self.view, count, &mut rank);
-        rank.into_iter().map(|index| self.view.members()[index].node.name.clone()).collect()
+        rank.into_iter()
+            .map(|index| self.view.members()[index].node.name.clone())
+            .collect()
     }
 
     pub(super) fn is_eligible(&self, name: &NodeName, key: Key) -> bool {
@@ -124,24 +148,35 @@ impl Handover {
     /// Returns true if another member could take over keys of this node.
     pub(super) fn is_another_able(&self) -> bool {
         let mut peers = self.key_sets.peers.values();
-        self.eligibility.is_enabled && peers.any(|peer| peer.ability == Ability::Able && peer.has_keys())
+        self.eligibility.is_enabled
+            && peers.any(|peer| peer.ability == Ability::Able && peer.has_keys())
     }
 
     pub(super) fn follow_versions(&mut self) {
         self.eligibility.is_enabled =
             self.view.understands(&self.me, SINCE_VERSION) && self.do_all_understand(SINCE_VERSION);
-        self.all_know_placement =
-            self.view.understands(&self.me, PLACEMENT_VERSION) && self.do_all_understand(PLACEMENT_VERSION);
+        self.all_know_placement = self.view.understands(&self.me, PLACEMENT_VERSION)
+            && self.do_all_understand(PLACEMENT_VERSION);
     }
 
     /// Notes all keys of this node that a member does not know, and moves the keys for which that changes the owner.
-    pub(super) fn note_missing(&mut self, now: Instant, from: &NodeName, compared: Compared, keys: Vec<Key>) {
-        let Some(peer) = self.key_sets.peers.get_mut(from) else { return };
+    pub(super) fn note_missing(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        compared: Compared,
+        keys: Vec<Key>,
+    ) {
+        let Some(peer) = self.key_sets.peers.get_mut(from) else {
+            return;
+        };
         let last_at = peer.compared.replace(compared).map(|last| last.at);
         let mut before = std::mem::take(&mut peer.missing);
         let (mut changed, mut dropped, mut all) = (Vec::new(), Vec::new(), BTreeMap::new());
         for key in keys {
-            let Some(entry) = self.entries.get(&key) else { continue };
+            let Some(entry) = self.entries.get(&key) else {
+                continue;
+            };
             let mut missing = before.remove(&key).unwrap_or_else(|| {
                 let is_dropped = last_at.is_some_and(|at| at > entry.wanted_at);
                 Missing {
@@ -150,14 +185,22 @@ impl Handover {
                     is_overdue: false,
                 }
             });
-            let skew = if missing.is_dropped { self.eligibility.skew } else { Duration::ZERO };
+            let skew = if missing.is_dropped {
+                self.eligibility.skew
+            } else {
+                Duration::ZERO
+            };
             if !missing.is_overdue
-                && now.saturating_duration_since(missing.since).saturating_sub(skew) >= GRACE
+                && now
+                    .saturating_duration_since(missing.since)
+                    .saturating_sub(skew)
+                    >= GRACE
             {
                 missing.is_overdue = true;
                 changed.push(key);
             }
-            if missing.is_overdue && (missing.is_dropped || self.eligibility.deleted.contains(&key)) {
+            if missing.is_overdue && (missing.is_dropped || self.eligibility.deleted.contains(&key))
+            {
                 dropped.push((key, missing.since));
             }
             all.insert(key, missing);
@@ -184,7 +227,12 @@ impl Handover {
     /// without any keys is more likely broken than right.
     fn is_deleted(&self, key: Key, dropped_for: Duration) -> bool {
         let (mut knowing, mut dropping, mut empty, mut unaware) = (1, 0, 0, 0);
-        for peer in self.key_sets.peers.values().filter(|peer| peer.compared.is_some()) {
+        for peer in self
+            .key_sets
+            .peers
+            .values()
+            .filter(|peer| peer.compared.is_some())
+        {
             match peer.missing.get(&key) {
                 None => knowing += 1,
                 Some(missing) if !missing.is_dropped => unaware += 1,
@@ -206,7 +254,12 @@ impl Handover {
         }
         let ability = match self.key_sets.peers.get(name) {
             Some(peer) if peer.ability == Ability::Retired => peer.ability,
-            Some(peer) if peer.missing.get(&key).is_some_and(|missing| missing.is_overdue) => {
+            Some(peer)
+                if peer
+                    .missing
+                    .get(&key)
+                    .is_some_and(|missing| missing.is_overdue) =>
+            {
                 return Some(Obstacle::UnknownKey);
             }
             Some(peer) => peer.ability,

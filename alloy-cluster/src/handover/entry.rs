@@ -83,7 +83,10 @@ impl Entry {
     /// Returns the member that keeps a copy while `me` acts on the key. This is the successor, or if `me` is the
     /// successor, the owner that has not claimed the key yet.
     pub(super) fn keeper(&self, me: &NodeName) -> Option<&NodeName> {
-        [&self.successor, &self.owner].into_iter().flatten().find(|name| *name != me)
+        [&self.successor, &self.owner]
+            .into_iter()
+            .flatten()
+            .find(|name| *name != me)
     }
 
     pub(super) fn version(&self) -> Option<Version> {
@@ -115,7 +118,14 @@ impl Entry {
     pub(super) fn write(&mut self, me: NodeName, state: Bytes) {
         let mut version = self.version().unwrap_or_default();
         version.sequence += 1;
-        let copy = Copy { version, writer: me, state: Some(state) };
-        self.copy = Some(Held { copy, source: Source::Own });
+        let copy = Copy {
+            version,
+            writer: me,
+            state: Some(state),
+        };
+        self.copy = Some(Held {
+            copy,
+            source: Source::Own,
+        });
     }
 }

@@ -19,7 +19,9 @@ impl Handover {
     /// this handover has run since. The key then gets an [`Event::Stop`](super::Event::Stop), and the work in progress has
     /// to be discarded: another member may have done it. The same holds if a newer state of the key has arrived.
     pub fn may_act(&self, now: Instant, key: Key, lease: &Lease) -> bool {
-        let Some(entry) = self.entries.get(&key) else { return false };
+        let Some(entry) = self.entries.get(&key) else {
+            return false;
+        };
         let is_current = !lease.is_expired(now) && lease.interruptions <= self.view.interruptions;
         is_current && entry.acts() && !entry.is_in_doubt && entry.incoming.is_none()
     }
@@ -27,7 +29,9 @@ impl Handover {
     /// Returns true if this node has started the key before its last interruption.
     #[cfg(feature = "testing")]
     pub(crate) fn is_in_doubt(&self, key: Key) -> bool {
-        self.entries.get(&key).is_some_and(|entry| entry.is_in_doubt)
+        self.entries
+            .get(&key)
+            .is_some_and(|entry| entry.is_in_doubt)
     }
 
     /// Returns true if no key may be claimed or started at this time.
@@ -37,7 +41,9 @@ impl Handover {
 
     /// Returns true if a key of a member that is gone may start from this node's copy, without asking the others.
     pub(super) fn trusts_copies(&self, now: Instant) -> bool {
-        let is_recent = self.interrupted_at.is_some_and(|at| now < at + self.options.claim_patience);
+        let is_recent = self
+            .interrupted_at
+            .is_some_and(|at| now < at + self.options.claim_patience);
         self.options.trust == Trust::Copy && !is_recent
     }
 
@@ -52,7 +58,10 @@ impl Handover {
     pub(super) fn ask_again(&mut self, now: Instant) {
         self.interrupted_at = Some(now);
         self.recovered_at = Some(now + VIEW_RECOVERY);
-        let busy = self.entries.iter().filter(|(_, entry)| !matches!(entry.role, Role::Idle));
+        let busy = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| !matches!(entry.role, Role::Idle));
         for key in busy.map(|(key, _)| *key).collect::<Vec<Key>>() {
             let entry = self.entry(now, key);
             if matches!(entry.loan, Loan::Borrowed(_)) {

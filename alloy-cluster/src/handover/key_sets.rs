@@ -74,11 +74,19 @@ impl Handover {
     pub fn reply_without_group(message: &[u8]) -> Option<Bytes> {
         let reply = match Message::decode(message).ok()? {
             Message::Claim(keys) => {
-                let answers = keys.into_iter().map(|key| Answer { key, kind: AnswerKind::Idle, copy: None });
+                let answers = keys.into_iter().map(|key| Answer {
+                    key,
+                    kind: AnswerKind::Idle,
+                    copy: None,
+                });
                 Message::Answer(answers.collect())
             }
-            Message::Answer(answers) => Message::Taken(answers.iter().map(|answer| answer.key).collect()),
-            Message::Summary(Summary { is_question: true, .. }) => Message::Summary(Summary::default()),
+            Message::Answer(answers) => {
+                Message::Taken(answers.iter().map(|answer| answer.key).collect())
+            }
+            Message::Summary(Summary {
+                is_question: true, ..
+            }) => Message::Summary(Summary::default()),
             _ => return None,
         };
         Some(reply.encode())
@@ -98,14 +106,23 @@ impl Handover {
     pub(super) fn follow_members(&mut self, now: Instant) {
         let view = self.view.clone();
         self.key_sets.peers.retain(|name, peer| {
-            let member = view.member(name).filter(|member| member.phase == Phase::Active);
+            let member = view
+                .member(name)
+                .filter(|member| member.phase == Phase::Active);
             member.is_some_and(|member| member.node.incarnation == peer.incarnation)
         });
-        for member in view.members().iter().filter(|member| member.phase == Phase::Active) {
+        for member in view
+            .members()
+            .iter()
+            .filter(|member| member.phase == Phase::Active)
+        {
             let name = &member.node.name;
             let is_new = *name != self.me && !self.key_sets.peers.contains_key(name);
             if is_new && view.understands(name, SINCE_VERSION) {
-                let peer = Peer { incarnation: member.node.incarnation, ..Peer::default() };
+                let peer = Peer {
+                    incarnation: member.node.incarnation,
+                    ..Peer::default()
+                };
                 self.key_sets.peers.insert(name.clone(), peer);
                 self.ask_for_summary(name);
             }
@@ -137,13 +154,20 @@ impl Handover {
     /// Sends this node's summary to a member, which answers with its own.
     pub(super) fn ask_for_summary(&mut self, name: &NodeName) {
         if self.key_sets.digest != 0 && self.view.understands(name, SINCE_VERSION) {
-            self.outbox.first(name, Message::Summary(Summary { is_question: true, ..self.summary(name) }));
+            self.outbox.first(
+                name,
+                Message::Summary(Summary {
+                    is_question: true,
+                    ..self.summary(name)
+                }),
+            );
         }
     }
 
     pub(super) fn handle_summary(&mut self, now: Instant, from: &NodeName, summary: Summary) {
         if summary.is_question {
-            self.outbox.first(from, Message::Summary(self.summary(from)));
+            self.outbox
+                .first(from, Message::Summary(self.summary(from)));
         }
         if self.key_sets.digest != 0 && summary.your_pins != self.pins.digest(&self.me) {
             self.tell_pins(from);
@@ -154,11 +178,16 @@ impl Handover {
         }
         self.compare_zones(now, from, summary);
         let (mine, theirs) = (self.key_sets.digest, summary.digest);
-        let Some(peer) = self.key_sets.peers.get_mut(from) else { return };
+        let Some(peer) = self.key_sets.peers.get_mut(from) else {
+            return;
+        };
         let before = std::mem::replace(&mut peer.ability, summary.ability);
         let missing = if mine == theirs || mine == 0 {
             Some(Vec::new())
-        } else if peer.compared.is_some_and(|last| (last.mine, last.theirs) == (mine, theirs)) {
+        } else if peer
+            .compared
+            .is_some_and(|last| (last.mine, last.theirs) == (mine, theirs))
+        {
             Some(peer.missing.keys().copied().collect())
         } else if theirs == 0 {
             Some(self.wanted().collect())
@@ -166,9 +195,24 @@ impl Handover {
             None
         };
         match missing {
-            Some(missing) => self.note_missing(now, from, Compared { at: now, mine, theirs }, missing),
+            Some(missing) => self.note_missing(
+                now,
+                from,
+                Compared {
+                    at: now,
+                    mine,
+                    theirs,
+                },
+                missing,
+            ),
             None if summary.is_question => {}
-            None => self.outbox.first(from, Message::Buckets { digest: mine, sums: self.bucket_sums() }),
+            None => self.outbox.first(
+                from,
+                Message::Buckets {
+                    digest: mine,
+                    sums: self.bucket_sums(),
+                },
+            ),
         }
         if before.as_obstacle() != summary.ability.as_obstacle() {
             self.place_all(now);
@@ -182,7 +226,12 @@ impl Handover {
             buckets |= u128::from(mine != theirs && *theirs != 0) << index;
         }
         let keys = self.wanted().filter(|key| is_in(buckets, *key)).collect();
-        let reply = BucketKeys { asked: digest, digest: self.key_sets.digest, buckets, keys };
+        let reply = BucketKeys {
+            asked: digest,
+            digest: self.key_sets.digest,
+            buckets,
+            keys,
+        };
         self.outbox.first(from, Message::Keys(reply));
     }
 
@@ -192,14 +241,22 @@ impl Handover {
             return;
         }
         let known: HashSet<Key> = reply.keys.into_iter().collect();
-        let missing = self.wanted().filter(|key| is_in(reply.buckets, *key) && !known.contains(key));
-        let compared = Compared { at: now, mine: reply.asked, theirs: reply.digest };
+        let missing = self
+            .wanted()
+            .filter(|key| is_in(reply.buckets, *key) && !known.contains(key));
+        let compared = Compared {
+            at: now,
+            mine: reply.asked,
+            theirs: reply.digest,
+        };
         self.note_missing(now, from, compared, missing.collect());
     }
 
     /// Notes that a member knows a key, because it claims it.
     pub(super) fn note_known(&mut self, now: Instant, from: &NodeName, key: Key) {
-        let Some(peer) = self.key_sets.peers.get_mut(from) else { return };
+        let Some(peer) = self.key_sets.peers.get_mut(from) else {
+            return;
+        };
         if peer.missing.remove(&key).is_some() {
             if let Some(compared) = &mut peer.compared {
                 // The next summary is compared in full, in case the claim is older than the last one.
@@ -227,7 +284,10 @@ impl Handover {
     }
 
     pub(super) fn wanted(&self) -> impl Iterator<Item = Key> {
-        self.entries.iter().filter(|(_, entry)| entry.wanted).map(|(key, _)| *key)
+        self.entries
+            .iter()
+            .filter(|(_, entry)| entry.wanted)
+            .map(|(key, _)| *key)
     }
 
     fn bucket_sums(&self) -> Box<[u32; BUCKETS]> {

@@ -71,7 +71,9 @@ impl Handover {
     /// offered to this node, it is borrowed. If this node has lent the key, it is taken back.
     /// Returns true if one of the two happens.
     pub fn can(&mut self, now: Instant, key: Key) -> bool {
-        let Some(entry) = self.entries.get_mut(&key) else { return false };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return false;
+        };
         if !matches!(entry.role, Role::Idle) {
             return false;
         }
@@ -95,14 +97,25 @@ impl Handover {
 
     /// Returns the keys of this node on which other members act.
     pub fn lent(&self) -> impl Iterator<Item = Key> {
-        let lent = self.entries.iter().filter(|(_, entry)| matches!(entry.loan, Loan::Lent(_)));
+        let lent = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| matches!(entry.loan, Loan::Lent(_)));
         lent.map(|(key, _)| *key)
     }
 
     /// Returns the number of lent keys and the number of borrowed keys.
     pub(super) fn loans(&self) -> (usize, usize) {
-        let count = |is: fn(&Loan) -> bool| self.entries.values().filter(|entry| is(&entry.loan)).count();
-        (count(|loan| matches!(loan, Loan::Lent(_))), count(|loan| matches!(loan, Loan::Borrowed(_))))
+        let count = |is: fn(&Loan) -> bool| {
+            self.entries
+                .values()
+                .filter(|entry| is(&entry.loan))
+                .count()
+        };
+        (
+            count(|loan| matches!(loan, Loan::Lent(_))),
+            count(|loan| matches!(loan, Loan::Borrowed(_))),
+        )
     }
 
     /// Returns the owner and the successor under the view and the key's loan. Removes a loan that
@@ -110,11 +123,15 @@ impl Handover {
     pub(super) fn placed(&mut self, key: Key) -> (Option<NodeName>, Option<NodeName>) {
         let (owner, successor) = self.ranked(key);
         let me = self.me.clone();
-        let Some(entry) = self.entries.get(&key) else { return (owner, successor) };
+        let Some(entry) = self.entries.get(&key) else {
+            return (owner, successor);
+        };
         let stays = entry.wanted
             && match &entry.loan {
                 Loan::None => false,
-                Loan::Offered(to) | Loan::Lent(to) => owner.as_ref() == Some(&me) && self.can_borrow(to, key),
+                Loan::Offered(to) | Loan::Lent(to) => {
+                    owner.as_ref() == Some(&me) && self.can_borrow(to, key)
+                }
                 Loan::Asked(from) | Loan::Borrowed(from) => {
                     owner.as_ref() == Some(&**from) && self.can_borrow(&me, key)
                 }
@@ -131,13 +148,18 @@ impl Handover {
     }
 
     fn can_borrow(&self, name: &NodeName, key: Key) -> bool {
-        self.view.member(name).is_some_and(|member| member.phase == Phase::Active)
+        self.view
+            .member(name)
+            .is_some_and(|member| member.phase == Phase::Active)
             && self.is_eligible(name, key)
     }
 
     pub(super) fn handle_offer(&mut self, from: &NodeName, key: Key) {
-        let Some(entry) = self.entries.get_mut(&key) else { return };
-        let is_idle = matches!(entry.role, Role::Idle) && matches!(entry.loan, Loan::None | Loan::Asked(_));
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        let is_idle =
+            matches!(entry.role, Role::Idle) && matches!(entry.loan, Loan::None | Loan::Asked(_));
         if entry.wanted && is_idle && entry.owner.as_ref() == Some(from) {
             entry.loan = Loan::Asked(Box::new(from.clone()));
             self.asked.insert(key);
@@ -146,7 +168,9 @@ impl Handover {
 
     /// Handles a claim, which either accepts an offer or ends a loan.
     pub(super) fn loan_claimed(&mut self, now: Instant, from: &NodeName, key: Key) {
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         entry.loan = match &entry.loan {
             Loan::Offered(to) if **to == *from && matches!(entry.role, Role::Acting) => {
                 Loan::Lent(to.clone())
@@ -160,8 +184,12 @@ impl Handover {
     /// Ends a loan if the borrower reminds the owner of the key, because that means that the
     /// borrower gives the key back.
     pub(super) fn loan_returned(&mut self, now: Instant, from: &NodeName, key: Key) {
-        let Some(entry) = self.entries.get_mut(&key) else { return };
-        if matches!(entry.role, Role::Idle) && matches!(&entry.loan, Loan::Lent(to) if **to == *from) {
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        if matches!(entry.role, Role::Idle)
+            && matches!(&entry.loan, Loan::Lent(to) if **to == *from)
+        {
             entry.loan = Loan::None;
             self.place(now, key);
         }
@@ -169,9 +197,12 @@ impl Handover {
 
     /// Ends the loans of members that restarted, because they no longer know what they borrowed.
     pub(super) fn loans_forgotten(&mut self, now: Instant, restarted: &BTreeSet<NodeName>) {
-        let is_lost =
-            |loan: &Loan| matches!(loan, Loan::Lent(to) | Loan::Offered(to) if restarted.contains(&**to));
-        let lost = self.entries.iter().filter(|(_, entry)| is_lost(&entry.loan)).map(|(key, _)| *key);
+        let is_lost = |loan: &Loan| matches!(loan, Loan::Lent(to) | Loan::Offered(to) if restarted.contains(&**to));
+        let lost = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| is_lost(&entry.loan))
+            .map(|(key, _)| *key);
         for key in lost.collect::<Vec<Key>>() {
             self.entry(now, key).loan = Loan::None;
             self.place(now, key);

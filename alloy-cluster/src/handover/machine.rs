@@ -18,7 +18,9 @@ use super::pins::Pins;
 use super::replicas::Replicas;
 use super::rules::{OtherRules, Rules};
 use super::saved::Restart;
-use super::types::{Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version};
+use super::types::{
+    Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version,
+};
 use super::wire::Message;
 use super::zones::Zones;
 use crate::members::event::ClusterEvent;
@@ -184,7 +186,8 @@ impl Handover {
         let view = self.view.clone();
         self.outbox.retain(|name| view.member(name).is_some());
         self.unconfirmed.follow(&view);
-        self.other_rules.retain(|name| view.member(name).is_some() && !restarted.contains(name));
+        self.other_rules
+            .retain(|name| view.member(name).is_some() && !restarted.contains(name));
         let had_obstacles = self.has_obstacles();
         self.follow_versions();
         let pinned: Vec<Key> = self.pins.keys().collect();
@@ -198,7 +201,9 @@ impl Handover {
         if had_obstacles || !self.zones.by_key.is_empty() {
             self.place_all(now);
         } else {
-            self.affected(&before).into_iter().for_each(|key| self.place(now, key));
+            self.affected(&before)
+                .into_iter()
+                .for_each(|key| self.place(now, key));
             self.place_known(now, pinned);
         }
         self.remove_needless_pins(now);
@@ -206,9 +211,17 @@ impl Handover {
         if !restarted.is_empty() {
             self.loans_forgotten(now, &restarted);
             // A successor that restarted has lost its copies.
-            let lost = |entry: &Entry| entry.keeper(&self.me).is_some_and(|name| restarted.contains(name));
-            let again: Vec<Key> =
-                self.entries.iter().filter(|(_, entry)| lost(entry)).map(|(key, _)| *key).collect();
+            let lost = |entry: &Entry| {
+                entry
+                    .keeper(&self.me)
+                    .is_some_and(|name| restarted.contains(name))
+            };
+            let again: Vec<Key> = self
+                .entries
+                .iter()
+                .filter(|(_, entry)| lost(entry))
+                .map(|(key, _)| *key)
+                .collect();
             for key in again {
                 self.replicas.forget_key(key);
                 self.mark_changed(now, key);
@@ -225,7 +238,9 @@ impl Handover {
             return;
         }
         let me = self.me.clone();
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         if !entry.acts() {
             return;
         }
@@ -255,27 +270,43 @@ impl Handover {
     /// Confirms that the caller has stopped a key and flushed its data after [`Event::Stop`]. With `None`, the
     /// state of the last update is kept.
     pub fn handle_stopped(&mut self, now: Instant, key: Key, state: Option<Bytes>) {
-        self.stopped(now, key, state.filter(|state| state.len() <= STATE_BYTES_MAX));
+        self.stopped(
+            now,
+            key,
+            state.filter(|state| state.len() <= STATE_BYTES_MAX),
+        );
     }
 
     /// Processes a message that a peer returned from [`poll_message`](Handover::poll_message). Late, duplicate,
     /// reordered and damaged messages are safe. Messages from nodes that are not in the view are ignored.
     pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: &[u8]) {
         let is_member = *from != self.me && self.view.member(from).is_some();
-        let message = if is_member { Message::decode(message) } else { Err(CodecError::Malformed) };
+        let message = if is_member {
+            Message::decode(message)
+        } else {
+            Err(CodecError::Malformed)
+        };
         match message {
             Ok(Message::Claim(keys)) => {
                 self.tell_expected(from);
-                keys.into_iter().for_each(|key| self.handle_claim(now, from, key));
+                keys.into_iter()
+                    .for_each(|key| self.handle_claim(now, from, key));
             }
             Ok(Message::Acting(keys)) => {
-                keys.into_iter().for_each(|key| self.handle_acting(now, from, key));
+                keys.into_iter()
+                    .for_each(|key| self.handle_acting(now, from, key));
             }
             Ok(Message::Answer(answers)) => {
-                answers.into_iter().for_each(|answer| self.handle_answer(now, from, answer));
+                answers
+                    .into_iter()
+                    .for_each(|answer| self.handle_answer(now, from, answer));
             }
-            Ok(Message::Offer(keys)) => keys.into_iter().for_each(|key| self.handle_offer(from, key)),
-            Ok(Message::Replicate { batch, copies }) => self.handle_copies(now, from, batch, copies),
+            Ok(Message::Offer(keys)) => keys
+                .into_iter()
+                .for_each(|key| self.handle_offer(from, key)),
+            Ok(Message::Replicate { batch, copies }) => {
+                self.handle_copies(now, from, batch, copies)
+            }
             Ok(Message::Replicated { batch }) => self.handle_replicated(from, batch),
             Ok(Message::Taken(keys)) => {
                 self.handle_taken(from, keys);
@@ -319,10 +350,19 @@ impl Handover {
 
     /// Returns the time at which [`handle_timeout`](Handover::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
-        let deadlines = [self.tick_at, self.remind_at, self.replicas.flush_at, self.forget_at];
+        let deadlines = [
+            self.tick_at,
+            self.remind_at,
+            self.replicas.flush_at,
+            self.forget_at,
+        ];
         deadlines
             .into_iter()
-            .chain([self.restart.deadline(), self.recovered_at, self.key_sets.round_at])
+            .chain([
+                self.restart.deadline(),
+                self.recovered_at,
+                self.key_sets.round_at,
+            ])
             .flatten()
             .min()
     }
@@ -355,12 +395,16 @@ impl Handover {
 
     /// Returns the status of a key.
     pub fn status(&self, key: Key) -> Option<KeyStatus> {
-        self.entries.get(&key).map(|entry| self.status_of(key, entry))
+        self.entries
+            .get(&key)
+            .map(|entry| self.status_of(key, entry))
     }
 
     /// Returns the status of every key, in the order of the keys.
     pub fn statuses(&self) -> impl Iterator<Item = KeyStatus> {
-        self.entries.iter().map(|(key, entry)| self.status_of(*key, entry))
+        self.entries
+            .iter()
+            .map(|(key, entry)| self.status_of(*key, entry))
     }
 
     fn status_of(&self, key: Key, entry: &Entry) -> KeyStatus {
@@ -378,7 +422,11 @@ impl Handover {
             stands_in_for: Self::stands_in_for(&entry.loan, activity),
             since: entry.since,
             misplaced_since: entry.misplaced_since,
-            replicated: if entry.acts() { self.replicas.acknowledged(key) } else { None },
+            replicated: if entry.acts() {
+                self.replicas.acknowledged(key)
+            } else {
+                None
+            },
             waiting_for: match &entry.role {
                 Role::Claiming(claim) => claim.waiting.clone(),
                 Role::Idle | Role::Acting | Role::Stopping { .. } => Vec::new(),
@@ -398,7 +446,11 @@ impl Handover {
     /// successor.
     pub fn is_replicated(&self, key: Key, version: Version) -> Option<bool> {
         self.entries.get(&key)?.keeper(&self.me)?;
-        Some(self.replicas.acknowledged(key).is_some_and(|has| has.term == version.term && has >= version))
+        Some(
+            self.replicas
+                .acknowledged(key)
+                .is_some_and(|has| has.term == version.term && has >= version),
+        )
     }
 
     /// Returns the number of keys on which this node acts.
@@ -430,7 +482,8 @@ impl Handover {
     /// Without another member that could take over its keys, a leaving node is asked to stop them. So it is drained,
     /// too, after it has stopped.
     pub fn is_drained(&self) -> bool {
-        let is_idle = self.stats.acting == 0 && self.stats.stopping == 0 && self.claiming.is_empty();
+        let is_idle =
+            self.stats.acting == 0 && self.stats.stopping == 0 && self.claiming.is_empty();
         is_idle && self.unconfirmed.is_empty()
     }
 
@@ -460,15 +513,22 @@ impl Handover {
         if self.is_retired() {
             return Phase::Leaving;
         }
-        self.view.member(&self.me).map_or(Phase::Joining, |member| member.phase)
+        self.view
+            .member(&self.me)
+            .map_or(Phase::Joining, |member| member.phase)
     }
 
     /// Returns true if all members that own keys, or have owned some, speak this version of the protocol. The version of
     /// a joining member may still be unknown.
     pub(super) fn do_all_understand(&self, version: u8) -> bool {
-        let mut others = self.view.members().iter().filter(|member| member.node.name != self.me);
-        others
-            .all(|member| member.phase == Phase::Joining || self.view.understands(&member.node.name, version))
+        let mut others = self
+            .view
+            .members()
+            .iter()
+            .filter(|member| member.node.name != self.me);
+        others.all(|member| {
+            member.phase == Phase::Joining || self.view.understands(&member.node.name, version)
+        })
     }
 
     pub(super) fn place_all(&mut self, now: Instant) {
@@ -487,7 +547,9 @@ impl Handover {
     }
 
     pub(super) fn entry(&mut self, now: Instant, key: Key) -> &mut Entry {
-        self.entries.entry(key).or_insert_with(|| Box::new(Entry::new(now)))
+        self.entries
+            .entry(key)
+            .or_insert_with(|| Box::new(Entry::new(now)))
     }
 
     pub(super) fn has_room_for(&self, key: Key) -> bool {

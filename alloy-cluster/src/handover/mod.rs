@@ -64,6 +64,6 @@ mod zones;
 pub use machine::Handover;
 pub use placement::Placement;
 pub use types::{
-    ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind,
-    KeyStatus, Origin, STATE_BYTES_MAX, Trust, Version,
+    ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem,
+    KeyProblemKind, KeyStatus, Origin, STATE_BYTES_MAX, Trust, Version,
 };

@@ -54,7 +54,9 @@ impl Outbox {
     pub(super) fn answer(&mut self, to: &NodeName, key: Key, kind: AnswerKind, copy: Option<Copy>) {
         let answers = &mut self.waiting(to).answers;
         let says_less = matches!(kind, AnswerKind::Idle | AnswerKind::Saved)
-            && answers.get(&key).is_some_and(|(waiting, _)| *waiting == AnswerKind::Stopped);
+            && answers
+                .get(&key)
+                .is_some_and(|(waiting, _)| *waiting == AnswerKind::Stopped);
         if !says_less {
             answers.insert(key, (kind, copy));
         }
@@ -71,8 +73,11 @@ impl Outbox {
     /// Queues a message that the receiver needs to judge claims and answers. It replaces a waiting one of its kind.
     pub(super) fn first(&mut self, to: &NodeName, mut message: Message) {
         let first = &mut self.waiting(to).first;
-        if let Some(index) = first.iter().position(|old| discriminant(old) == discriminant(&message))
-            && let (Message::Summary(old), Message::Summary(new)) = (first.remove(index), &mut message)
+        if let Some(index) = first
+            .iter()
+            .position(|old| discriminant(old) == discriminant(&message))
+            && let (Message::Summary(old), Message::Summary(new)) =
+                (first.remove(index), &mut message)
         {
             new.is_question |= old.is_question;
         }
@@ -85,7 +90,10 @@ impl Outbox {
     }
 
     /// Returns the next message and its receiver. The rules for a receiver precede its claims.
-    pub(super) fn pop(&mut self, rules: impl Fn(&NodeName) -> Option<Message>) -> Option<(NodeName, Bytes)> {
+    pub(super) fn pop(
+        &mut self,
+        rules: impl Fn(&NodeName) -> Option<Message>,
+    ) -> Option<(NodeName, Bytes)> {
         loop {
             let mut first = self.peers.first_entry()?;
             let waiting = first.get_mut();
@@ -107,7 +115,9 @@ impl Outbox {
         if !self.peers.contains_key(peer) {
             self.peers.insert(peer.clone(), Waiting::default());
         }
-        self.peers.get_mut(peer).expect("it was inserted if it was not there")
+        self.peers
+            .get_mut(peer)
+            .expect("it was inserted if it was not there")
     }
 }
 
@@ -144,7 +154,11 @@ impl Waiting {
         if !self.offers.is_empty() {
             return Some(Message::Offer(take_some(&mut self.offers)));
         }
-        if self.messages.is_empty() { None } else { Some(self.messages.remove(0)) }
+        if self.messages.is_empty() {
+            None
+        } else {
+            Some(self.messages.remove(0))
+        }
     }
 }
 

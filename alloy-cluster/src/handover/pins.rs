@@ -34,7 +34,11 @@ pub(super) struct Pins {
 impl Pins {
     /// Returns the pin that counts for a key in a view.
     pub(super) fn of_key(&self, key: Key, view: &View) -> Option<&(u32, NodeName)> {
-        self.by_key.get(&key)?.iter().filter(|(_, name)| view.member(name).is_some()).max()
+        self.by_key
+            .get(&key)?
+            .iter()
+            .filter(|(_, name)| view.member(name).is_some())
+            .max()
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
@@ -48,7 +52,9 @@ impl Pins {
     /// Returns the digest of a member's pins; 0 if it has none.
     pub(super) fn digest(&self, name: &NodeName) -> u64 {
         let pins = self.by_member.get(name).into_iter().flatten();
-        pins.fold(0, |sum, (key, term)| hash(hash(*key) ^ u64::from(*term)).wrapping_add(sum))
+        pins.fold(0, |sum, (key, term)| {
+            hash(hash(*key) ^ u64::from(*term)).wrapping_add(sum)
+        })
     }
 
     fn terms(&self, name: &NodeName) -> Terms {
@@ -59,7 +65,9 @@ impl Pins {
     fn replace(&mut self, name: &NodeName, terms: Terms) -> BTreeSet<Key> {
         let before = self.by_member.remove(name).unwrap_or_default();
         let keys = before.keys().chain(terms.keys()).copied();
-        let changed: BTreeSet<Key> = keys.filter(|key| before.get(key) != terms.get(key)).collect();
+        let changed: BTreeSet<Key> = keys
+            .filter(|key| before.get(key) != terms.get(key))
+            .collect();
         for key in &changed {
             let pins = self.by_key.entry(*key).or_default();
             pins.retain(|(_, other)| other != name);
@@ -85,7 +93,10 @@ impl Handover {
     pub(super) fn pin(&mut self, now: Instant, keys: impl Iterator<Item = Key>) {
         let mut terms = self.pins.terms(&self.me);
         for key in keys {
-            let term = self.pins.of_key(key, &self.view).map_or(0, |(term, _)| term.saturating_add(1));
+            let term = self
+                .pins
+                .of_key(key, &self.view)
+                .map_or(0, |(term, _)| term.saturating_add(1));
             terms.insert(key, term);
         }
         self.set_own_pins(now, terms);
@@ -103,7 +114,11 @@ impl Handover {
 
     /// Removes the pins that end with the new view, without placing their keys.
     pub(super) fn follow_pins(&mut self, restarted: &BTreeSet<NodeName>) {
-        let names = self.pins.by_member.keys().filter(|name| restarted.contains(name) || !self.may_pin(name));
+        let names = self
+            .pins
+            .by_member
+            .keys()
+            .filter(|name| restarted.contains(name) || !self.may_pin(name));
         for name in names.cloned().collect::<Vec<NodeName>>() {
             self.pins.replace(&name, Terms::new());
         }
@@ -114,8 +129,12 @@ impl Handover {
     pub(super) fn remove_needless_pins(&mut self, now: Instant) {
         let mut terms = self.pins.terms(&self.me);
         terms.retain(|key, _| {
-            let counts = self.pins.of_key(*key, &self.view).is_some_and(|(_, name)| *name == self.me);
-            let is_needed = self.pins.by_key[key].len() > 1 || self.owner_without_pin(*key) != Some(&self.me);
+            let counts = self
+                .pins
+                .of_key(*key, &self.view)
+                .is_some_and(|(_, name)| *name == self.me);
+            let is_needed =
+                self.pins.by_key[key].len() > 1 || self.owner_without_pin(*key) != Some(&self.me);
             counts && is_needed && self.entries.contains_key(key)
         });
         self.set_own_pins(now, terms);
@@ -123,7 +142,12 @@ impl Handover {
 
     /// Sends this node's pins to a member if they include the key, because the member may not know that.
     pub(super) fn tell_pin(&mut self, to: &NodeName, key: Key) {
-        if self.pins.by_member.get(&self.me).is_some_and(|terms| terms.contains_key(&key)) {
+        if self
+            .pins
+            .by_member
+            .get(&self.me)
+            .is_some_and(|terms| terms.contains_key(&key))
+        {
             self.tell_pins(to);
         }
     }
@@ -141,7 +165,11 @@ impl Handover {
     }
 
     pub(super) fn may_pin(&self, name: &NodeName) -> bool {
-        self.all_know_placement && self.view.member(name).is_some_and(|member| member.phase == Phase::Active)
+        self.all_know_placement
+            && self
+                .view
+                .member(name)
+                .is_some_and(|member| member.phase == Phase::Active)
     }
 
     fn set_own_pins(&mut self, now: Instant, terms: Terms) {

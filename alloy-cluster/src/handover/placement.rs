@@ -25,8 +25,16 @@ impl Handover {
     pub fn placement(&self, key: Key) -> Placement {
         let ranking = self.first_ranked(key, self.view.members().len());
         let zone = self.zones.by_key.get(&key).cloned();
-        let moved_from = self.owner_without_pin(key).filter(|name| ranking.first() != Some(name)).cloned();
-        Placement { is_zone_ignored: zone.is_some() && !self.zones.are_used, ranking, zone, moved_from }
+        let moved_from = self
+            .owner_without_pin(key)
+            .filter(|name| ranking.first() != Some(name))
+            .cloned();
+        Placement {
+            is_zone_ignored: zone.is_some() && !self.zones.are_used,
+            ranking,
+            zone,
+            moved_from,
+        }
     }
 
     /// Returns the first member in rank for each key under any view, as an index in its members, or `u32::MAX` if none is
@@ -61,7 +69,8 @@ impl Handover {
                 pin.is_none_or(|(_, name)| *name != member.node.name),
             )
         });
-        let is_elsewhere = |index: &usize| is_another_zone(&members[rank[0]].zone, &members[*index].zone);
+        let is_elsewhere =
+            |index: &usize| is_another_zone(&members[rank[0]].zone, &members[*index].zone);
         if let Some(place) = rank.iter().position(is_elsewhere) {
             rank[1..=place].rotate_right(1);
         }
@@ -71,8 +80,17 @@ impl Handover {
     pub(super) fn owner_without_pin(&self, key: Key) -> Option<&NodeName> {
         let (members, zone) = (self.view.members(), self.zone_of(key));
         let mut rank = Rank::new();
-        self.sharder.rank(key, &self.view, if zone.is_some() { members.len() } else { 1 }, &mut rank);
-        let in_zone = rank.iter().find(|index| zone == Some(&*members[**index].zone));
-        in_zone.or(rank.first()).map(|index| &members[*index].node.name)
+        self.sharder.rank(
+            key,
+            &self.view,
+            if zone.is_some() { members.len() } else { 1 },
+            &mut rank,
+        );
+        let in_zone = rank
+            .iter()
+            .find(|index| zone == Some(&*members[**index].zone));
+        in_zone
+            .or(rank.first())
+            .map(|index| &members[*index].node.name)
     }
 }

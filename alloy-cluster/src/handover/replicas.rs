@@ -78,17 +78,24 @@ impl Handover {
         let entries = &self.entries;
         let sent = &mut self.replicas.sent;
         self.replicas.changed.retain(|key| {
-            let Some(entry) = entries.get(key) else { return false };
-            let (Some(held), Some(keeper)) = (&entry.copy, entry.keeper(&self.me)) else { return false };
+            let Some(entry) = entries.get(key) else {
+                return false;
+            };
+            let (Some(held), Some(keeper)) = (&entry.copy, entry.keeper(&self.me)) else {
+                return false;
+            };
             if !entry.acts() || held.copy.state.is_none() {
                 return false;
             }
-            let is_in_flight = sent
-                .get(key)
-                .is_some_and(|(version, at)| *version == held.copy.version && now < *at + RESEND_AFTER);
+            let is_in_flight = sent.get(key).is_some_and(|(version, at)| {
+                *version == held.copy.version && now < *at + RESEND_AFTER
+            });
             if !is_in_flight {
                 sent.insert(*key, (held.copy.version, now));
-                outgoing.entry(keeper.clone()).or_default().push((*key, held.copy.clone()));
+                outgoing
+                    .entry(keeper.clone())
+                    .or_default()
+                    .push((*key, held.copy.clone()));
             }
             true
         });
@@ -143,21 +150,45 @@ impl Handover {
             if replicas.batches.len() >= BATCHES_MAX {
                 replicas.batches.pop_first();
             }
-            let versions = some.iter().map(|(key, copy)| (*key, copy.version)).collect();
-            replicas.batches.insert(batch, Batch { to: to.clone(), versions });
-            self.outbox.message(to, Message::Replicate { batch, copies: some });
+            let versions = some
+                .iter()
+                .map(|(key, copy)| (*key, copy.version))
+                .collect();
+            replicas.batches.insert(
+                batch,
+                Batch {
+                    to: to.clone(),
+                    versions,
+                },
+            );
+            self.outbox.message(
+                to,
+                Message::Replicate {
+                    batch,
+                    copies: some,
+                },
+            );
         }
     }
 
     pub(super) fn handle_replicated(&mut self, from: &NodeName, batch: u64) {
-        let Some(batch) = self.replicas.batches.remove(&batch).filter(|batch| batch.to == *from) else {
+        let Some(batch) = self
+            .replicas
+            .batches
+            .remove(&batch)
+            .filter(|batch| batch.to == *from)
+        else {
             return;
         };
         for (key, version) in batch.versions {
-            let Some(entry) = self.entries.get(&key) else { continue };
+            let Some(entry) = self.entries.get(&key) else {
+                continue;
+            };
             // An acknowledgement from an earlier term of this node says nothing about the current
             // state.
-            let is_of_this_term = entry.version().is_some_and(|newest| newest.term == version.term);
+            let is_of_this_term = entry
+                .version()
+                .is_some_and(|newest| newest.term == version.term);
             if entry.keeper(&self.me) != Some(from) || !is_of_this_term {
                 continue;
             }
@@ -183,13 +214,23 @@ impl Handover {
             // If two members act on one key, this copy is ignored. The reminder to the owner
             // resolves the conflict after one of them has stopped.
             if !acts && self.has_room_for(key) {
-                let held = Held { copy, source: Source::Replica { heard: Some(now) } };
+                let held = Held {
+                    copy,
+                    source: Source::Replica { heard: Some(now) },
+                };
                 self.keep_if_newer(now, key, held);
             }
-            let kept = self.entries.get(&key).and_then(|entry| entry.copy.as_ref()).map(|held| &held.copy);
+            let kept = self
+                .entries
+                .get(&key)
+                .and_then(|entry| entry.copy.as_ref())
+                .map(|held| &held.copy);
             let is_kept = !acts && kept.is_some_and(|kept| kept.version.term == term);
             are_all_kept &= is_kept;
-            if let Some(newer) = kept.filter(|kept| !acts && kept.version.term > term).cloned() {
+            if let Some(newer) = kept
+                .filter(|kept| !acts && kept.version.term > term)
+                .cloned()
+            {
                 // The sender acts on an old state, and a newer one exists. The answer makes it
                 // continue from the newer one.
                 self.outbox.answer(from, key, AnswerKind::Idle, Some(newer));

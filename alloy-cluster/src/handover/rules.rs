@@ -30,7 +30,10 @@ pub(super) struct Rules {
 
 impl Rules {
     pub(super) fn of(sharder: &dyn Sharder, options: &HandoverOptions) -> Self {
-        Rules { sharder: hash_of_ranks(sharder), options: hash_of_options(options) }
+        Rules {
+            sharder: hash_of_ranks(sharder),
+            options: hash_of_options(options),
+        }
     }
 }
 
@@ -39,10 +42,19 @@ impl Rules {
 fn hash_of_ranks(sharder: &dyn Sharder) -> u64 {
     let member = |index: u8| {
         let address = ([192, 0, 2, index], 1).into();
-        let node = Node { name: format!("member-{index}").into(), address, incarnation: 1 };
+        let node = Node {
+            name: format!("member-{index}").into(),
+            address,
+            incarnation: 1,
+        };
         let zone = format!("zone-{}", index % 3).as_str().into();
         let weight = 50 * (1 + u16::from(index % 4));
-        Member { phase: Phase::Active, zone, weight, ..Member::new(node) }
+        Member {
+            phase: Phase::Active,
+            zone,
+            weight,
+            ..Member::new(node)
+        }
     };
     let view = View::new(1, (0..MEMBERS).map(member).collect());
     let mut bytes = Vec::new();
@@ -115,7 +127,9 @@ impl OtherRules {
 impl Handover {
     /// Returns the message with this node's rules, if the member understands it.
     pub(super) fn rules_for(&self, name: &NodeName) -> Option<Message> {
-        self.view.understands(name, SINCE_VERSION).then_some(Message::Rules(self.rules))
+        self.view
+            .understands(name, SINCE_VERSION)
+            .then_some(Message::Rules(self.rules))
     }
 
     pub(super) fn handle_rules(&mut self, from: &NodeName, theirs: Rules) {
@@ -134,7 +148,9 @@ impl Handover {
     /// keys have no owner, and others have two.
     pub fn problems(&self) -> Vec<PeerProblem> {
         let others = self.other_rules.by_name.iter();
-        others.filter_map(|(name, theirs)| self.problem_with(name, *theirs)).collect()
+        others
+            .filter_map(|(name, theirs)| self.problem_with(name, *theirs))
+            .collect()
     }
 
     fn problem_with(&self, name: &NodeName, theirs: Rules) -> Option<PeerProblem> {
@@ -142,7 +158,11 @@ impl Handover {
             true => ProblemKind::OtherOptions,
             false => ProblemKind::OtherSharder,
         };
-        Some(PeerProblem { name: Some(name.clone()), address: self.view.address(name)?, kind })
+        Some(PeerProblem {
+            name: Some(name.clone()),
+            address: self.view.address(name)?,
+            kind,
+        })
     }
 }
 
@@ -158,16 +178,31 @@ mod tests {
     fn only_different_rules_have_different_hashes() {
         let defaults = HandoverOptions::default();
         let rules = Rules::of(&Rendezvous, &defaults);
-        let released = Rules { sharder: 10_797_011_991_075_648_073, options: 3_244_421_341_483_603_138 };
+        let released = Rules {
+            sharder: 10_797_011_991_075_648_073,
+            options: 3_244_421_341_483_603_138,
+        };
         assert_eq!(rules, released);
         let ring = Rules::of(&Ring::new(), &defaults);
-        assert_eq!((ring.options, ring.sharder == rules.sharder), (rules.options, false));
+        assert_eq!(
+            (ring.options, ring.sharder == rules.sharder),
+            (rules.options, false)
+        );
         for other in [
-            HandoverOptions { trust: Trust::Members, ..HandoverOptions::default() },
-            HandoverOptions { claim_timeout: Duration::from_secs(6), ..HandoverOptions::default() },
+            HandoverOptions {
+                trust: Trust::Members,
+                ..HandoverOptions::default()
+            },
+            HandoverOptions {
+                claim_timeout: Duration::from_secs(6),
+                ..HandoverOptions::default()
+            },
         ] {
             let other = Rules::of(&Rendezvous, &other);
-            assert_eq!((other.sharder, other.options == rules.options), (rules.sharder, false));
+            assert_eq!(
+                (other.sharder, other.options == rules.options),
+                (rules.sharder, false)
+            );
         }
     }
 }

@@ -85,7 +85,12 @@ impl Handover {
     /// minute, and not at all if the cluster kept running while this node was away.
     pub fn expect_saved_states(&mut self, now: Instant, before: &Hint) {
         let unsaved = Some(BTreeSet::new());
-        self.restart = Restart { is_loading: true, is_new: true, unsaved, ..Restart::default() };
+        self.restart = Restart {
+            is_loading: true,
+            is_new: true,
+            unsaved,
+            ..Restart::default()
+        };
         self.expect_members(now, before);
     }
 
@@ -99,7 +104,11 @@ impl Handover {
     /// Passes all states from this node's disk, whoever owns their keys, as [`state`](Handover::state) returned them.
     /// Each key starts with the newest state that any member has. A key that has started without a state is started
     /// again if a saved one turns up.
-    pub fn restore(&mut self, now: Instant, states: impl IntoIterator<Item = (Key, Version, Bytes)>) {
+    pub fn restore(
+        &mut self,
+        now: Instant,
+        states: impl IntoIterator<Item = (Key, Version, Bytes)>,
+    ) {
         for (key, version, state) in states {
             self.keep_saved(now, key, version, state);
         }
@@ -125,15 +134,29 @@ impl Handover {
 
     /// Returns the members from before a restart for which the keys of this node wait.
     pub fn awaited(&self) -> impl Iterator<Item = &NodeName> {
-        self.restart.expected.iter().filter(|name| self.view.member(name).is_none())
+        self.restart
+            .expected
+            .iter()
+            .filter(|name| self.view.member(name).is_none())
     }
 
     pub(super) fn keep_saved(&mut self, now: Instant, key: Key, version: Version, state: Bytes) {
         if state.len() > STATE_BYTES_MAX {
             self.stats.states_refused += 1;
         } else if !self.entries.get(&key).is_some_and(|entry| entry.acts()) {
-            let copy = Copy { version, writer: self.me.clone(), state: Some(state) };
-            self.keep_if_newer(now, key, Held { copy, source: Source::Saved });
+            let copy = Copy {
+                version,
+                writer: self.me.clone(),
+                state: Some(state),
+            };
+            self.keep_if_newer(
+                now,
+                key,
+                Held {
+                    copy,
+                    source: Source::Saved,
+                },
+            );
             let (owner, successor) = self.placed(key);
             let entry = self.entry(now, key);
             if !entry.wanted {
@@ -145,7 +168,10 @@ impl Handover {
 
     /// Sends the state of an idle key to its owner, if it is from a disk.
     pub(super) fn send_saved(&mut self, now: Instant, key: Key) {
-        let owner = self.entries.get(&key).and_then(|entry| entry.owner.as_ref());
+        let owner = self
+            .entries
+            .get(&key)
+            .and_then(|entry| entry.owner.as_ref());
         if let Some(owner) = owner.filter(|owner| **owner != self.me)
             && self.idle_answer(owner, key) == AnswerKind::Saved
         {
@@ -169,7 +195,8 @@ impl Handover {
         let view = self.view.clone();
         let has_one_stopped = before.members().iter().any(|old| {
             let new = view.member(&old.node.name);
-            old.phase != Phase::Joining && new.is_none_or(|new| new.node.incarnation != old.node.incarnation)
+            old.phase != Phase::Joining
+                && new.is_none_or(|new| new.node.incarnation != old.node.incarnation)
         });
         if has_one_stopped && !self.restart.is_waiting() {
             return self.handle_established(now);
@@ -187,7 +214,9 @@ impl Handover {
             self.establish(now);
         } else if self.awaited().next().is_none() {
             self.end_wait(now);
-            self.others().iter().for_each(|name| self.tell_expected(name));
+            self.others()
+                .iter()
+                .for_each(|name| self.tell_expected(name));
         } else {
             self.restart.tell_at = Some(now);
         }
@@ -195,7 +224,12 @@ impl Handover {
 
     /// Tells all members whom this node expects, or ends the wait if its time is over.
     pub(super) fn check_restart(&mut self, now: Instant) {
-        if self.restart.alone_until.take_if(|until| *until <= now).is_some() {
+        if self
+            .restart
+            .alone_until
+            .take_if(|until| *until <= now)
+            .is_some()
+        {
             self.place_all(now);
         }
         if self.restart.tell_at.is_none_or(|at| at > now) {
@@ -237,7 +271,9 @@ impl Handover {
     /// Stops waiting for members, whether or not they are back.
     fn establish(&mut self, now: Instant) {
         if self.awaited().next().is_some() {
-            self.entries.values_mut().for_each(|entry| entry.may_lack_state |= !entry.acts());
+            self.entries
+                .values_mut()
+                .for_each(|entry| entry.may_lack_state |= !entry.acts());
         }
         self.restart.is_new = false;
         self.end_wait(now);
@@ -245,7 +281,9 @@ impl Handover {
 
     fn expect(&mut self, now: Instant, names: impl IntoIterator<Item = NodeName>) {
         let room = MEMBERS_MAX - self.restart.expected.len();
-        self.restart.expected.extend(names.into_iter().filter(|name| *name != self.me).take(room));
+        self.restart
+            .expected
+            .extend(names.into_iter().filter(|name| *name != self.me).take(room));
         if self.awaited().next().is_none() {
             return self.end_wait(now);
         }

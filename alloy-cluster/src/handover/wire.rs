@@ -28,7 +28,9 @@ use super::ability::Ability;
 use super::pins::{PINS_MAX, Terms};
 use super::rules::Rules;
 use super::types::{STATE_BYTES_MAX, Version};
-use crate::wire::codec::{CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64};
+use crate::wire::codec::{
+    CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64,
+};
 use crate::{Key, NodeName};
 
 const VERSION: u8 = 1;
@@ -48,7 +50,10 @@ pub(super) enum Message {
     /// The answers to a claim.
     Answer(Vec<Answer>),
     /// The sender asks the receiver to keep these copies.
-    Replicate { batch: u64, copies: Vec<(Key, Copy)> },
+    Replicate {
+        batch: u64,
+        copies: Vec<(Key, Copy)>,
+    },
     /// The sender owns these keys but cannot work on them, and asks whether the receiver can.
     Offer(Vec<Key>),
     /// The sender has stored the copies of this batch.
@@ -64,7 +69,10 @@ pub(super) enum Message {
     /// The sender's ability to work, and the digest of its keys.
     Summary(Summary),
     /// The sender asks for the receiver's keys in all buckets whose sums differ from these.
-    Buckets { digest: u64, sums: Box<[u32; BUCKETS]> },
+    Buckets {
+        digest: u64,
+        sums: Box<[u32; BUCKETS]>,
+    },
     /// The answer to `Buckets`.
     Keys(BucketKeys),
     /// All keys that the sender has pinned.
@@ -163,7 +171,9 @@ impl Message {
             }
             Message::Expected(names) => {
                 out.put_u8(8);
-                names.iter().for_each(|name| put_text(&mut out, name.as_str()));
+                names
+                    .iter()
+                    .for_each(|name| put_text(&mut out, name.as_str()));
             }
             Message::Established => out.put_u8(9),
             Message::Summary(summary) => {
@@ -225,8 +235,13 @@ impl Message {
             }
             5 => Ok(Message::Offer(take_keys(bytes)?)),
             6 => Ok(Message::Taken(take_keys(bytes)?)),
-            4 => Ok(Message::Replicated { batch: take_u64(&mut bytes)? }),
-            7 => Ok(Message::Rules(Rules { sharder: take_u64(&mut bytes)?, options: take_u64(&mut bytes)? })),
+            4 => Ok(Message::Replicated {
+                batch: take_u64(&mut bytes)?,
+            }),
+            7 => Ok(Message::Rules(Rules {
+                sharder: take_u64(&mut bytes)?,
+                options: take_u64(&mut bytes)?,
+            })),
             8 => {
                 let mut names = Vec::new();
                 while bytes.has_remaining() {
@@ -245,13 +260,20 @@ impl Message {
             }
             12 => {
                 let (asked, digest) = (take_u64(&mut bytes)?, take_u64(&mut bytes)?);
-                let buckets = u128::from(take_u64(&mut bytes)?) | u128::from(take_u64(&mut bytes)?) << 64;
-                Ok(Message::Keys(BucketKeys { asked, digest, buckets, keys: take_keys(bytes)? }))
+                let buckets =
+                    u128::from(take_u64(&mut bytes)?) | u128::from(take_u64(&mut bytes)?) << 64;
+                Ok(Message::Keys(BucketKeys {
+                    asked,
+                    digest,
+                    buckets,
+                    keys: take_keys(bytes)?,
+                }))
             }
             13 => Ok(Message::Pins(take_pins(bytes)?)),
-            14 => {
-                Ok(Message::Attachment { key: take_u64(&mut bytes)?, bytes: Bytes::copy_from_slice(bytes) })
-            }
+            14 => Ok(Message::Attachment {
+                key: take_u64(&mut bytes)?,
+                bytes: Bytes::copy_from_slice(bytes),
+            }),
             _ => Err(CodecError::Unknown),
         }
     }
@@ -282,8 +304,17 @@ fn take_summary(mut bytes: &[u8]) -> Result<Summary, CodecError> {
         _ => return Err(CodecError::Malformed),
     };
     let digest = take_u64(&mut bytes)?;
-    let (zones, your_pins) = (take_u64(&mut bytes).unwrap_or(0), take_u64(&mut bytes).unwrap_or(0));
-    Ok(Summary { is_question, ability, digest, zones, your_pins })
+    let (zones, your_pins) = (
+        take_u64(&mut bytes).unwrap_or(0),
+        take_u64(&mut bytes).unwrap_or(0),
+    );
+    Ok(Summary {
+        is_question,
+        ability,
+        digest,
+        zones,
+        your_pins,
+    })
 }
 
 fn take_pins(mut bytes: &[u8]) -> Result<Terms, CodecError> {
@@ -303,7 +334,11 @@ fn take_answer(bytes: &mut &[u8]) -> Result<Answer, CodecError> {
         3 => AnswerKind::Saved,
         _ => return Err(CodecError::Malformed),
     };
-    Ok(Answer { key, kind, copy: take_copy(bytes)? })
+    Ok(Answer {
+        key,
+        kind,
+        copy: take_copy(bytes)?,
+    })
 }
 
 fn put_copy(out: &mut BytesMut, copy: Option<&Copy>) {
@@ -329,17 +364,28 @@ fn take_copy(bytes: &mut &[u8]) -> Result<Option<Copy>, CodecError> {
     if !take_flag(bytes)? {
         return Ok(None);
     }
-    let version = Version { term: take_u64(bytes)?, sequence: take_u64(bytes)? };
+    let version = Version {
+        term: take_u64(bytes)?,
+        sequence: take_u64(bytes)?,
+    };
     let writer = take_name(bytes)?;
     if !take_flag(bytes)? {
-        return Ok(Some(Copy { version, writer, state: None }));
+        return Ok(Some(Copy {
+            version,
+            writer,
+            state: None,
+        }));
     }
     let len = take_u32(bytes)? as usize;
     if len > STATE_BYTES_MAX {
         return Err(CodecError::Malformed);
     }
     let state = Some(take_slice(bytes, len)?.into());
-    Ok(Some(Copy { version, writer, state }))
+    Ok(Some(Copy {
+        version,
+        writer,
+        state,
+    }))
 }
 
 fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
@@ -358,7 +404,10 @@ mod tests {
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {
         let copy = Copy {
-            version: Version { term: 3, sequence: 9 },
+            version: Version {
+                term: 3,
+                sequence: 9,
+            },
             writer: "a".into(),
             state: Some(Bytes::from_static(b"cursor")),
         };
@@ -366,14 +415,26 @@ mod tests {
         let answers = vec![
             answer(AnswerKind::Idle, None),
             answer(AnswerKind::Stopped, Some(copy.clone())),
-            answer(AnswerKind::Wait, Some(Copy { state: None, ..copy.clone() })),
+            answer(
+                AnswerKind::Wait,
+                Some(Copy {
+                    state: None,
+                    ..copy.clone()
+                }),
+            ),
         ];
         for (name, message) in [
             ("claim", Message::Claim(vec![1, u64::MAX])),
             ("acting", Message::Acting(vec![2])),
             ("offer", Message::Offer(vec![3])),
             ("answer", Message::Answer(answers)),
-            ("replicate", Message::Replicate { batch: 5, copies: vec![(1, copy)] }),
+            (
+                "replicate",
+                Message::Replicate {
+                    batch: 5,
+                    copies: vec![(1, copy)],
+                },
+            ),
             ("replicated", Message::Replicated { batch: 5 }),
         ] {
             let bytes = recorded(&format!("handover/{name}"));
@@ -396,7 +457,10 @@ mod tests {
     #[test]
     fn messages_survive_the_wire_and_cuts_never_panic() {
         let copy = Copy {
-            version: Version { term: 3, sequence: 9 },
+            version: Version {
+                term: 3,
+                sequence: 9,
+            },
             writer: "a".into(),
             state: Some(Bytes::from_static(b"cursor")),
         };
@@ -416,17 +480,40 @@ mod tests {
                 your_pins: 10,
             }),
             Message::Pins(Terms::from([(1, 0), (7, 3)])),
-            Message::Attachment { key: 7, bytes: Bytes::from_static(b"page") },
-            Message::Buckets { digest: 8, sums: Box::new(std::array::from_fn(|index| index as u32)) },
-            Message::Keys(BucketKeys { asked: 8, digest: 9, buckets: 1 << 100 | 2, keys: vec![1, 2] }),
+            Message::Attachment {
+                key: 7,
+                bytes: Bytes::from_static(b"page"),
+            },
+            Message::Buckets {
+                digest: 8,
+                sums: Box::new(std::array::from_fn(|index| index as u32)),
+            },
+            Message::Keys(BucketKeys {
+                asked: 8,
+                digest: 9,
+                buckets: 1 << 100 | 2,
+                keys: vec![1, 2],
+            }),
             Message::Answer(vec![answer(AnswerKind::Saved, Some(copy.clone()))]),
-            Message::Rules(Rules { sharder: 5, options: 6 }),
+            Message::Rules(Rules {
+                sharder: 5,
+                options: 6,
+            }),
             Message::Answer(vec![
                 answer(AnswerKind::Idle, None),
                 answer(AnswerKind::Stopped, Some(copy.clone())),
-                answer(AnswerKind::Wait, Some(Copy { state: None, ..copy.clone() })),
+                answer(
+                    AnswerKind::Wait,
+                    Some(Copy {
+                        state: None,
+                        ..copy.clone()
+                    }),
+                ),
             ]),
-            Message::Replicate { batch: 5, copies: vec![(1, copy)] },
+            Message::Replicate {
+                batch: 5,
+                copies: vec![(1, copy)],
+            },
             Message::Replicated { batch: 5 },
         ];
         for message in messages {

@@ -51,34 +51,53 @@ impl Handover {
         keys: impl IntoIterator<Item = Key>,
         zones: impl IntoIterator<Item = (Key, Arc<str>)>,
     ) {
-        let zones = zones.into_iter().filter(|(_, zone)| !zone.is_empty()).collect();
+        let zones = zones
+            .into_iter()
+            .filter(|(_, zone)| !zone.is_empty())
+            .collect();
         let before = std::mem::replace(&mut self.zones.by_key, zones);
         let zones = &self.zones.by_key;
-        let changed = before.keys().chain(zones.keys()).filter(|key| before.get(key) != zones.get(key));
-        let changed: Vec<Key> = changed.filter(|key| self.entries.contains_key(key)).copied().collect();
+        let changed = before
+            .keys()
+            .chain(zones.keys())
+            .filter(|key| before.get(key) != zones.get(key));
+        let changed: Vec<Key> = changed
+            .filter(|key| self.entries.contains_key(key))
+            .copied()
+            .collect();
         self.set_keys(now, keys);
         self.place_known(now, changed);
     }
 
     /// Returns the zone whose members rank first for the key.
     pub(super) fn zone_of(&self, key: Key) -> Option<&str> {
-        self.zones.by_key.get(&key).filter(|_| self.zones.are_used).map(|zone| &**zone)
+        self.zones
+            .by_key
+            .get(&key)
+            .filter(|_| self.zones.are_used)
+            .map(|zone| &**zone)
     }
 
     /// Computes the digest after a change of the keys or their zones.
     pub(super) fn digest_zones(&mut self) {
         let is_wanted = |key: &Key| self.entries.get(key).is_some_and(|entry| entry.wanted);
         let zones = self.zones.by_key.iter().filter(|(key, _)| is_wanted(key));
-        let digest = zones.fold(0, |sum, (key, zone)| hash(key ^ Key::of(&**zone)).wrapping_add(sum));
+        let digest = zones.fold(0, |sum, (key, zone)| {
+            hash(key ^ Key::of(&**zone)).wrapping_add(sum)
+        });
         let before = std::mem::replace(&mut self.zones.digest, digest);
         if (before == 0) != (digest == 0) {
-            self.others().iter().for_each(|name| self.ask_for_summary(name));
+            self.others()
+                .iter()
+                .for_each(|name| self.ask_for_summary(name));
         }
     }
 
     pub(super) fn compare_zones(&mut self, now: Instant, from: &NodeName, summary: Summary) {
         let has_same_keys = summary.digest == self.key_sets.digest;
-        let Some(peer) = self.key_sets.peers.get_mut(from) else { return };
+        let Some(peer) = self.key_sets.peers.get_mut(from) else {
+            return;
+        };
         peer.zones = match peer.zones {
             _ if summary.digest != 0 && summary.zones == 0 => Agreement::NoZones,
             _ if summary.digest == 0 || summary.zones == self.zones.digest => Agreement::Same,
@@ -97,7 +116,8 @@ impl Handover {
     /// Decides whether the zones count. Returns true if that has changed.
     pub(super) fn review_zones(&mut self) -> bool {
         let mut peers = self.key_sets.peers.values();
-        let differ = peers.any(|peer| matches!(peer.zones, Agreement::Different | Agreement::NoZones));
+        let differ =
+            peers.any(|peer| matches!(peer.zones, Agreement::Different | Agreement::NoZones));
         let are_used = self.all_know_placement && !differ;
         std::mem::replace(&mut self.zones.are_used, are_used) != are_used
     }

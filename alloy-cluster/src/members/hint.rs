@@ -34,9 +34,14 @@ pub struct Hint {
 impl Hint {
     /// Returns a hint with all members of a view except this node.
     pub fn of(view: &View, me: &NodeName) -> Self {
-        let members = view.members().iter().filter(|member| member.node.name != *me);
+        let members = view
+            .members()
+            .iter()
+            .filter(|member| member.node.name != *me);
         let members = members.map(|member| (member.node.name.clone(), member.node.address));
-        Hint { members: members.take(MEMBERS_MAX).collect() }
+        Hint {
+            members: members.take(MEMBERS_MAX).collect(),
+        }
     }
 
     /// Returns the names and addresses of the members.
@@ -52,7 +57,12 @@ impl Hint {
         out.put_u8(VERSION);
         out.put_u32_le(self.members.len() as u32);
         for (name, address) in &self.members {
-            let life = Life { name: name.clone(), address: *address, incarnation: 0, renewal: 0 };
+            let life = Life {
+                name: name.clone(),
+                address: *address,
+                incarnation: 0,
+                renewal: 0,
+            };
             codec::put_identity(&mut out, &life);
         }
         out.freeze()
@@ -66,7 +76,9 @@ impl Hint {
 }
 
 fn decode(bytes: &[u8]) -> Result<Hint, CodecError> {
-    let rest = bytes.strip_prefix(&MAGIC).and_then(|rest| rest.strip_prefix(&[VERSION]));
+    let rest = bytes
+        .strip_prefix(&MAGIC)
+        .and_then(|rest| rest.strip_prefix(&[VERSION]));
     let mut rest = rest.ok_or(CodecError::Malformed)?;
     let count = codec::take_u32(&mut rest)? as usize;
     let mut members = Vec::new();
@@ -95,7 +107,11 @@ mod tests {
     #[test]
     fn a_hint_survives_and_damage_is_a_hint_of_nobody() {
         let member = |name: &str, port| {
-            Member::new(Node { name: name.into(), address: ([10, 0, 0, 1], port).into(), incarnation: 7 })
+            Member::new(Node {
+                name: name.into(),
+                address: ([10, 0, 0, 1], port).into(),
+                incarnation: 7,
+            })
         };
         let view = View::new(1, vec![member("me", 1), member("a", 2), member("b", 3)]);
         let hint = Hint::of(&view, &"me".into());

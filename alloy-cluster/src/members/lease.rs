@@ -46,7 +46,10 @@ impl Lease {
     /// If the silence lasts, the others are assumed to be dead: after 15 minutes, or after one minute if there was only
     /// one other member.
     pub fn cut_off_since(&self, now: Instant) -> Option<Instant> {
-        self.cut_off.as_ref().filter(|time| now < time.end).map(|time| time.start)
+        self.cut_off
+            .as_ref()
+            .filter(|time| now < time.end)
+            .map(|time| time.start)
     }
 
     /// Returns true if this node is [cut off](Lease::cut_off_since) from two or more members. They rarely die together,
@@ -62,6 +65,7 @@ impl Lease {
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        self.duration.is_some_and(|duration| now >= self.renewed + duration)
+        self.duration
+            .is_some_and(|duration| now >= self.renewed + duration)
     }
 }

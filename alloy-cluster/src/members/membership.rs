@@ -59,7 +59,13 @@ impl Solo {
     pub fn new(me: Member) -> Self {
         let name = me.node.name.clone();
         let view = Arc::new(View::new(1, vec![me]));
-        Solo { name, state: Mutex::new(SoloState { view, wakers: Vec::new() }) }
+        Solo {
+            name,
+            state: Mutex::new(SoloState {
+                view,
+                wakers: Vec::new(),
+            }),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, SoloState> {
@@ -103,7 +109,11 @@ impl Membership for Solo {
             if state.view.epoch() != seen {
                 return Poll::Ready(state.view.clone());
             }
-            if !state.wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+            if !state
+                .wakers
+                .iter()
+                .any(|waker| waker.will_wake(context.waker()))
+            {
                 state.wakers.push(context.waker().clone());
             }
             Poll::Pending

@@ -76,7 +76,11 @@ impl Ord for NodeName {
     fn cmp(&self, other: &Self) -> Ordering {
         self.head.cmp(&other.head).then_with(|| {
             // Nearly all names with the same first bytes are clones of one name.
-            if Arc::ptr_eq(&self.text, &other.text) { Ordering::Equal } else { self.text.cmp(&other.text) }
+            if Arc::ptr_eq(&self.text, &other.text) {
+                Ordering::Equal
+            } else {
+                self.text.cmp(&other.text)
+            }
         })
     }
 }
@@ -111,7 +115,11 @@ impl Node {
     /// epoch, by the system's clock. The clock may be set back between two starts.
     pub fn new(name: impl Into<NodeName>, address: SocketAddr) -> Self {
         let since_epoch = UNIX_EPOCH.elapsed().unwrap_or_default();
-        Node { name: name.into(), address, incarnation: since_epoch.as_millis() as u64 }
+        Node {
+            name: name.into(),
+            address,
+            incarnation: since_epoch.as_millis() as u64,
+        }
     }
 }
 
@@ -138,12 +146,20 @@ pub(crate) struct Life {
 
 impl Identity {
     pub(crate) fn new(life: Life) -> Self {
-        Identity { name_hash: life.name.hash(), life: Arc::new(life) }
+        Identity {
+            name_hash: life.name.hash(),
+            life: Arc::new(life),
+        }
     }
 
     /// Returns an identity that stands for any node at the address.
     pub(crate) fn wildcard(address: SocketAddr) -> Self {
-        Identity::new(Life { name: NodeName::from(""), address, incarnation: 0, renewal: 0 })
+        Identity::new(Life {
+            name: NodeName::from(""),
+            address,
+            incarnation: 0,
+            renewal: 0,
+        })
     }
 
     /// Returns a hash that identifies exactly this identity in small packets. The hash is the same
@@ -155,21 +171,35 @@ impl Identity {
     }
 
     pub(crate) fn node(&self) -> Node {
-        Node { name: self.name.clone(), address: self.address, incarnation: self.incarnation }
+        Node {
+            name: self.name.clone(),
+            address: self.address,
+            incarnation: self.incarnation,
+        }
     }
 
     /// Returns true if this life of a name replaces the other one, that is, if it started later.
     /// The address is compared only if both started at the same time, so that all nodes come to the
     /// same result.
     pub(crate) fn beats(&self, other: &Self) -> bool {
-        (self.incarnation, self.renewal, self.address) > (other.incarnation, other.renewal, other.address)
+        (self.incarnation, self.renewal, self.address)
+            > (other.incarnation, other.renewal, other.address)
     }
 }
 
 impl From<Node> for Identity {
     fn from(node: Node) -> Self {
-        let Node { name, address, incarnation } = node;
-        Identity::new(Life { name, address, incarnation, renewal: 0 })
+        let Node {
+            name,
+            address,
+            incarnation,
+        } = node;
+        Identity::new(Life {
+            name,
+            address,
+            incarnation,
+            renewal: 0,
+        })
     }
 }
 
@@ -200,7 +230,11 @@ impl foca::Identity for Identity {
             Some(renewal) => (self.incarnation, renewal),
             None => (self.incarnation + 1, 0),
         };
-        Some(Identity::new(Life { incarnation, renewal, ..Life::clone(self) }))
+        Some(Identity::new(Life {
+            incarnation,
+            renewal,
+            ..Life::clone(self)
+        }))
     }
 
     fn addr(&self) -> u64 {

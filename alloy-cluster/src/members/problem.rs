@@ -74,7 +74,11 @@ impl ProblemKind {
 
 impl fmt::Display for PeerProblem {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PeerProblem { name, address, kind } = self;
+        let PeerProblem {
+            name,
+            address,
+            kind,
+        } = self;
         let peer = match name {
             Some(name) => format!("{name} at {address}"),
             None => address.to_string(),
@@ -117,7 +121,10 @@ impl fmt::Display for PeerProblem {
                 "{peer} distributes keys by another sharder, so some have no owner and others two: use the same on all members"
             ),
             ProblemKind::OtherOptions => {
-                write!(formatter, "{peer} hands keys over with other options: use the same on all members")
+                write!(
+                    formatter,
+                    "{peer} hands keys over with other options: use the same on all members"
+                )
             }
         }
     }
@@ -126,6 +133,10 @@ impl fmt::Display for PeerProblem {
 fn versions(range: &RangeInclusive<u8>) -> String {
     match range.start() == range.end() {
         true => format!("version {} of the protocol", range.start()),
-        false => format!("the versions {} to {} of the protocol", range.start(), range.end()),
+        false => format!(
+            "the versions {} to {} of the protocol",
+            range.start(),
+            range.end()
+        ),
     }
 }

@@ -89,13 +89,29 @@ impl View {
     /// Creates a view of these members, given in any order. If two members have the same name, the
     /// one with the higher incarnation is kept.
     pub fn new(epoch: u64, mut members: Vec<Member>) -> Self {
-        members
-            .sort_by(|a, b| a.node.name.cmp(&b.node.name).then(b.node.incarnation.cmp(&a.node.incarnation)));
+        members.sort_by(|a, b| {
+            a.node
+                .name
+                .cmp(&b.node.name)
+                .then(b.node.incarnation.cmp(&a.node.incarnation))
+        });
         members.dedup_by(|a, b| a.node.name == b.node.name);
         let digest = digest(&members);
-        let name_hashes = members.iter().map(|member| member.node.name.hash()).collect();
-        let content = Arc::new(Content { members, name_hashes, digest, versions: Vec::new() });
-        View { epoch, interruptions: 0, content }
+        let name_hashes = members
+            .iter()
+            .map(|member| member.node.name.hash())
+            .collect();
+        let content = Arc::new(Content {
+            members,
+            name_hashes,
+            digest,
+            versions: Vec::new(),
+        });
+        View {
+            epoch,
+            interruptions: 0,
+            content,
+        }
     }
 
     /// Adds the highest version of the protocol that each member speaks.
@@ -109,7 +125,9 @@ impl View {
     /// Returns true if the member with that name understands messages of that version of the protocol. Release 0.1.0
     /// speaks at most version 2. A view that [`View::new`] has made knows no versions.
     pub fn understands(&self, name: &NodeName, version: u8) -> bool {
-        let known = self.index_of(name).and_then(|index| self.content.versions.get(index));
+        let known = self
+            .index_of(name)
+            .and_then(|index| self.content.versions.get(index));
         known.is_some_and(|highest| *highest >= version)
     }
 
@@ -142,7 +160,9 @@ impl View {
 
     /// Returns the index in [`members`](View::members) of the member with that name.
     pub fn index_of(&self, name: &NodeName) -> Option<usize> {
-        self.members().binary_search_by(|member| member.node.name.cmp(name)).ok()
+        self.members()
+            .binary_search_by(|member| member.node.name.cmp(name))
+            .ok()
     }
 
     /// Returns the address of the member with that name.

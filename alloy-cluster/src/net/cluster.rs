@@ -19,8 +19,8 @@ use crate::net::udp::Udp;
 use crate::swim::check_metadata;
 use crate::worker::Workers;
 use crate::{
-    Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused, Swim,
-    SwimConfig, Timing, Transport, View,
+    Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused,
+    Swim, SwimConfig, Timing, Transport, View,
 };
 
 /// Largest number of calls that wait for the driver. Messages beyond this limit are dropped and
@@ -160,7 +160,10 @@ pub async fn bind(
     if config.node.address.ip().is_unspecified() {
         let ip = match bound.ip() {
             ip if ip.is_unspecified() => {
-                let lookup = Lookup { port: bound.port(), dns_server: config.dns_server };
+                let lookup = Lookup {
+                    port: bound.port(),
+                    dns_server: config.dns_server,
+                };
                 outward_ip(places.first(), lookup).await
             }
             ip => ip,
@@ -172,23 +175,35 @@ pub async fn bind(
 
 /// Creates a node like [`bind`], but over the caller's own transport. Links of peers arrive through
 /// [`Cluster::accept`].
-pub fn bind_with(config: ClusterConfig, transport: Box<dyn Transport>) -> Result<(Cluster, Driver), Error> {
+pub fn bind_with(
+    config: ClusterConfig,
+    transport: Box<dyn Transport>,
+) -> Result<(Cluster, Driver), Error> {
     let places = places(&config)?;
     assemble(config, places, transport, None, false)
 }
 
 fn places(config: &ClusterConfig) -> Result<Vec<Place>, Error> {
-    let place =
-        |text: &String| Place::parse(text).map_err(|reason| Error::Join { text: text.clone(), reason });
+    let place = |text: &String| {
+        Place::parse(text).map_err(|reason| Error::Join {
+            text: text.clone(),
+            reason,
+        })
+    };
     config.join.iter().map(place).collect()
 }
 
-async fn bind_sockets(listen: Listen, links: LinkListen) -> Result<(Udp, Option<TcpListener>), Error> {
+async fn bind_sockets(
+    listen: Listen,
+    links: LinkListen,
+) -> Result<(Udp, Option<TcpListener>), Error> {
     let (mut udp, address) = match listen {
         Listen::Address(address) => (bind_udp(address).await?, address),
         Listen::Socket(socket) => {
-            let udp = Udp::from_socket(socket)
-                .map_err(|source| Error::Bind { address: (Ipv4Addr::UNSPECIFIED, 0).into(), source })?;
+            let udp = Udp::from_socket(socket).map_err(|source| Error::Bind {
+                address: (Ipv4Addr::UNSPECIFIED, 0).into(),
+                source,
+            })?;
             let address = udp.local_address();
             (udp, address)
         }
@@ -204,11 +219,16 @@ async fn bind_sockets(listen: Listen, links: LinkListen) -> Result<(Udp, Option<
         }
     }
     let source = std::io::ErrorKind::AddrInUse.into();
-    Err(Error::Bind { address: udp.local_address(), source })
+    Err(Error::Bind {
+        address: udp.local_address(),
+        source,
+    })
 }
 
 async fn bind_udp(address: SocketAddr) -> Result<Udp, Error> {
-    Udp::bind(address).await.map_err(|source| Error::Bind { address, source })
+    Udp::bind(address)
+        .await
+        .map_err(|source| Error::Bind { address, source })
 }
 
 /// Returns the local address that this machine would send from. Connecting a UDP socket sends
@@ -216,7 +236,11 @@ async fn bind_udp(address: SocketAddr) -> Result<Udp, Error> {
 async fn outward_ip(join: Option<&Place>, lookup: Lookup) -> IpAddr {
     let ask = async {
         let towards = join?.resolve(lookup).await.ok()?.into_iter().next()?;
-        let from = if towards.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+        let from = if towards.is_ipv4() {
+            "0.0.0.0:0"
+        } else {
+            "[::]:0"
+        };
         let socket = UdpSocket::bind(from).await.ok()?;
         socket.connect(towards).await.ok()?;
         Some(socket.local_addr().ok()?.ip())
@@ -241,7 +265,8 @@ fn assemble(
     };
     // The seed decides which member this node probes first. It should differ between nodes and
     // between starts.
-    let seed = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), config.node.incarnation);
+    let seed =
+        std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), config.node.incarnation);
     let swim = SwimConfig {
         cluster: config.name.clone(),
         me,
@@ -254,7 +279,10 @@ fn assemble(
     let (incoming, incoming_queue) = mpsc::channel(INCOMING_MAX);
     let (events, event_queue) = mpsc::channel(EVENTS_MAX);
     let (view, views) = watch::channel(swim.view().clone());
-    let counters = Arc::new(Counters { lease: Mutex::new(Some(swim.lease())), ..Counters::default() });
+    let counters = Arc::new(Counters {
+        lease: Mutex::new(Some(swim.lease())),
+        ..Counters::default()
+    });
     let cluster = Cluster {
         me: config.node.clone(),
         views,
@@ -284,7 +312,11 @@ pub(crate) enum Command {
     SetPhase(Phase, oneshot::Sender<()>),
     SetMetadata(Vec<u8>, oneshot::Sender<()>),
     Leave(oneshot::Sender<()>),
-    Send { to: NodeName, channel: String, payload: Bytes },
+    Send {
+        to: NodeName,
+        channel: String,
+        payload: Bytes,
+    },
     Accept(TcpStream),
     SetKeys(Option<KeyRing>, oneshot::Sender<()>),
 }
@@ -317,7 +349,11 @@ impl Cluster {
     /// message can also be lost together with its connection, so the caller has to repeat important
     /// messages. The channel's name has at most 255 bytes.
     pub fn send(&self, to: &NodeName, channel: &str, payload: Bytes) {
-        let command = Command::Send { to: to.clone(), channel: channel.to_owned(), payload };
+        let command = Command::Send {
+            to: to.clone(),
+            channel: channel.to_owned(),
+            payload,
+        };
         if channel.len() > 255 || self.commands.try_send(command).is_err() {
             self.counters.frames_dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -326,18 +362,27 @@ impl Cluster {
     /// Returns the queue of messages from the peers, or `None` if it was taken before. A caller
     /// that takes the queue but does not read it blocks its peers.
     pub fn incoming(&self) -> Option<mpsc::Receiver<Incoming>> {
-        self.incoming.lock().expect("no code panics while holding it").take()
+        self.incoming
+            .lock()
+            .expect("no code panics while holding it")
+            .take()
     }
 
     /// Returns the queue of cluster events, which are meant for logs, or `None` if it was taken
     /// before.
     pub fn events(&self) -> Option<mpsc::Receiver<ClusterEvent>> {
-        self.events.lock().expect("no code panics while holding it").take()
+        self.events
+            .lock()
+            .expect("no code panics while holding it")
+            .take()
     }
 
     /// Takes the queue of [events](Cluster::events), and returns a future that calls `handle` for each of them until the
     /// node has ended. The future ends at once if the queue was taken before.
-    pub fn for_each_event<F: FnMut(ClusterEvent)>(&self, mut handle: F) -> impl Future<Output = ()> + use<F> {
+    pub fn for_each_event<F: FnMut(ClusterEvent)>(
+        &self,
+        mut handle: F,
+    ) -> impl Future<Output = ()> + use<F> {
         let events = self.events();
         async move {
             let Some(mut events) = events else { return };
@@ -364,20 +409,31 @@ impl Cluster {
     /// Waits until the cluster has at least `wanted` members, this node included, but at most for
     /// `patience`. If the cluster is still smaller then, the current view is returned as the error,
     /// and [`ClusterEvent::TooSmall`] reports it. The caller decides what to do in that case.
-    pub async fn wait_for_size(&self, wanted: usize, patience: Duration) -> Result<Arc<View>, Arc<View>> {
+    pub async fn wait_for_size(
+        &self,
+        wanted: usize,
+        patience: Duration,
+    ) -> Result<Arc<View>, Arc<View>> {
         let mut views = self.views.clone();
         let is_enough = |view: &Arc<View>| view.members().len() >= wanted;
         if let Ok(Ok(view)) = tokio::time::timeout(patience, views.wait_for(is_enough)).await {
             return Ok(view.clone());
         }
         let view = self.view();
-        self.tell(ClusterEvent::TooSmall { members: view.members().len(), wanted });
+        self.tell(ClusterEvent::TooSmall {
+            members: view.members().len(),
+            wanted,
+        });
         Err(view)
     }
 
     /// Returns the node's current lease, for [`Handover::may_act`](crate::Handover::may_act).
     pub fn lease(&self) -> Lease {
-        let lease = self.counters.lease.lock().expect("no code panics while holding it");
+        let lease = self
+            .counters
+            .lease
+            .lock()
+            .expect("no code panics while holding it");
         lease.clone().expect("it is set when the node is created")
     }
 
@@ -399,7 +455,11 @@ impl Cluster {
 
     /// Returns the numbers of refused messages, by reason.
     pub fn refused(&self) -> Refused {
-        *self.counters.refused.lock().expect("no code panics while holding it")
+        *self
+            .counters
+            .refused
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     /// Returns the current problems between this node and others that a person has to correct.
@@ -408,7 +468,12 @@ impl Cluster {
     /// other members are checked one after the other, every 10 s, if the node was created by [`bind`]. The list includes
     /// members whose [workers](crate::Worker) have another sharder or other options.
     pub fn problems(&self) -> Vec<PeerProblem> {
-        let mut problems = self.counters.problems.lock().expect("no code panics while holding it").clone();
+        let mut problems = self
+            .counters
+            .problems
+            .lock()
+            .expect("no code panics while holding it")
+            .clone();
         for problem in self.workers.problems() {
             if !problems.contains(&problem) {
                 problems.push(problem);
@@ -432,9 +497,14 @@ impl Cluster {
 
     /// Sets the phase of an active node to leaving, without waiting for the driver.
     pub(crate) fn begin_leaving(&self) {
-        if self.view().member(self.me()).is_some_and(|me| me.phase == Phase::Active) {
-            let _full_or_ended =
-                self.commands.try_send(Command::SetPhase(Phase::Leaving, oneshot::channel().0));
+        if self
+            .view()
+            .member(self.me())
+            .is_some_and(|me| me.phase == Phase::Active)
+        {
+            let _full_or_ended = self
+                .commands
+                .try_send(Command::SetPhase(Phase::Leaving, oneshot::channel().0));
         }
     }
 
@@ -477,7 +547,8 @@ impl Membership for Cluster {
 
     async fn set_metadata(&self, metadata: &[u8]) -> Result<(), Error> {
         check_metadata(metadata)?;
-        self.ask(|done| Command::SetMetadata(metadata.to_vec(), done)).await;
+        self.ask(|done| Command::SetMetadata(metadata.to_vec(), done))
+            .await;
         Ok(())
     }
 

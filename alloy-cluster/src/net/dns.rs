@@ -39,13 +39,16 @@ pub(crate) async fn service(name: &str, server: Option<SocketAddr>) -> io::Resul
         Some(server) => of_server(server),
         None => system_conf::read_system_conf().map_err(io::Error::other)?.0,
     };
-    let mut builder = TokioResolver::builder_with_config(config.clone(), TokioRuntimeProvider::default());
+    let mut builder =
+        TokioResolver::builder_with_config(config.clone(), TokioRuntimeProvider::default());
     let options = builder.options_mut();
     // The cache is off, because each lookup needs current answers.
     options.cache_size = 0;
     (options.timeout, options.attempts) = (TIMEOUT, ATTEMPTS);
     let resolver = Arc::new(builder.build().map_err(io::Error::other)?);
-    let answer = ask(name, &resolver, &config).await.map_err(io::Error::other)?;
+    let answer = ask(name, &resolver, &config)
+        .await
+        .map_err(io::Error::other)?;
     let (mut addresses, mut others) = targets(&answer);
     others.shuffle(&mut rand::rng());
     let mut lookups = JoinSet::new();
@@ -55,13 +58,19 @@ pub(crate) async fn service(name: &str, server: Option<SocketAddr>) -> io::Resul
     }
     while let Some(looked_up) = lookups.join_next().await {
         // Old records of members that left must not hide the current ones.
-        let Ok((Ok(found), port)) = looked_up else { continue };
+        let Ok((Ok(found), port)) = looked_up else {
+            continue;
+        };
         addresses.extend(found.iter().map(|ip| SocketAddr::new(ip, port)));
     }
     Ok(addresses)
 }
 
-async fn ask(name: &str, resolver: &TokioResolver, config: &ResolverConfig) -> Result<Message, NetError> {
+async fn ask(
+    name: &str,
+    resolver: &TokioResolver,
+    config: &ResolverConfig,
+) -> Result<Message, NetError> {
     match resolver.lookup(name, RecordType::SRV).await {
         Ok(lookup) => Ok(lookup.message().clone()),
         Err(NetError::Truncated) => part_by_tcp(name, config).await,
@@ -71,7 +80,9 @@ async fn ask(name: &str, resolver: &TokioResolver, config: &ResolverConfig) -> R
 
 fn of_server(server: SocketAddr) -> ResolverConfig {
     let mut connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
-    connections.iter_mut().for_each(|connection| connection.port = server.port());
+    connections
+        .iter_mut()
+        .for_each(|connection| connection.port = server.port());
     let server = NameServerConfig::new(server.ip(), true, connections.into());
     ResolverConfig::from_parts(None, Vec::new(), vec![server])
 }
@@ -90,7 +101,9 @@ fn targets(message: &Message) -> (Vec<SocketAddr>, Vec<(Name, u16)>) {
     }
     let (mut addresses, mut others) = (Vec::new(), Vec::new());
     for record in &message.answers {
-        let RData::SRV(service) = &record.data else { continue };
+        let RData::SRV(service) = &record.data else {
+            continue;
+        };
         match known.get(&service.target) {
             Some(ips) => addresses.extend(ips.iter().map(|ip| SocketAddr::new(*ip, service.port))),
             // A root name as the target means that the service does not exist (RFC 2782).
@@ -106,26 +119,39 @@ async fn part_by_tcp(name: &str, config: &ResolverConfig) -> Result<Message, Net
     let name = Name::from_str_relaxed(name)?;
     let mut names = vec![name.clone()];
     if !name.is_fqdn() {
-        names.extend(config.search().iter().filter_map(|domain| name.clone().append_domain(domain).ok()));
+        names.extend(
+            config
+                .search()
+                .iter()
+                .filter_map(|domain| name.clone().append_domain(domain).ok()),
+        );
     }
     let mut last = NetError::Truncated;
     // The task of the connection ends together with the connection.
     let provider = TokioRuntimeProvider::default();
     for server in config.name_servers() {
-        let port = server.connections.first().map_or(53, |connection| connection.port);
+        let port = server
+            .connections
+            .first()
+            .map_or(53, |connection| connection.port);
         let address = SocketAddr::new(server.ip, port);
-        let exchange = match TcpClientStream::exchange(address, None, TIMEOUT, None, provider.clone()).await {
-            Ok(exchange) => exchange,
-            Err(error) => {
-                last = error;
-                continue;
-            }
-        };
+        let exchange =
+            match TcpClientStream::exchange(address, None, TIMEOUT, None, provider.clone()).await {
+                Ok(exchange) => exchange,
+                Err(error) => {
+                    last = error;
+                    continue;
+                }
+            };
         for name in &names {
             let mut name = name.clone();
             name.set_fqdn(true);
             let query = Query::query(name, RecordType::SRV);
-            match exchange.lookup(query, DnsRequestOptions::default()).first_answer().await {
+            match exchange
+                .lookup(query, DnsRequestOptions::default())
+                .first_answer()
+                .await
+            {
                 Ok(answer) if !answer.answers.is_empty() => return Ok(answer.into_message()),
                 Ok(_none) => {}
                 Err(error) => last = error,
@@ -171,7 +197,9 @@ mod tests {
         records.upsert_mut(Record::from_rdata(zone.clone(), 60, RData::SOA(soa)), 1);
         for (service, members) in services {
             for (index, member) in members.iter().enumerate() {
-                let IpAddr::V4(ip) = member.ip() else { panic!("{member}") };
+                let IpAddr::V4(ip) = member.ip() else {
+                    panic!("{member}")
+                };
                 let target = name(&format!("member-{index}.{service}"));
                 let record = RData::SRV(SRV::new(0, 0, member.port(), target.clone()));
                 records.upsert_mut(Record::from_rdata(name(service), 60, record), 1);
@@ -182,7 +210,9 @@ mod tests {
         catalog.upsert(LowerName::from(zone), vec![Arc::new(records)]);
         let mut server = Server::new(catalog);
         let (udp, tcp) = loop {
-            let udp = UdpSocket::bind("127.0.0.1:0").await.expect("loopback binds");
+            let udp = UdpSocket::bind("127.0.0.1:0")
+                .await
+                .expect("loopback binds");
             let address = udp.local_addr().expect("bound");
             // Another program may use the port for TCP.
             if let Ok(tcp) = TcpListener::bind(address).await {
@@ -197,25 +227,42 @@ mod tests {
 
     async fn answer(name: &str, server: SocketAddr) -> Message {
         let config = of_server(server);
-        let resolver = TokioResolver::builder_with_config(config.clone(), TokioRuntimeProvider::default());
-        ask(name, &resolver.build().expect("it is well"), &config).await.expect("there is an answer")
+        let resolver =
+            TokioResolver::builder_with_config(config.clone(), TokioRuntimeProvider::default());
+        ask(name, &resolver.build().expect("it is well"), &config)
+            .await
+            .expect("there is an answer")
     }
 
     fn ports(message: &Message) -> BTreeSet<u16> {
         let (addresses, others) = targets(message);
-        addresses.iter().map(SocketAddr::port).chain(others.iter().map(|(_, port)| *port)).collect()
+        addresses
+            .iter()
+            .map(SocketAddr::port)
+            .chain(others.iter().map(|(_, port)| *port))
+            .collect()
     }
 
     #[tokio::test]
     async fn every_record_is_found_at_its_own_port_also_beyond_a_datagram() {
-        let (_server, address) =
-            server(&[("_few._udp.test.", members(3)), ("_many._udp.test.", members(400))]).await;
-        let found = service("_few._udp.test.", Some(address)).await.expect("it is there");
+        let (_server, address) = server(&[
+            ("_few._udp.test.", members(3)),
+            ("_many._udp.test.", members(400)),
+        ])
+        .await;
+        let found = service("_few._udp.test.", Some(address))
+            .await
+            .expect("it is there");
         assert_eq!(BTreeSet::from_iter(found), BTreeSet::from_iter(members(3)));
 
         // The 400 records take 20 KiB, and a datagram has room for 1,232 bytes.
-        assert_eq!(ports(&answer("_many._udp.test.", address).await), BTreeSet::from_iter(10_000..10_400));
-        let found = service("_many._udp.test.", Some(address)).await.expect("it is there");
+        assert_eq!(
+            ports(&answer("_many._udp.test.", address).await),
+            BTreeSet::from_iter(10_000..10_400)
+        );
+        let found = service("_many._udp.test.", Some(address))
+            .await
+            .expect("it is there");
         assert!(found.len() >= TARGETS_MAX, "{found:?}");
         assert!(
             found.iter().all(|address| members(400).contains(address)),
@@ -228,7 +275,9 @@ mod tests {
         let (_server, address) = server(&[("_huge._udp.test.", members(5000))]).await;
         let ports = ports(&answer("_huge._udp.test.", address).await);
         assert!((1000..5000).contains(&ports.len()), "{}", ports.len());
-        let found = service("_huge._udp.test.", Some(address)).await.expect("a part of it comes");
+        let found = service("_huge._udp.test.", Some(address))
+            .await
+            .expect("a part of it comes");
         assert!(found.len() >= TARGETS_MAX, "{found:?}");
     }
 
@@ -236,9 +285,19 @@ mod tests {
     async fn a_node_joins_the_members_of_a_service() {
         let loopback: SocketAddr = ([127, 0, 0, 1], 0).into();
         let start = async |name: &str, join: Vec<String>, dns_server| {
-            let node = Node { name: name.into(), address: loopback, incarnation: 1 };
-            let config = ClusterConfig { join, dns_server, ..ClusterConfig::new("dns", node) };
-            let (cluster, driver) = bind(config, loopback, LinkListen::Own).await.expect("loopback binds");
+            let node = Node {
+                name: name.into(),
+                address: loopback,
+                incarnation: 1,
+            };
+            let config = ClusterConfig {
+                join,
+                dns_server,
+                ..ClusterConfig::new("dns", node)
+            };
+            let (cluster, driver) = bind(config, loopback, LinkListen::Own)
+                .await
+                .expect("loopback binds");
             (cluster, tokio::spawn(driver.run()))
         };
         let (one, run_one) = start("one", Vec::new(), None).await;
@@ -251,7 +310,9 @@ mod tests {
                 view = other.changed(view.epoch()).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), joined).await.expect("it has the member's port");
+        tokio::time::timeout(Duration::from_secs(20), joined)
+            .await
+            .expect("it has the member's port");
         run_one.abort();
         run_other.abort();
     }
@@ -259,7 +320,9 @@ mod tests {
     #[tokio::test]
     async fn nobody_there_is_an_error_that_says_so() {
         let (_server, address) = server(&[("_few._udp.test.", members(3))]).await;
-        let error = service("_none._udp.test.", Some(address)).await.expect_err("there is none");
+        let error = service("_none._udp.test.", Some(address))
+            .await
+            .expect_err("there is none");
         assert!(error.to_string().contains("_none._udp.test"), "{error}");
     }
 }

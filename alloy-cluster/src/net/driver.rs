@@ -108,7 +108,12 @@ impl Driver {
         } = parts;
         let cluster = cluster_hash(&config.name);
         let name = config.node.name.clone();
-        let hello = Hello { key_id: 0, cluster, incarnation: config.node.incarnation, name: name.clone() };
+        let hello = Hello {
+            key_id: 0,
+            cluster,
+            incarnation: config.node.incarnation,
+            name: name.clone(),
+        };
         let keys = LinkKeys::new(config.keys);
         let (link_sender, link_events) = mpsc::channel(LINK_EVENTS_MAX);
         let receiver = Receiver {
@@ -138,14 +143,22 @@ impl Driver {
             peers: HashMap::new(),
             next_link: 0,
             join: config.join.into_iter().zip(places).collect(),
-            lookup: Lookup { port: config.node.address.port(), dns_server: config.dns_server },
+            lookup: Lookup {
+                port: config.node.address.port(),
+                dns_server: config.dns_server,
+            },
             rejoin_interval: config.rejoin_interval,
             lookups: JoinSet::new(),
             unresolved: HashSet::new(),
             is_lonely_told: false,
             started: Instant::now(),
             join_timeout: config.join_timeout,
-            hint: config.hint.members().iter().map(|(_, address)| *address).collect(),
+            hint: config
+                .hint
+                .members()
+                .iter()
+                .map(|(_, address)| *address)
+                .collect(),
             isolation_patience: config.timing.isolation_patience,
             is_looked_up: false,
             waiting: Vec::new(),
@@ -167,7 +180,10 @@ impl Driver {
             let leave_at = self.leaving.as_ref().map(|leaving| leaving.until);
             let check_at = self.has_checks.then_some(self.checks.at);
             let deadlines = [self.swim.poll_deadline(), ready_at, leave_at, check_at];
-            let due = deadlines.into_iter().flatten().fold(rejoin_at, Instant::min);
+            let due = deadlines
+                .into_iter()
+                .flatten()
+                .fold(rejoin_at, Instant::min);
             tokio::select! {
                 // Packets come first: after a stall, answers that have already arrived must be
                 // processed before their timers.
@@ -235,7 +251,9 @@ impl Driver {
     }
 
     fn handle_packet(&mut self, from: SocketAddr, packet: &[u8]) {
-        self.counters.packet_bytes_received.fetch_add(packet.len() as u64, Ordering::Relaxed);
+        self.counters
+            .packet_bytes_received
+            .fetch_add(packet.len() as u64, Ordering::Relaxed);
         self.swim.handle_packet(Instant::now(), from, packet);
     }
 
@@ -255,7 +273,11 @@ impl Driver {
                 self.publish_view();
                 let _gone = done.send(());
             }
-            Command::Send { to, channel, payload } => {
+            Command::Send {
+                to,
+                channel,
+                payload,
+            } => {
                 self.push_frame(&to, Frame::Message { channel, payload });
             }
             Command::Accept(stream) => self.receive_link(stream),
@@ -271,12 +293,16 @@ impl Driver {
     fn handle_link_event(&mut self, event: LinkEvent) {
         match event {
             LinkEvent::Opened { link, hello } => {
-                let Some(task) = self.strangers.remove(&link) else { return };
+                let Some(task) = self.strangers.remove(&link) else {
+                    return;
+                };
                 if let Some((_, older)) = self.peers.insert(hello.name, (link, task)) {
                     older.abort();
                 }
             }
-            LinkEvent::State { from, payload } => self.swim.handle_message(Instant::now(), &from, &payload),
+            LinkEvent::State { from, payload } => {
+                self.swim.handle_message(Instant::now(), &from, &payload)
+            }
             LinkEvent::Asked { question, answer } => self.answer_check(&question, answer),
         }
     }
@@ -287,7 +313,9 @@ impl Driver {
             return;
         }
         self.next_link += 1;
-        let task = self.tasks.spawn(receive_all(stream, self.next_link, self.receiver.clone()));
+        let task = self
+            .tasks
+            .spawn(receive_all(stream, self.next_link, self.receiver.clone()));
         self.strangers.insert(self.next_link, task);
     }
 
@@ -300,16 +328,25 @@ impl Driver {
     fn push_frame(&mut self, to: &NodeName, frame: Frame) {
         let is_queued = match self.swim.view().address(to) {
             Some(address) if *to != self.receiver.me && self.leaving.is_none() => {
-                let is_open = self.outgoing.get(to).is_some_and(|(queue, _)| queue.address == address);
+                let is_open = self
+                    .outgoing
+                    .get(to)
+                    .is_some_and(|(queue, _)| queue.address == address);
                 if !is_open {
-                    let (queue, task) =
-                        Outgoing::new(address, self.hello.clone(), self.keys.clone(), self.counters.clone());
+                    let (queue, task) = Outgoing::new(
+                        address,
+                        self.hello.clone(),
+                        self.keys.clone(),
+                        self.counters.clone(),
+                    );
                     let task = self.tasks.spawn(task);
                     if let Some((_, older)) = self.outgoing.insert(to.clone(), (queue, task)) {
                         older.abort();
                     }
                 }
-                self.outgoing.get(to).is_some_and(|(queue, _)| queue.push(frame))
+                self.outgoing
+                    .get(to)
+                    .is_some_and(|(queue, _)| queue.push(frame))
             }
             _ => false,
         };
@@ -321,7 +358,11 @@ impl Driver {
     /// Processes all output of the membership protocol.
     async fn drain(&mut self) {
         self.activate();
-        *self.counters.lease.lock().expect("no code panics while holding it") = Some(self.swim.lease());
+        *self
+            .counters
+            .lease
+            .lock()
+            .expect("no code panics while holding it") = Some(self.swim.lease());
         self.send_packets().await;
         // This comes first, so that no message goes to a link that is then closed.
         self.publish_view();
@@ -330,7 +371,10 @@ impl Driver {
         }
         while let Some(event) = self.swim.poll_event() {
             let solved = self.checks.follow(Instant::now(), &event);
-            if matches!(event, ClusterEvent::Problem(_) | ClusterEvent::ForeignCluster(_)) {
+            if matches!(
+                event,
+                ClusterEvent::Problem(_) | ClusterEvent::ForeignCluster(_)
+            ) {
                 self.publish_problems();
             }
             if let ClusterEvent::NameTaken(other) = &event {
@@ -343,8 +387,16 @@ impl Driver {
             self.tell(event);
             self.report(solved);
         }
-        *self.counters.swim.lock().expect("no code panics while holding it") = self.swim.stats();
-        *self.counters.refused.lock().expect("no code panics while holding it") = self.swim.refused();
+        *self
+            .counters
+            .swim
+            .lock()
+            .expect("no code panics while holding it") = self.swim.stats();
+        *self
+            .counters
+            .refused
+            .lock()
+            .expect("no code panics while holding it") = self.swim.refused();
     }
 
     async fn send_packets(&mut self) {

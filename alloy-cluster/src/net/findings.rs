@@ -36,23 +36,41 @@ impl Findings {
             return (!was_reported).then_some(ClusterEvent::Problem(problem));
         }
         if self.found.len() < FINDINGS_MAX {
-            self.found.insert(key, Finding { problem, at: now, is_reported: false });
+            self.found.insert(
+                key,
+                Finding {
+                    problem,
+                    at: now,
+                    is_reported: false,
+                },
+            );
         }
         None
     }
 
     /// Notes that there is no fault of this kind. Returns the event that reports its end.
-    pub(crate) fn solve(&mut self, address: SocketAddr, kind: &ProblemKind) -> Option<ClusterEvent> {
+    pub(crate) fn solve(
+        &mut self,
+        address: SocketAddr,
+        kind: &ProblemKind,
+    ) -> Option<ClusterEvent> {
         let finding = self.found.remove(&(address, kind.as_str()))?;
-        finding.is_reported.then_some(ClusterEvent::Solved(finding.problem))
+        finding
+            .is_reported
+            .then_some(ClusterEvent::Solved(finding.problem))
     }
 
     /// Removes the faults that were not found again. Returns the events that report this.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<ClusterEvent> {
         let is_old = |finding: &Finding| now >= finding.at + MEMORY;
-        let old: Vec<_> = self.found.extract_if(.., |_, finding| is_old(finding)).collect();
+        let old: Vec<_> = self
+            .found
+            .extract_if(.., |_, finding| is_old(finding))
+            .collect();
         let reported = old.into_iter().filter(|(_, finding)| finding.is_reported);
-        reported.map(|(_, finding)| ClusterEvent::Solved(finding.problem)).collect()
+        reported
+            .map(|(_, finding)| ClusterEvent::Solved(finding.problem))
+            .collect()
     }
 
     /// Returns true if a fault of this kind was found at the address, at least once.
@@ -67,7 +85,10 @@ impl Findings {
 
     /// Returns the reported faults.
     pub(crate) fn problems(&self) -> impl Iterator<Item = PeerProblem> {
-        self.found.values().filter(|finding| finding.is_reported).map(|finding| finding.problem.clone())
+        self.found
+            .values()
+            .filter(|finding| finding.is_reported)
+            .map(|finding| finding.problem.clone())
     }
 }
 
@@ -86,17 +107,34 @@ mod tests {
         let (one, other) = (problem(1), problem(2));
         assert_eq!(findings.find(start, one.clone()), None);
         assert_eq!(findings.problems().count(), 0);
-        assert_eq!(findings.solve(one.address, &one.kind), None, "it was chance");
+        assert_eq!(
+            findings.solve(one.address, &one.kind),
+            None,
+            "it was chance"
+        );
         for problem in [&one, &other] {
             findings.find(start, problem.clone());
             let told = findings.find(start, problem.clone());
             assert_eq!(told, Some(ClusterEvent::Problem(problem.clone())));
-            assert_eq!(findings.find(start, problem.clone()), None, "it is reported once");
+            assert_eq!(
+                findings.find(start, problem.clone()),
+                None,
+                "it is reported once"
+            );
         }
-        assert_eq!(findings.solve(one.address, &one.kind), Some(ClusterEvent::Solved(one)));
-        assert_eq!(findings.problems().collect::<Vec<_>>(), std::slice::from_ref(&other));
+        assert_eq!(
+            findings.solve(one.address, &one.kind),
+            Some(ClusterEvent::Solved(one))
+        );
+        assert_eq!(
+            findings.problems().collect::<Vec<_>>(),
+            std::slice::from_ref(&other)
+        );
         assert_eq!(findings.expire(start + MEMORY / 2), []);
-        assert_eq!(findings.expire(start + MEMORY), [ClusterEvent::Solved(other)]);
+        assert_eq!(
+            findings.expire(start + MEMORY),
+            [ClusterEvent::Solved(other)]
+        );
         for port in 0..100 {
             findings.find(start, problem(port));
         }

@@ -62,13 +62,22 @@ impl Outgoing {
         let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let task = send_all(address, hello, keys, frames, queued_bytes.clone(), counters);
-        (Outgoing { address, queue, queued_bytes }, task)
+        (
+            Outgoing {
+                address,
+                queue,
+                queued_bytes,
+            },
+            task,
+        )
     }
 
     /// Queues a frame. Returns false if there is no room.
     pub(crate) fn push(&self, frame: Frame) -> bool {
         let bytes = frame.bytes();
-        if bytes > FRAME_BYTES_MAX || self.queued_bytes.load(Ordering::Relaxed) + bytes > QUEUE_BYTES_MAX {
+        if bytes > FRAME_BYTES_MAX
+            || self.queued_bytes.load(Ordering::Relaxed) + bytes > QUEUE_BYTES_MAX
+        {
             return false;
         }
         self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -98,13 +107,19 @@ async fn send_all(
         let mut backoff = BACKOFF_FIRST;
         loop {
             // A link with a replaced key is closed, so that a link with the new key can be opened.
-            if stream.as_ref().is_none_or(|(open, _)| is_closed(&open.stream) || !open.seal.is_current()) {
+            if stream
+                .as_ref()
+                .is_none_or(|(open, _)| is_closed(&open.stream) || !open.seal.is_current())
+            {
                 let opened = connect(address, &hello, &keys).await.ok();
                 stream = opened.map(|open| (open, OpenStream::new(counters.clone())));
             }
             if let Some((open, _)) = &mut stream
-                && let Ok(Ok(())) =
-                    timeout(WRITE_TIMEOUT, write_frame(&mut open.stream, &mut open.seal, &frame)).await
+                && let Ok(Ok(())) = timeout(
+                    WRITE_TIMEOUT,
+                    write_frame(&mut open.stream, &mut open.seal, &frame),
+                )
+                .await
             {
                 break;
             }
@@ -113,7 +128,9 @@ async fn send_all(
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
         counters.frames_sent.fetch_add(1, Ordering::Relaxed);
-        counters.frame_bytes_sent.fetch_add(frame.bytes() as u64, Ordering::Relaxed);
+        counters
+            .frame_bytes_sent
+            .fetch_add(frame.bytes() as u64, Ordering::Relaxed);
         queued_bytes.fetch_sub(frame.bytes(), Ordering::Relaxed);
     }
     if let Some((mut open, _)) = stream {
@@ -139,7 +156,10 @@ struct Opened {
 async fn connect(address: SocketAddr, hello: &Hello, keys: &LinkKeys) -> io::Result<Opened> {
     let mut stream = timeout(HELLO_TIMEOUT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
-    let hello = Hello { key_id: keys.key_id(), ..hello.clone() };
+    let hello = Hello {
+        key_id: keys.key_id(),
+        ..hello.clone()
+    };
     let key_id = hello.key_id;
     let mut salt = [0; SALT_BYTES];
     let mut hello = hello.encode().to_vec();
@@ -148,7 +168,10 @@ async fn connect(address: SocketAddr, hello: &Hello, keys: &LinkKeys) -> io::Res
         hello.extend_from_slice(&salt);
     }
     stream.write_all(&hello).await?;
-    Ok(Opened { stream, seal: LinkSeal::new(keys.clone(), key_id, salt, hello.into()) })
+    Ok(Opened {
+        stream,
+        seal: LinkSeal::new(keys.clone(), key_id, salt, hello.into()),
+    })
 }
 
 async fn write_frame(stream: &mut TcpStream, seal: &mut LinkSeal, frame: &Frame) -> io::Result<()> {
@@ -158,8 +181,12 @@ async fn write_frame(stream: &mut TcpStream, seal: &mut LinkSeal, frame: &Frame)
         return stream.write_all(&payload).await;
     }
     let plain = [&head[4..], &payload].concat();
-    let sealed = seal.seal(&plain).ok_or_else(|| io::Error::other("the key is gone"))?;
-    stream.write_all(&(sealed.len() as u32).to_le_bytes()).await?;
+    let sealed = seal
+        .seal(&plain)
+        .ok_or_else(|| io::Error::other("the key is gone"))?;
+    stream
+        .write_all(&(sealed.len() as u32).to_le_bytes())
+        .await?;
     stream.write_all(&sealed).await
 }
 
@@ -171,10 +198,15 @@ pub(crate) async fn ask(
     keys: &LinkKeys,
     question: Check,
 ) -> io::Result<Option<Check>> {
-    let Opened { mut stream, mut seal } = connect(address, hello, keys).await?;
+    let Opened {
+        mut stream,
+        mut seal,
+    } = connect(address, hello, keys).await?;
     let mut opposite = seal.opposite();
     let answer = async {
-        write_frame(&mut stream, &mut seal, &Frame::Check(question.encode())).await.ok()?;
+        write_frame(&mut stream, &mut seal, &Frame::Check(question.encode()))
+            .await
+            .ok()?;
         match read_frame(&mut BufReader::new(stream), keys, &mut opposite).await {
             Ok(Frame::Check(answer)) => Check::decode(&answer).ok(),
             _ => None,
@@ -190,7 +222,10 @@ pub(crate) enum LinkEvent {
     /// The full state of a peer has arrived.
     State { from: NodeName, payload: Bytes },
     /// A node has asked about faults between it and this node.
-    Asked { question: Check, answer: oneshot::Sender<Check> },
+    Asked {
+        question: Check,
+        answer: oneshot::Sender<Check>,
+    },
 }
 
 /// The data that the task of every incoming link needs.
@@ -206,13 +241,22 @@ pub(crate) struct Receiver {
 
 /// Reads a link until it ends. States go to the driver, and messages go to the caller.
 pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver) {
-    let Receiver { me, cluster, keys, driver, caller, counters } = receiver;
+    let Receiver {
+        me,
+        cluster,
+        keys,
+        driver,
+        caller,
+        counters,
+    } = receiver;
     let mut stream = BufReader::new(stream);
     let (hello, mut seal) = match timeout(HELLO_TIMEOUT, read_hello(&mut stream, &keys)).await {
         Ok(Ok((hello, seal))) if hello.cluster == cluster && hello.name != me => (hello, seal),
         greeted => {
             let is_mine = greeted.is_ok_and(|hello| hello.is_ok_and(|(hello, _)| hello.name == me));
-            counters.links_to_self.fetch_add(u64::from(is_mine), Ordering::Relaxed);
+            counters
+                .links_to_self
+                .fetch_add(u64::from(is_mine), Ordering::Relaxed);
             counters.links_refused.fetch_add(1, Ordering::Relaxed);
             return;
         }
@@ -224,24 +268,46 @@ pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver
     let mut hello = Some(hello);
     while let Ok(frame) = read_frame(&mut stream, &keys, &mut seal).await {
         if let Frame::Check(question) = frame {
-            let _ended = answer(stream.get_mut(), &mut seal.opposite(), &driver, &from, &question).await;
+            let _ended = answer(
+                stream.get_mut(),
+                &mut seal.opposite(),
+                &driver,
+                &from,
+                &question,
+            )
+            .await;
             return;
         }
         if let Some(hello) = hello.take()
-            && driver.send(LinkEvent::Opened { link, hello }).await.is_err()
+            && driver
+                .send(LinkEvent::Opened { link, hello })
+                .await
+                .is_err()
         {
             return;
         }
         counters.frames_received.fetch_add(1, Ordering::Relaxed);
-        counters.frame_bytes_received.fetch_add(frame.bytes() as u64, Ordering::Relaxed);
+        counters
+            .frame_bytes_received
+            .fetch_add(frame.bytes() as u64, Ordering::Relaxed);
         let is_taken = match frame {
-            Frame::State(payload) => {
-                driver.send(LinkEvent::State { from: from.clone(), payload }).await.is_ok()
-            }
+            Frame::State(payload) => driver
+                .send(LinkEvent::State {
+                    from: from.clone(),
+                    payload,
+                })
+                .await
+                .is_ok(),
             Frame::Message { channel, payload } => {
                 // If the caller no longer reads messages, the link still serves the membership
                 // protocol.
-                let _closed = caller.send(Incoming { from: from.clone(), channel, payload }).await;
+                let _closed = caller
+                    .send(Incoming {
+                        from: from.clone(),
+                        channel,
+                        payload,
+                    })
+                    .await;
                 true
             }
             Frame::Check(_) | Frame::Unknown { .. } => true,
@@ -260,15 +326,26 @@ async fn answer(
     from: &NodeName,
     question: &[u8],
 ) -> Option<()> {
-    let question = Check::decode(question).ok().filter(|question| question.name == *from)?;
+    let question = Check::decode(question)
+        .ok()
+        .filter(|question| question.name == *from)?;
     let (answer, answered) = oneshot::channel();
-    driver.send(LinkEvent::Asked { question, answer }).await.ok()?;
+    driver
+        .send(LinkEvent::Asked { question, answer })
+        .await
+        .ok()?;
     let answer = Frame::Check(answered.await.ok()?.encode());
-    timeout(HELLO_TIMEOUT, write_frame(stream, seal, &answer)).await.ok()?.ok()
+    timeout(HELLO_TIMEOUT, write_frame(stream, seal, &answer))
+        .await
+        .ok()?
+        .ok()
 }
 
 /// Reads a hello. Refuses links whose key is not in the ring.
-async fn read_hello(stream: &mut BufReader<TcpStream>, keys: &LinkKeys) -> io::Result<(Hello, LinkSeal)> {
+async fn read_hello(
+    stream: &mut BufReader<TcpStream>,
+    keys: &LinkKeys,
+) -> io::Result<(Hello, LinkSeal)> {
     let mut bytes = vec![0; HELLO_HEAD_BYTES];
     stream.read_exact(&mut bytes).await?;
     let name_bytes = usize::from(bytes[HELLO_HEAD_BYTES - 1]);
@@ -307,11 +384,14 @@ async fn read_frame(
         // Keys may have been set after the link was opened.
         return match keys.takes(0) {
             true => Frame::decode(bytes.into()).map_err(io::Error::other),
-            false => Err(io::Error::other("a link in the clear, which is refused by now")),
+            false => Err(io::Error::other(
+                "a link in the clear, which is refused by now",
+            )),
         };
     }
-    let plain =
-        seal.open(&bytes).ok_or_else(|| io::Error::other("a frame that is not the next of this link"))?;
+    let plain = seal
+        .open(&bytes)
+        .ok_or_else(|| io::Error::other("a frame that is not the next of this link"))?;
     if seal.is_first_frame() && !keys.is_first(seal.salt()) {
         return Err(io::Error::other("a link that was there before"));
     }
@@ -333,7 +413,9 @@ mod tests {
         for (name, key_id) in [("link/plain", 0), ("link/sealed", 3)] {
             let ring = NonZeroU8::new(key_id).map(|id| KeyRing::new(id, [7; 32]));
             let keys = LinkKeys::new(ring);
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+                .await
+                .expect("bound");
             let address = listener.local_addr().expect("bound");
             let mut sender = TcpStream::connect(address).await.expect("connected");
             let (receiver, _) = listener.accept().await.expect("accepted");
@@ -342,14 +424,24 @@ mod tests {
             let mut stream = BufReader::new(receiver);
             let (hello, mut seal) = read_hello(&mut stream, &keys).await.expect("a hello");
             let cluster = cluster_hash("recorded");
-            let expected = Hello { key_id, cluster, incarnation: 1_766_000_000_001, name: "a".into() };
+            let expected = Hello {
+                key_id,
+                cluster,
+                incarnation: 1_766_000_000_001,
+                name: "a".into(),
+            };
             assert_eq!(hello, expected, "{name}");
             let mut again = hello.encode().to_vec();
             for frame in [
                 Frame::State(Bytes::from_static(b"a state")),
-                Frame::Message { channel: "targets".into(), payload: Bytes::from_static(b"a message") },
+                Frame::Message {
+                    channel: "targets".into(),
+                    payload: Bytes::from_static(b"a message"),
+                },
             ] {
-                let read = read_frame(&mut stream, &keys, &mut seal).await.expect("a frame");
+                let read = read_frame(&mut stream, &keys, &mut seal)
+                    .await
+                    .expect("a frame");
                 assert_eq!(read, frame, "{name}");
                 let (head, payload) = frame.encode();
                 again.extend_from_slice(&[head, payload].concat());

@@ -35,7 +35,10 @@ struct Seen {
 
 impl LinkKeys {
     pub(crate) fn new(ring: Option<KeyRing>) -> Self {
-        LinkKeys { ring: Arc::new(RwLock::new(ring)), seen: Arc::default() }
+        LinkKeys {
+            ring: Arc::new(RwLock::new(ring)),
+            seen: Arc::default(),
+        }
     }
 
     pub(crate) fn replace(&self, ring: Option<KeyRing>) {
@@ -66,7 +69,12 @@ impl LinkKeys {
     }
 
     fn with<T>(&self, look: impl FnOnce(Option<&KeyRing>) -> T) -> T {
-        look(self.ring.read().expect("no code panics while holding it").as_ref())
+        look(
+            self.ring
+                .read()
+                .expect("no code panics while holding it")
+                .as_ref(),
+        )
     }
 }
 
@@ -89,13 +97,25 @@ pub(crate) struct LinkSeal {
 impl LinkSeal {
     /// Creates the state for a link that began with this hello.
     pub(crate) fn new(keys: LinkKeys, key_id: u8, salt: [u8; SALT_BYTES], hello: Bytes) -> Self {
-        LinkSeal { keys, key_id, salt, hello, frames: 0 }
+        LinkSeal {
+            keys,
+            key_id,
+            salt,
+            hello,
+            frames: 0,
+        }
     }
 
     /// Returns the state for frames in the opposite direction. Their nonces differ in the highest bit.
     pub(crate) fn opposite(&self) -> Self {
         let (keys, hello) = (self.keys.clone(), self.hello.clone());
-        LinkSeal { keys, key_id: self.key_id, salt: self.salt, hello, frames: 1 << 63 }
+        LinkSeal {
+            keys,
+            key_id: self.key_id,
+            salt: self.salt,
+            hello,
+            frames: 1 << 63,
+        }
     }
 
     /// Returns true if a new link would use the same key as this one.
@@ -119,18 +139,23 @@ impl LinkSeal {
     /// Encrypts the next frame. Returns `None` if the key was removed from the ring.
     pub(crate) fn seal(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
         let nonce = self.next();
-        self.keys.with(|ring| ring?.seal(self.key_id, nonce, &self.hello, frame))
+        self.keys
+            .with(|ring| ring?.seal(self.key_id, nonce, &self.hello, frame))
     }
 
     /// Decrypts the next frame. Returns `None` if the key was removed or if this is not the next
     /// frame of the link.
     pub(crate) fn open(&mut self, sealed: &[u8]) -> Option<Vec<u8>> {
         let nonce = self.next();
-        self.keys.with(|ring| ring?.open(self.key_id, nonce, &self.hello, sealed))
+        self.keys
+            .with(|ring| ring?.open(self.key_id, nonce, &self.hello, sealed))
     }
 
     fn next(&mut self) -> Nonce {
         self.frames += 1;
-        Nonce { salt: self.salt, counter: self.frames }
+        Nonce {
+            salt: self.salt,
+            counter: self.frames,
+        }
     }
 }

@@ -55,16 +55,25 @@ impl Place {
             return match prefix {
                 _ if rest.is_empty() => Err(format!("there is nothing behind `{prefix}+`")),
                 "dns" => Place::host(rest, false),
-                "dnssrv" | "dnssrvnoa" if cfg!(feature = "dns") => Ok(Place::Service(rest.to_owned())),
-                "dnssrv" | "dnssrvnoa" => Err("this program has been built without SRV records".to_owned()),
+                "dnssrv" | "dnssrvnoa" if cfg!(feature = "dns") => {
+                    Ok(Place::Service(rest.to_owned()))
+                }
+                "dnssrv" | "dnssrvnoa" => {
+                    Err("this program has been built without SRV records".to_owned())
+                }
                 "file" => Ok(Place::File(rest.into())),
-                _ => Err(format!("`{prefix}+` is none of dns+, dnssrv+, dnssrvnoa+ and file+")),
+                _ => Err(format!(
+                    "`{prefix}+` is none of dns+, dnssrv+, dnssrvnoa+ and file+"
+                )),
             };
         }
         if let Ok(address) = text.parse::<SocketAddr>() {
             return Ok(Place::Address(address.ip(), Some(address.port())));
         }
-        let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+        let bare = text
+            .strip_prefix('[')
+            .and_then(|text| text.strip_suffix(']'))
+            .unwrap_or(text);
         match bare.parse() {
             Ok(ip) => Ok(Place::Address(ip, None)),
             Err(_) => Place::host(text, cfg!(feature = "dns")),
@@ -75,23 +84,36 @@ impl Place {
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) => {
                 let number = port.parse::<u16>().ok().filter(|port| *port != 0);
-                (host, Some(number.ok_or_else(|| format!("`{port}` is not a port"))?))
+                (
+                    host,
+                    Some(number.ok_or_else(|| format!("`{port}` is not a port"))?),
+                )
             }
             None => (text, None),
         };
         // A host name cannot have other characters. This error is clearer than the resolver's.
         let is_name = |c: char| c.is_alphanumeric() || "-_.".contains(c);
         if host.is_empty() || !host.chars().all(is_name) {
-            return Err(format!("`{host}` is neither an address nor the name of a host"));
+            return Err(format!(
+                "`{host}` is neither an address nor the name of a host"
+            ));
         }
-        Ok(Place::Host { host: host.to_owned(), port, or_service })
+        Ok(Place::Host {
+            host: host.to_owned(),
+            port,
+            or_service,
+        })
     }
 
     /// Returns all addresses that this place currently resolves to.
     pub(crate) async fn resolve(&self, lookup: Lookup) -> io::Result<Vec<SocketAddr>> {
-        let Place::File(path) = self else { return self.resolve_one(lookup).await };
+        let Place::File(path) = self else {
+            return self.resolve_one(lookup).await;
+        };
         let path = path.clone();
-        let places = tokio::task::spawn_blocking(move || read(&path)).await.map_err(io::Error::other)??;
+        let places = tokio::task::spawn_blocking(move || read(&path))
+            .await
+            .map_err(io::Error::other)??;
         let (mut addresses, mut names, mut failed) = (Vec::new(), 0, None);
         for place in places {
             let is_name = !matches!(place, Place::Address(..));
@@ -111,10 +133,17 @@ impl Place {
     }
 
     async fn resolve_one(&self, lookup: Lookup) -> io::Result<Vec<SocketAddr>> {
-        let Lookup { port: own_port, dns_server } = lookup;
+        let Lookup {
+            port: own_port,
+            dns_server,
+        } = lookup;
         match self {
             Place::Address(ip, port) => Ok(vec![SocketAddr::new(*ip, port.unwrap_or(own_port))]),
-            Place::Host { host, port, or_service } => {
+            Place::Host {
+                host,
+                port,
+                or_service,
+            } => {
                 let target = (host.as_str(), port.unwrap_or(own_port));
                 let found = timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(target)).await?;
                 let addresses: io::Result<Vec<SocketAddr>> = found.map(Iterator::collect);
@@ -143,18 +172,30 @@ async fn service(_name: &str, _server: Option<SocketAddr>) -> io::Result<Vec<Soc
 /// have been read while another program was writing it.
 fn read(path: &Path) -> io::Result<Vec<Place>> {
     if std::fs::metadata(path)?.len() > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("the file is longer than {FILE_BYTES_MAX} bytes")));
+        return Err(io::Error::other(format!(
+            "the file is longer than {FILE_BYTES_MAX} bytes"
+        )));
     }
     let text = std::fs::read_to_string(path)?;
-    let lines = text.lines().enumerate().map(|(at, line)| (at, line.split('#').next().unwrap_or("").trim()));
-    let places = lines.filter(|(_, line)| !line.is_empty()).map(|(at, line)| {
-        let place = Place::parse(line).map_err(|reason| format!("line {}: {reason}", at + 1));
-        match place {
-            Ok(Place::File(_)) => Err(format!("line {}: a file of addresses cannot name another", at + 1)),
-            place => place,
-        }
-    });
-    places.collect::<Result<_, String>>().map_err(io::Error::other)
+    let lines = text
+        .lines()
+        .enumerate()
+        .map(|(at, line)| (at, line.split('#').next().unwrap_or("").trim()));
+    let places = lines
+        .filter(|(_, line)| !line.is_empty())
+        .map(|(at, line)| {
+            let place = Place::parse(line).map_err(|reason| format!("line {}: {reason}", at + 1));
+            match place {
+                Ok(Place::File(_)) => Err(format!(
+                    "line {}: a file of addresses cannot name another",
+                    at + 1
+                )),
+                place => place,
+            }
+        });
+    places
+        .collect::<Result<_, String>>()
+        .map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -164,27 +205,52 @@ mod tests {
     #[test]
     fn a_text_means_one_thing_or_says_what_is_wrong() {
         let ip = |text: &str, port| Ok(Place::Address(text.parse().expect("an address"), port));
-        let host = |host: &str, port, or_service| Ok(Place::Host { host: host.to_owned(), port, or_service });
+        let host = |host: &str, port, or_service| {
+            Ok(Place::Host {
+                host: host.to_owned(),
+                port,
+                or_service,
+            })
+        };
         let is_dns = cfg!(feature = "dns");
-        let check =
-            |text: &str, expected: Result<Place, String>| assert_eq!(Place::parse(text), expected, "{text}");
+        let check = |text: &str, expected: Result<Place, String>| {
+            assert_eq!(Place::parse(text), expected, "{text}")
+        };
         check("10.0.0.7", ip("10.0.0.7", None));
         check("10.0.0.7:1", ip("10.0.0.7", Some(1)));
         check("fd00::7", ip("fd00::7", None));
         check("[fd00::7]", ip("fd00::7", None));
         check("[fd00::7]:1", ip("fd00::7", Some(1)));
         check("alloy", host("alloy", None, is_dns));
-        check("alloy.example:7946", host("alloy.example", Some(7946), is_dns));
+        check(
+            "alloy.example:7946",
+            host("alloy.example", Some(7946), is_dns),
+        );
         check("dns+alloy:1", host("alloy", Some(1), false));
-        check("file+/etc/alloy members", Ok(Place::File("/etc/alloy members".into())));
+        check(
+            "file+/etc/alloy members",
+            Ok(Place::File("/etc/alloy members".into())),
+        );
         check("alloy:", Err("`` is not a port".to_owned()));
         check("alloy:70000", Err("`70000` is not a port".to_owned()));
-        check("", Err("`` is neither an address nor the name of a host".to_owned()));
+        check(
+            "",
+            Err("`` is neither an address nor the name of a host".to_owned()),
+        );
         check("http://alloy", Err("`//alloy` is not a port".to_owned()));
-        check("a host", Err("`a host` is neither an address nor the name of a host".to_owned()));
+        check(
+            "a host",
+            Err("`a host` is neither an address nor the name of a host".to_owned()),
+        );
         check("dns+", Err("there is nothing behind `dns+`".to_owned()));
-        check("srv+a", Err("`srv+` is none of dns+, dnssrv+, dnssrvnoa+ and file+".to_owned()));
+        check(
+            "srv+a",
+            Err("`srv+` is none of dns+, dnssrv+, dnssrvnoa+ and file+".to_owned()),
+        );
         #[cfg(feature = "dns")]
-        check("dnssrv+_gossip._udp.alloy", Ok(Place::Service("_gossip._udp.alloy".to_owned())));
+        check(
+            "dnssrv+_gossip._udp.alloy",
+            Ok(Place::Service("_gossip._udp.alloy".to_owned())),
+        );
     }
 }

@@ -66,7 +66,10 @@ impl Assignment {
     /// below 100 count as 100. A single key that exceeds the limit still gets an owner. Nodes agree
     /// on the owners only if they use the same keys and costs.
     pub fn bounded(sharder: Arc<dyn Sharder>, load_max_percent: u32) -> Self {
-        Assignment { load_max_percent: Some(load_max_percent), ..Assignment::new(sharder) }
+        Assignment {
+            load_max_percent: Some(load_max_percent),
+            ..Assignment::new(sharder)
+        }
     }
 
     /// Sets the relative costs of keys, which count for the load limit. Keys that are not listed
@@ -84,7 +87,10 @@ impl Assignment {
 
     /// Returns every key with its owner, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (Key, Option<&NodeName>)> {
-        self.keys.iter().zip(&self.owners).map(|(key, owner)| (*key, self.name(*owner)))
+        self.keys
+            .iter()
+            .zip(&self.owners)
+            .map(|(key, owner)| (*key, self.name(*owner)))
     }
 
     /// Replaces the set of keys. Returns the keys that were added or removed, and with a load limit
@@ -100,22 +106,42 @@ impl Assignment {
         let mut moves = Vec::new();
         for (key, owner) in self.iter() {
             if next.binary_search(&key).is_err() {
-                moves.push(Move { key, from: owner.cloned(), to: None });
+                moves.push(Move {
+                    key,
+                    from: owner.cloned(),
+                    to: None,
+                });
             }
         }
-        let came: Vec<Key> =
-            next.iter().copied().filter(|key| self.keys.binary_search(key).is_err()).collect();
+        let came: Vec<Key> = next
+            .iter()
+            .copied()
+            .filter(|key| self.keys.binary_search(key).is_err())
+            .collect();
         let (came_owners, came_draws) = self.all_anew(&came);
-        let mut came_owners = came.into_iter().zip(came_owners.into_iter().zip(came_draws)).peekable();
-        let (mut owners, mut draws) = (Vec::with_capacity(next.len()), Vec::with_capacity(next.len()));
+        let mut came_owners = came
+            .into_iter()
+            .zip(came_owners.into_iter().zip(came_draws))
+            .peekable();
+        let (mut owners, mut draws) = (
+            Vec::with_capacity(next.len()),
+            Vec::with_capacity(next.len()),
+        );
         for &key in &next {
             let (owner, draw) = match came_owners.next_if(|(came, _)| *came == key) {
                 Some((key, (owner, draw))) => {
-                    moves.push(Move { key, from: None, to: self.name(owner).cloned() });
+                    moves.push(Move {
+                        key,
+                        from: None,
+                        to: self.name(owner).cloned(),
+                    });
                     (owner, draw)
                 }
                 None => {
-                    let index = self.keys.binary_search(&key).expect("it was there or it came");
+                    let index = self
+                        .keys
+                        .binary_search(&key)
+                        .expect("it was there or it came");
                     (self.owners[index], self.draws[index])
                 }
             };
@@ -128,8 +154,10 @@ impl Assignment {
 
     /// Replaces the view. Returns the keys whose owner changes.
     pub fn set_view(&mut self, view: Arc<View>) -> Vec<Move> {
-        let came: Vec<Member> =
-            active(&view).filter(|member| !is_same(&self.view, member)).cloned().collect();
+        let came: Vec<Member> = active(&view)
+            .filter(|member| !is_same(&self.view, member))
+            .cloned()
+            .collect();
         let gone: BTreeSet<NodeName> = active(&self.view)
             .filter(|member| !is_same(&view, member))
             .map(|member| member.node.name.clone())
@@ -146,14 +174,20 @@ impl Assignment {
         let mut moved = self.give_away(&gone);
         if !came.is_empty() {
             let newcomers = View::new(0, came);
-            let places: Vec<u32> = newcomers.members().iter().map(|m| self.place_of(&m.node.name)).collect();
+            let places: Vec<u32> = newcomers
+                .members()
+                .iter()
+                .map(|m| self.place_of(&m.node.name))
+                .collect();
             self.contest(&newcomers, &places, &mut moved);
         }
         // A key may have moved twice: first away from a member that left, and then to a member that
         // joined.
         moved.sort_by_key(|(index, _)| *index);
         moved.dedup_by_key(|(index, _)| *index);
-        let moves = moved.into_iter().filter(|(index, from)| self.owners[*index] != *from);
+        let moves = moved
+            .into_iter()
+            .filter(|(index, from)| self.owners[*index] != *from);
         let moves = moves.map(|(index, from)| Move {
             key: self.keys[index],
             from: self.name(from).cloned(),
@@ -167,17 +201,32 @@ impl Assignment {
     /// Assigns every key of the next set to an owner within the load limit. Does nothing if there
     /// is no limit.
     fn spread(&mut self, next: Vec<Key>) -> Vec<Move> {
-        let Some(load_max_percent) = self.load_max_percent else { return Vec::new() };
+        let Some(load_max_percent) = self.load_max_percent else {
+            return Vec::new();
+        };
         let view = self.view.clone();
-        let places: Vec<u32> = view.members().iter().map(|member| self.place_of(&member.node.name)).collect();
-        let costs: Vec<u32> = next.iter().map(|key| self.costs.get(key).copied().unwrap_or(1)).collect();
+        let places: Vec<u32> = view
+            .members()
+            .iter()
+            .map(|member| self.place_of(&member.node.name))
+            .collect();
+        let costs: Vec<u32> = next
+            .iter()
+            .map(|key| self.costs.get(key).copied().unwrap_or(1))
+            .collect();
         let owners = bounded::spread(&*self.sharder, &view, &next, &costs, load_max_percent);
-        let owners = owners.into_iter().map(|owner| places.get(owner as usize).copied().unwrap_or(NOBODY));
+        let owners = owners
+            .into_iter()
+            .map(|owner| places.get(owner as usize).copied().unwrap_or(NOBODY));
         let owners: Vec<u32> = owners.collect();
         let mut moves = Vec::new();
         for (key, owner) in self.iter() {
             if next.binary_search(&key).is_err() {
-                moves.push(Move { key, from: owner.cloned(), to: None });
+                moves.push(Move {
+                    key,
+                    from: owner.cloned(),
+                    to: None,
+                });
             }
         }
         for (key, owner) in next.iter().zip(&owners) {
@@ -185,7 +234,11 @@ impl Assignment {
             let from = known.map_or(NOBODY, |index| self.owners[index]);
             if known.is_none() || from != *owner {
                 let (from, to) = (self.name(from).cloned(), self.name(*owner).cloned());
-                moves.push(Move { key: *key, from, to });
+                moves.push(Move {
+                    key: *key,
+                    from,
+                    to,
+                });
             }
         }
         (self.keys, self.draws, self.owners) = (next, vec![0; owners.len()], owners);
@@ -197,17 +250,25 @@ impl Assignment {
     }
 
     fn place_of(&mut self, name: &NodeName) -> u32 {
-        let place = self.names.iter().position(|known| known == name).unwrap_or_else(|| {
-            self.names.push(name.clone());
-            self.names.len() - 1
-        });
+        let place = self
+            .names
+            .iter()
+            .position(|known| known == name)
+            .unwrap_or_else(|| {
+                self.names.push(name.clone());
+                self.names.len() - 1
+            });
         place as u32
     }
 
     /// Returns the owners and draws of these keys under the whole view.
     fn all_anew(&mut self, keys: &[Key]) -> (Vec<u32>, Vec<u32>) {
         let view = self.view.clone();
-        let places: Vec<u32> = view.members().iter().map(|member| self.place_of(&member.node.name)).collect();
+        let places: Vec<u32> = view
+            .members()
+            .iter()
+            .map(|member| self.place_of(&member.node.name))
+            .collect();
         let (mut owners, mut draws) = (vec![NOBODY; keys.len()], vec![0; keys.len()]);
         self.sharder.assign(keys, &view, &mut owners, &mut draws);
         for owner in &mut owners {
@@ -224,7 +285,11 @@ impl Assignment {
         is_gone.push(true);
         let nobody = is_gone.len() - 1;
         let place = |owner: u32| (owner as usize).min(nobody);
-        let lost = self.owners.iter().enumerate().filter(|(_, owner)| is_gone[place(**owner)]);
+        let lost = self
+            .owners
+            .iter()
+            .enumerate()
+            .filter(|(_, owner)| is_gone[place(**owner)]);
         let lost: Vec<(usize, u32)> = lost.map(|(index, owner)| (index, *owner)).collect();
         let keys: Vec<Key> = lost.iter().map(|(index, _)| self.keys[*index]).collect();
         let (owners, draws) = self.all_anew(&keys);
@@ -238,7 +303,10 @@ impl Assignment {
     /// win.
     fn contest(&mut self, newcomers: &View, places: &[u32], moved: &mut Vec<(usize, u32)>) {
         let mut won = Vec::new();
-        if self.sharder.outdraw(&self.keys, &self.draws, newcomers, &self.view, &mut won) {
+        if self
+            .sharder
+            .outdraw(&self.keys, &self.draws, newcomers, &self.view, &mut won)
+        {
             for (index, newcomer, draw) in won {
                 let mut place = places[newcomer as usize];
                 if self.owners[index] == place {
@@ -246,7 +314,9 @@ impl Assignment {
                 }
                 if draw == self.draws[index] {
                     // If the upper halves are equal, the whole draws decide.
-                    let Some(winner) = self.sharder.owner(self.keys[index], &self.view) else { continue };
+                    let Some(winner) = self.sharder.owner(self.keys[index], &self.view) else {
+                        continue;
+                    };
                     place = self.place_of(&self.view.members()[winner].node.name.clone());
                 }
                 if self.owners[index] != place {
@@ -260,17 +330,26 @@ impl Assignment {
         let mut contests: Vec<Option<(View, Vec<u32>)>> = vec![None; self.names.len()];
         for index in 0..self.keys.len() {
             let owner = self.owners[index];
-            let Some(name) = self.name(owner).cloned() else { continue };
+            let Some(name) = self.name(owner).cloned() else {
+                continue;
+            };
             if contests[owner as usize].is_none() {
                 let mut members = newcomers.members().to_vec();
                 members.extend(self.view.member(&name).cloned());
                 let contest = View::new(0, members);
-                let places = contest.members().iter().map(|m| self.place_of(&m.node.name)).collect();
+                let places = contest
+                    .members()
+                    .iter()
+                    .map(|m| self.place_of(&m.node.name))
+                    .collect();
                 contests[owner as usize] = Some((contest, places));
             }
-            let Some((contest, places)) = &contests[owner as usize] else { continue };
+            let Some((contest, places)) = &contests[owner as usize] else {
+                continue;
+            };
             let (mut next, mut draw) = ([NOBODY], [0]);
-            self.sharder.assign(&self.keys[index..=index], contest, &mut next, &mut draw);
+            self.sharder
+                .assign(&self.keys[index..=index], contest, &mut next, &mut draw);
             let next = places.get(next[0] as usize).copied().unwrap_or(NOBODY);
             if next != owner {
                 moved.push((index, owner));
@@ -285,9 +364,18 @@ impl Assignment {
         if self.names.len() <= 2 * self.view.members().len() + 64 {
             return;
         }
-        let names: Vec<NodeName> =
-            self.names.iter().filter(|name| self.view.member(name).is_some()).cloned().collect();
-        let place = |old: &NodeName| names.iter().position(|name| name == old).map_or(NOBODY, |at| at as u32);
+        let names: Vec<NodeName> = self
+            .names
+            .iter()
+            .filter(|name| self.view.member(name).is_some())
+            .cloned()
+            .collect();
+        let place = |old: &NodeName| {
+            names
+                .iter()
+                .position(|name| name == old)
+                .map_or(NOBODY, |at| at as u32)
+        };
         let places: Vec<u32> = self.names.iter().map(place).collect();
         for owner in &mut self.owners {
             *owner = places.get(*owner as usize).copied().unwrap_or(NOBODY);
@@ -297,7 +385,9 @@ impl Assignment {
 }
 
 fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members().iter().filter(|member| member.phase == Phase::Active)
+    view.members()
+        .iter()
+        .filter(|member| member.phase == Phase::Active)
 }
 
 /// Returns true if the view has the same member with the same weight in phase active.

@@ -38,7 +38,10 @@ pub(crate) fn spread(
         for &key in &asking {
             members.take(owners[key] as usize, key, costs[key]);
         }
-        asking = members.refuse(|member, key| draw(keys[key], view.name_hashes()[member]), costs);
+        asking = members.refuse(
+            |member, key| draw(keys[key], view.name_hashes()[member]),
+            costs,
+        );
         asking.sort_unstable();
         asking.retain(|&key| {
             asked[key] += 1;
@@ -79,8 +82,10 @@ impl Loads {
             _ => 0,
         });
         let weights: Vec<u128> = weights.collect();
-        let (total, all) =
-            (costs.iter().map(|cost| u128::from(*cost)).sum::<u128>(), weights.iter().sum::<u128>().max(1));
+        let (total, all) = (
+            costs.iter().map(|cost| u128::from(*cost)).sum::<u128>(),
+            weights.iter().sum::<u128>().max(1),
+        );
         // The limit is at least the mean, rounded up. Otherwise there would not be room for all
         // keys.
         let capacity = weights.iter().map(|weight| {
@@ -108,7 +113,9 @@ impl Loads {
     fn refuse(&mut self, draw: impl Fn(usize, usize) -> u64, costs: &[u32]) -> Vec<usize> {
         let mut refused = Vec::new();
         for member in 0..self.keys.len() {
-            if !std::mem::take(&mut self.changed[member]) || self.load[member] <= self.capacity[member] {
+            if !std::mem::take(&mut self.changed[member])
+                || self.load[member] <= self.capacity[member]
+            {
                 continue;
             }
             let keys = &mut self.keys[member];
@@ -127,6 +134,8 @@ impl Loads {
     fn emptiest(&self) -> usize {
         let room = |member: &usize| self.capacity[*member] as i128 - i128::from(self.load[*member]);
         let may_own = (0..self.keys.len()).filter(|member| self.capacity[*member] > 0);
-        may_own.max_by_key(|member| (room(member), std::cmp::Reverse(*member))).expect("somebody is active")
+        may_own
+            .max_by_key(|member| (room(member), std::cmp::Reverse(*member)))
+            .expect("somebody is active")
     }
 }

@@ -23,32 +23,43 @@ impl Sharder for Rendezvous {
         let active = || {
             let hashes = view.name_hashes();
             let members = view.members().iter().enumerate();
-            members.filter(|(_, member)| member.phase == Phase::Active).map(move |(index, member)| Draw {
-                index,
-                hash: number(key ^ hashes[index]),
-                weight: member.weight.max(1),
-            })
+            members
+                .filter(|(_, member)| member.phase == Phase::Active)
+                .map(move |(index, member)| Draw {
+                    index,
+                    hash: number(key ^ hashes[index]),
+                    weight: member.weight.max(1),
+                })
         };
         let zone = |draw: &Draw| &*view.members()[draw.index].zone;
         if count == 0 {
             return;
         }
-        let Some(first) = active().reduce(Draw::better) else { return };
+        let Some(first) = active().reduce(Draw::better) else {
+            return;
+        };
         out.push(first.index);
         if count == 1 {
             return;
         }
         let others = || active().filter(|draw| draw.index != first.index);
         let elsewhere = || others().filter(|draw| is_another_zone(zone(&first), zone(draw)));
-        let Some(second) = elsewhere().reduce(Draw::better).or_else(|| others().reduce(Draw::better)) else {
+        let Some(second) = elsewhere()
+            .reduce(Draw::better)
+            .or_else(|| others().reduce(Draw::better))
+        else {
             return;
         };
         out.push(second.index);
         if count > 2 {
             let mut rest: Vec<Draw> = others().filter(|draw| draw.index != second.index).collect();
-            rest.sort_by(
-                |a, b| if a.beats(b) { std::cmp::Ordering::Less } else { std::cmp::Ordering::Greater },
-            );
+            rest.sort_by(|a, b| {
+                if a.beats(b) {
+                    std::cmp::Ordering::Less
+                } else {
+                    std::cmp::Ordering::Greater
+                }
+            });
             out.extend(rest.iter().take(count - 2).map(|draw| draw.index));
         }
     }
@@ -62,15 +73,20 @@ impl Sharder for Rendezvous {
             owners.fill(u32::MAX);
         } else if has_equal_weights(view) {
             let hashes: Vec<u64> = active.iter().map(|index| hashes[*index]).collect();
-            let lanes = keys.chunks(LANES).zip(owners.chunks_mut(LANES)).zip(draws.chunks_mut(LANES));
+            let lanes = keys
+                .chunks(LANES)
+                .zip(owners.chunks_mut(LANES))
+                .zip(draws.chunks_mut(LANES));
             for ((keys, owners), draws) in lanes {
                 let mut some = [0; LANES];
                 for (lane, key) in some.iter_mut().zip(keys) {
                     *lane = mix(*key);
                 }
                 let (best, place) = best_of(&some, &hashes);
-                for ((owner, draw), (best, place)) in
-                    owners.iter_mut().zip(draws).zip(best.into_iter().zip(place))
+                for ((owner, draw), (best, place)) in owners
+                    .iter_mut()
+                    .zip(draws)
+                    .zip(best.into_iter().zip(place))
                 {
                     (*owner, *draw) = (active[place] as u32, (best >> 32) as u32);
                 }
@@ -151,7 +167,11 @@ fn best_of(keys: &[u64; LANES], hashes: &[u64]) -> ([u64; LANES], [usize; LANES]
         let chunk = &hashes[place[lane]..hashes.len().min(place[lane] + CHUNK)];
         let mut first = 0;
         for (at, hash) in chunk.iter().enumerate().rev() {
-            first = if number(keys[lane] ^ hash) == best[lane] { at } else { first };
+            first = if number(keys[lane] ^ hash) == best[lane] {
+                at
+            } else {
+                first
+            };
         }
         place[lane] += first;
     }
@@ -160,7 +180,9 @@ fn best_of(keys: &[u64; LANES], hashes: &[u64]) -> ([u64; LANES], [usize; LANES]
 
 fn active(view: &View) -> impl Iterator<Item = usize> {
     let members = view.members().iter().enumerate();
-    members.filter(|(_, member)| member.phase == Phase::Active).map(|(index, _)| index)
+    members
+        .filter(|(_, member)| member.phase == Phase::Active)
+        .map(|(index, _)| index)
 }
 
 fn has_equal_weights(view: &View) -> bool {

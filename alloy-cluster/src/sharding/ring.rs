@@ -50,11 +50,17 @@ impl Sharder for Ring {
     fn rank(&self, key: Key, view: &View, count: usize, out: &mut Rank) {
         out.clear();
         let ring = self.built(view);
-        let Some(start) = ring.ring.get(&RingKey(key)) else { return };
+        let Some(start) = ring.ring.get(&RingKey(key)) else {
+            return;
+        };
         let start = ring.positions[start];
         let walk = || {
             let points = ring.order.iter();
-            points.clone().skip(start).chain(points.take(start)).map(|point| point.member as usize)
+            points
+                .clone()
+                .skip(start)
+                .chain(points.take(start))
+                .map(|point| point.member as usize)
         };
         if count == 0 {
             return;
@@ -67,15 +73,22 @@ impl Sharder for Ring {
                 out.push(member);
             }
         }
-        let Some((&first, others)) = out.split_first() else { return };
+        let Some((&first, others)) = out.split_first() else {
+            return;
+        };
         let zone = |member: usize| &*view.members()[member].zone;
         if others.is_empty() || zone(first).is_empty() {
             return;
         }
-        let Some(second) = walk().find(|&member| is_another_zone(zone(first), zone(member))) else { return };
+        let Some(second) = walk().find(|&member| is_another_zone(zone(first), zone(member))) else {
+            return;
+        };
         // Moving the member of the other zone up shifts the others down by one. If it was not in
         // the list, the last member drops out.
-        let from = out.iter().position(|&member| member == second).unwrap_or(out.len() - 1);
+        let from = out
+            .iter()
+            .position(|&member| member == second)
+            .unwrap_or(out.len() - 1);
         out[1..=from].rotate_right(1);
         out[1] = second;
     }
@@ -97,7 +110,11 @@ impl Built {
             }
             let count = (u32::from(member.weight) * POINTS_PER_SHARE / 100).max(1);
             let name = view.name_hashes()[index];
-            points.extend((0..count).map(|replica| Point { name, replica, member: index as u32 }));
+            points.extend((0..count).map(|replica| Point {
+                name,
+                replica,
+                member: index as u32,
+            }));
         }
         // The crate does not expose its order. Sorting the points by the same hashes gives the same
         // order.
@@ -105,8 +122,17 @@ impl Built {
         order.sort_by_key(|point| ExplicitHasher.hash_one(point));
         let mut ring = HashRing::with_hasher(ExplicitHasher);
         ring.batch_add(points);
-        let positions = order.iter().enumerate().map(|(position, point)| (*point, position)).collect();
-        Built { digest: view.digest(), ring, order, positions }
+        let positions = order
+            .iter()
+            .enumerate()
+            .map(|(position, point)| (*point, position))
+            .collect();
+        Built {
+            digest: view.digest(),
+            ring,
+            order,
+            positions,
+        }
     }
 }
 

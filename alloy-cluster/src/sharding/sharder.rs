@@ -40,7 +40,9 @@ pub trait Sharder: Send + Sync + 'static {
     fn assign(&self, keys: &[Key], view: &View, owners: &mut [u32], draws: &mut [u32]) {
         let _does_not_draw = draws;
         for (key, owner) in keys.iter().zip(owners) {
-            *owner = self.owner(*key, view).map_or(u32::MAX, |index| index as u32);
+            *owner = self
+                .owner(*key, view)
+                .map_or(u32::MAX, |index| index as u32);
         }
     }
 

@@ -38,7 +38,11 @@ pub struct StateFile {
 impl StateFile {
     /// Names the file `states.log` in a folder, without touching either.
     pub fn new(folder: &Path) -> Self {
-        StateFile { path: folder.join(FILE), file: None, appended_bytes: 0 }
+        StateFile {
+            path: folder.join(FILE),
+            file: None,
+            appended_bytes: 0,
+        }
     }
 
     /// Returns the records up to the first damaged one, oldest first. The last record of a key is valid. A missing file
@@ -49,7 +53,10 @@ impl StateFile {
             content => content?,
         };
         let Some(mut rest) = content.strip_prefix(MAGIC) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{FILE} is damaged")));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{FILE} is damaged"),
+            ));
         };
         Ok(std::iter::from_fn(|| take_record(&mut rest)).collect())
     }
@@ -65,7 +72,9 @@ impl StateFile {
         replace(&self.path, |file| {
             let mut file = BufWriter::new(file);
             file.write_all(MAGIC)?;
-            records.into_iter().try_for_each(|record| file.write_all(&encode([record])))?;
+            records
+                .into_iter()
+                .try_for_each(|record| file.write_all(&encode([record])))?;
             file.flush()
         })?;
         self.file = Some(File::options().append(true).open(&self.path)?);
@@ -98,20 +107,32 @@ impl StateFile {
 }
 
 /// Replaces a file atomically and durably, and creates its folder if it is missing.
-pub(super) fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+pub(super) fn replace(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
     let temporary = path.with_added_extension("new");
     let written = File::create(&temporary).and_then(|mut file| {
         write(&mut file)?;
         file.sync_all()
     });
-    written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
-        // If this fails as well, the next attempt overwrites the file.
-        let _ = fs::remove_file(&temporary);
-    })?;
+    written
+        .and_then(|()| fs::rename(&temporary, path))
+        .inspect_err(|_| {
+            // If this fails as well, the next attempt overwrites the file.
+            let _ = fs::remove_file(&temporary);
+        })?;
     // The new name is durable only after its folder is synced. Other systems cannot open a folder.
-    if cfg!(unix) { File::open(folder)?.sync_all() } else { Ok(()) }
+    if cfg!(unix) {
+        File::open(folder)?.sync_all()
+    } else {
+        Ok(())
+    }
 }
 
 fn encode(records: impl IntoIterator<Item = SavedState>) -> Vec<u8> {
@@ -137,7 +158,10 @@ fn take_record(rest: &mut &[u8]) -> Option<SavedState> {
     *rest = after;
     record.advance(4);
     let key = record.get_u64_le();
-    let version = Version { term: record.get_u64_le(), sequence: record.get_u64_le() };
+    let version = Version {
+        term: record.get_u64_le(),
+        sequence: record.get_u64_le(),
+    };
     Some((key, version, Bytes::copy_from_slice(record)))
 }
 
@@ -146,7 +170,11 @@ mod tests {
     use super::*;
 
     fn record(key: u64, sequence: u64) -> SavedState {
-        (key, Version { term: 3, sequence }, vec![sequence as u8; 9].into())
+        (
+            key,
+            Version { term: 3, sequence },
+            vec![sequence as u8; 9].into(),
+        )
     }
 
     #[test]

@@ -34,7 +34,10 @@ impl StateFolder {
         let path = path.as_ref();
         let open = || {
             fs::create_dir_all(path)?;
-            let lock = File::options().create(true).append(true).open(path.join(LOCK))?;
+            let lock = File::options()
+                .create(true)
+                .append(true)
+                .open(path.join(LOCK))?;
             lock.try_lock().map_err(|error| match error {
                 TryLockError::WouldBlock => io::Error::new(
                     io::ErrorKind::ResourceBusy,
@@ -43,8 +46,17 @@ impl StateFolder {
                 TryLockError::Error(error) => error,
             })?;
             let file = StateFile::new(path);
-            let states = file.load()?.into_iter().map(|state| (state.0, state)).collect();
-            Ok(StateFolder { path: path.to_owned(), file, states, _lock: lock })
+            let states = file
+                .load()?
+                .into_iter()
+                .map(|state| (state.0, state))
+                .collect();
+            Ok(StateFolder {
+                path: path.to_owned(),
+                file,
+                states,
+                _lock: lock,
+            })
         };
         open().map_err(|error| with_path(path, &error))
     }
@@ -61,7 +73,8 @@ impl StateStore for StateFolder {
     }
 
     fn save(&mut self, changed: &[SavedState], removed: &[Key]) -> io::Result<()> {
-        self.states.extend(changed.iter().map(|state| (state.0, state.clone())));
+        self.states
+            .extend(changed.iter().map(|state| (state.0, state.clone())));
         for key in removed {
             self.states.remove(key);
         }
@@ -69,14 +82,18 @@ impl StateStore for StateFolder {
         let result = if !removed.is_empty() || self.file.needs_replacing(valid_bytes) {
             self.file.replace(self.states.values().cloned())
         } else {
-            self.file.append(changed.iter().cloned()).and_then(|()| self.file.sync())
+            self.file
+                .append(changed.iter().cloned())
+                .and_then(|()| self.file.sync())
         };
         result.map_err(|error| with_path(&self.path, &error))
     }
 
     fn save_members(&mut self, members: &Hint) -> io::Result<()> {
-        replace(&self.path.join(MEMBERS), |file| file.write_all(&members.encode()))
-            .map_err(|error| with_path(&self.path, &error))
+        replace(&self.path.join(MEMBERS), |file| {
+            file.write_all(&members.encode())
+        })
+        .map_err(|error| with_path(&self.path, &error))
     }
 }
 
@@ -90,7 +107,14 @@ mod tests {
     use crate::Version;
 
     fn state(key: Key, text: &'static str) -> SavedState {
-        (key, Version { term: 1, sequence: 1 }, text.into())
+        (
+            key,
+            Version {
+                term: 1,
+                sequence: 1,
+            },
+            text.into(),
+        )
     }
 
     #[test]
@@ -99,7 +123,12 @@ mod tests {
         let first = StateFolder::open(folder.path()).unwrap();
         let error = StateFolder::open(folder.path()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
-        assert!(error.to_string().starts_with(folder.path().to_str().unwrap()), "{error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with(folder.path().to_str().unwrap()),
+            "{error}"
+        );
         drop(first);
         StateFolder::open(folder.path()).unwrap();
     }
@@ -108,7 +137,10 @@ mod tests {
     fn a_failed_write_keeps_the_saved_states_and_the_next_one_adds_the_rest() {
         let folder = tempfile::tempdir().unwrap();
         let on_disk = || StateFile::new(folder.path()).load().unwrap();
-        StateFolder::open(folder.path()).unwrap().save(&[state(1, "old")], &[]).unwrap();
+        StateFolder::open(folder.path())
+            .unwrap()
+            .save(&[state(1, "old")], &[])
+            .unwrap();
         let obstacle = folder.path().join("states.log.new");
         fs::create_dir(&obstacle).unwrap();
         let mut store = StateFolder::open(folder.path()).unwrap();

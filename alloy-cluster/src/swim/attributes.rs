@@ -35,8 +35,15 @@ impl Named for Arc<Attributes> {
 
 impl AttributeStore {
     pub(super) fn new(me: NodeName, seed: u64) -> Self {
-        let shared = Shared { newest: ByName::new(seed), changed: false, is_passed_on: true };
-        AttributeStore { me, shared: Arc::new(Mutex::new(shared)) }
+        let shared = Shared {
+            newest: ByName::new(seed),
+            changed: false,
+            is_passed_on: true,
+        };
+        AttributeStore {
+            me,
+            shared: Arc::new(Mutex::new(shared)),
+        }
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {
@@ -44,13 +51,20 @@ impl AttributeStore {
     }
 
     pub(super) fn of(&self, name: &NodeName, incarnation: u64) -> Option<Arc<Attributes>> {
-        self.shared().newest.get(name).filter(|attributes| attributes.incarnation == incarnation).cloned()
+        self.shared()
+            .newest
+            .get(name)
+            .filter(|attributes| attributes.incarnation == incarnation)
+            .cloned()
     }
 
     /// Returns the versions that this life of a name speaks. `None` if they are not known yet.
     pub(super) fn versions(&self, name: &NodeName, incarnation: u64) -> Option<Versions> {
         let shared = self.shared();
-        let attributes = shared.newest.get(name).filter(|attributes| attributes.incarnation == incarnation);
+        let attributes = shared
+            .newest
+            .get(name)
+            .filter(|attributes| attributes.incarnation == incarnation);
         attributes.map(|attributes| attributes.versions())
     }
 
@@ -92,7 +106,9 @@ impl AttributeStore {
     pub(super) fn prune(&self, is_known: impl Fn(&NodeName) -> bool) {
         let mut shared = self.shared();
         if shared.newest.len() >= ATTRIBUTES_MAX / 2 {
-            shared.newest.retain(|attributes| is_known(&attributes.name));
+            shared
+                .newest
+                .retain(|attributes| is_known(&attributes.name));
         }
     }
 }

@@ -21,7 +21,9 @@ pub(super) struct ByName<T> {
 
 impl<T: Named> ByName<T> {
     pub(super) fn new(seed: u64) -> Self {
-        ByName { entries: HashSet::with_hasher(Seeded(seed)) }
+        ByName {
+            entries: HashSet::with_hasher(Seeded(seed)),
+        }
     }
 
     pub(super) fn get(&self, name: &NodeName) -> Option<&T> {

@@ -36,8 +36,21 @@ impl Swim {
         self.seal_and_push(version, PacketKind::Beat, NOTICE, to, &[0; 16]);
     }
 
-    fn seal_and_push(&mut self, version: u8, kind: PacketKind, digest: u64, to: SocketAddr, payload: &[u8]) {
-        let head = Head { version, speaks: self.speaks, cluster: self.cluster, kind, digest };
+    fn seal_and_push(
+        &mut self,
+        version: u8,
+        kind: PacketKind,
+        digest: u64,
+        to: SocketAddr,
+        payload: &[u8],
+    ) {
+        let head = Head {
+            version,
+            speaks: self.speaks,
+            cluster: self.cluster,
+            kind,
+            digest,
+        };
         let packet = packet::seal(&mut self.sealer, head, payload);
         self.push_packet(to, packet);
     }
@@ -50,7 +63,10 @@ impl Swim {
             match silence {
                 Silence::Doubt(identity) => self.send_watch(&identity),
                 Silence::Suspect(identity) => {
-                    let incarnation = self.known.of(&identity).map_or(0, foca::Member::incarnation);
+                    let incarnation = self
+                        .known
+                        .of(&identity)
+                        .map_or(0, foca::Member::incarnation);
                     self.suspect(now, identity, incarnation);
                 }
             }
@@ -59,7 +75,11 @@ impl Swim {
 
     /// Sends a heartbeat, which tells a watcher that this node lives.
     pub(super) fn send_beat(&mut self, to: &Identity) {
-        let tags = [to.tag().to_le_bytes(), self.foca.identity().tag().to_le_bytes()].concat();
+        let tags = [
+            to.tag().to_le_bytes(),
+            self.foca.identity().tag().to_le_bytes(),
+        ]
+        .concat();
         self.send(PacketKind::Beat, to, &tags);
     }
 
@@ -74,7 +94,10 @@ impl Swim {
     /// Starts a suspicion that is based on this node's own evidence. Only nodes with such evidence
     /// may declare a member down.
     pub(super) fn suspect(&mut self, now: Instant, identity: Identity, incarnation: u16) {
-        if self.suspicions.raise(now, identity.clone(), incarnation, self.patience()) {
+        if self
+            .suspicions
+            .raise(now, identity.clone(), incarnation, self.patience())
+        {
             self.stats.suspicions += 1;
             self.apply(foca::Member::new(identity, incarnation, State::Suspect));
         }
@@ -90,7 +113,9 @@ impl Swim {
     }
 
     pub(super) fn is_leaving(&self, name: &NodeName) -> bool {
-        self.view.member(name).is_some_and(|member| member.phase == Phase::Leaving)
+        self.view
+            .member(name)
+            .is_some_and(|member| member.phase == Phase::Leaving)
     }
 
     /// Passes the state of a member to foca, which also sends it to other members.
@@ -99,7 +124,8 @@ impl Swim {
         let is_passed_on = !is_newcomer || self.foca.updates_backlog() < NEWCOMERS_MAX;
         self.known.note(&member);
         let _sent_or_too_long =
-            self.foca.apply_many(std::iter::once(member), is_passed_on, &mut self.runtime);
+            self.foca
+                .apply_many(std::iter::once(member), is_passed_on, &mut self.runtime);
     }
 
     /// Tries to reach nodes that are down, because possibly only the network failed. Nodes that
@@ -129,7 +155,9 @@ impl Swim {
     pub(super) fn with_winner(&self, to: &Identity, mut data: Vec<u8>) -> Vec<u8> {
         if codec::is_turn_undead(&data) {
             let mut known = self.foca.iter_membership_state();
-            if let Some(winner) = known.find(|member| member.id().name == to.name && member.id() != to) {
+            if let Some(winner) =
+                known.find(|member| member.id().name == to.name && member.id() != to)
+            {
                 data.extend_from_slice(&1_u16.to_be_bytes());
                 codec::put_member(&mut data, winner);
             }

@@ -22,7 +22,10 @@ pub(super) struct Isolation {
 
 impl Isolation {
     pub(super) fn new(now: Instant) -> Self {
-        Isolation { heard: now, is_told: false }
+        Isolation {
+            heard: now,
+            is_told: false,
+        }
     }
 }
 
@@ -46,13 +49,19 @@ impl Swim {
         let heard = self.isolation.heard;
         let until = heard + self.timing.isolation_patience;
         let others = self.view.members().len() - 1;
-        if others < OTHERS_MIN || now <= heard + silence_max(self.timing.watch_interval) || now >= until {
+        if others < OTHERS_MIN
+            || now <= heard + silence_max(self.timing.watch_interval)
+            || now >= until
+        {
             return None;
         }
         if !self.isolation.is_told {
             self.isolation.is_told = true;
             self.stats.isolations += 1;
-            self.push_event(ClusterEvent::Isolated { others, patience: until - now });
+            self.push_event(ClusterEvent::Isolated {
+                others,
+                patience: until - now,
+            });
         }
         Some(until)
     }

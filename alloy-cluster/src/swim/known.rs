@@ -23,7 +23,9 @@ impl Named for Member<Identity> {
 
 impl Known {
     pub(super) fn new(seed: u64) -> Self {
-        Known { last: ByName::new(seed) }
+        Known {
+            last: ByName::new(seed),
+        }
     }
 
     /// Returns true if applying this state could change anything.
@@ -44,12 +46,15 @@ impl Known {
 
     /// Returns the last state of this life of the name.
     pub(super) fn of(&self, identity: &Identity) -> Option<&Member<Identity>> {
-        self.last.get(&identity.name).filter(|last| last.id() == identity)
+        self.last
+            .get(&identity.name)
+            .filter(|last| last.id() == identity)
     }
 
     /// Returns true if this life of the name is down.
     pub(super) fn is_down(&self, identity: &Identity) -> bool {
-        self.of(identity).is_some_and(|last| last.state() == State::Down)
+        self.of(identity)
+            .is_some_and(|last| last.state() == State::Down)
     }
 
     /// Removes the names of dead members once there are `max` names.
@@ -67,6 +72,8 @@ fn is_ahead(last: &Member<Identity>, next: &Member<Identity>) -> bool {
         (State::Down, _) => false,
         (_, State::Down) => true,
         (State::Alive, State::Suspect) => next.incarnation() >= last.incarnation(),
-        (State::Alive, State::Alive) | (State::Suspect, _) => next.incarnation() > last.incarnation(),
+        (State::Alive, State::Alive) | (State::Suspect, _) => {
+            next.incarnation() > last.incarnation()
+        }
     }
 }

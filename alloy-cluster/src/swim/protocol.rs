@@ -108,10 +108,25 @@ impl Swim {
     }
 
     /// Creates a node that speaks these versions, as an older or a newer program does.
-    pub(crate) fn speaking(now: Instant, config: SwimConfig, speaks: Versions) -> Result<Self, Error> {
-        let SwimConfig { cluster, me, timing, seed, keys } = config;
+    pub(crate) fn speaking(
+        now: Instant,
+        config: SwimConfig,
+        speaks: Versions,
+    ) -> Result<Self, Error> {
+        let SwimConfig {
+            cluster,
+            me,
+            timing,
+            seed,
+            keys,
+        } = config;
         check_length("cluster name", cluster.len(), 1, 255)?;
-        check_length("node name", me.node.name.as_str().len(), 1, codec::NAME_BYTES_MAX)?;
+        check_length(
+            "node name",
+            me.node.name.as_str().len(),
+            1,
+            codec::NAME_BYTES_MAX,
+        )?;
         check_length("zone", me.zone.len(), 0, codec::ZONE_BYTES_MAX)?;
         check_length("version", me.version.len(), 0, codec::VERSION_BYTES_MAX)?;
         check_metadata(&me.metadata)?;
@@ -124,7 +139,9 @@ impl Swim {
             identity,
             foca_config(&timing, transmissions(1)),
             StdRng::seed_from_u64(seed),
-            Codec { me: me.node.name.clone() },
+            Codec {
+                me: me.node.name.clone(),
+            },
             attributes.clone(),
         );
         let mine = Attributes {
@@ -174,9 +191,13 @@ impl Swim {
         if swim.sealer.is_open() {
             swim.push_event(ClusterEvent::InTheClear);
         }
-        swim.alarms.push(now + swim.timing.reconnect_interval, Alarm::Reconnect);
+        swim.alarms
+            .push(now + swim.timing.reconnect_interval, Alarm::Reconnect);
         // The random delay prevents nodes that start together from sending their heartbeats together.
-        let first = swim.timing.watch_interval.mul_f64(swim.random.random_range(0.0..1.0));
+        let first = swim
+            .timing
+            .watch_interval
+            .mul_f64(swim.random.random_range(0.0..1.0));
         swim.alarms.push(now + first, Alarm::Watch);
         swim.publish_mine(now);
         Ok(swim)
@@ -225,12 +246,21 @@ impl Swim {
         if self.standing != Standing::Member {
             return;
         }
-        let known: HashSet<SocketAddr> =
-            self.view.members().iter().map(|member| member.node.address).collect();
-        let mut strange: Vec<_> = addresses.iter().filter(|address| !known.contains(address)).collect();
+        let known: HashSet<SocketAddr> = self
+            .view
+            .members()
+            .iter()
+            .map(|member| member.node.address)
+            .collect();
+        let mut strange: Vec<_> = addresses
+            .iter()
+            .filter(|address| !known.contains(address))
+            .collect();
         strange.shuffle(&mut self.random);
         for address in strange.into_iter().take(JOIN_FAN_OUT) {
-            let _sent_or_too_long = self.foca.announce(Identity::wildcard(*address), &mut self.runtime);
+            let _sent_or_too_long = self
+                .foca
+                .announce(Identity::wildcard(*address), &mut self.runtime);
         }
         self.settle(now);
     }
@@ -280,7 +310,9 @@ impl Swim {
         }
         self.renew_lease(now);
         self.check_contact(now);
-        let stalled = self.poll_deadline().is_some_and(|due| now > due + self.timing.watch_interval / 2);
+        let stalled = self
+            .poll_deadline()
+            .is_some_and(|due| now > due + self.timing.watch_interval / 2);
         if stalled {
             self.suspicions.grant_after_stall(now);
             self.watch.forgive(now);
@@ -297,7 +329,8 @@ impl Swim {
                 }
                 Alarm::Watch => {
                     self.watch_others(now);
-                    self.alarms.push(now + self.timing.watch_interval / TICKS, Alarm::Watch);
+                    self.alarms
+                        .push(now + self.timing.watch_interval / TICKS, Alarm::Watch);
                 }
                 Alarm::Reconnect => {
                     let pause = self.reconnect();
@@ -332,7 +365,8 @@ impl Swim {
                         continue;
                     }
                     self.stats.declared_down += 1;
-                    let down = foca::Member::new(suspicion.identity, suspicion.incarnation, State::Down);
+                    let down =
+                        foca::Member::new(suspicion.identity, suspicion.incarnation, State::Down);
                     // A node that hears nobody keeps this to itself. When it is back, the others would believe it.
                     let is_passed_on = self.lease().cut_off.is_none();
                     self.apply_quietly(down, is_passed_on);
@@ -346,8 +380,13 @@ impl Swim {
         if self.standing != Standing::Member {
             return None;
         }
-        let view = self.view_is_stale.then(|| self.view_changed_at + self.view_pause());
-        [self.alarms.next(), self.suspicions.next(), view].into_iter().flatten().min()
+        let view = self
+            .view_is_stale
+            .then(|| self.view_changed_at + self.view_pause());
+        [self.alarms.next(), self.suspicions.next(), view]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns the next datagram to send, with its destination.
@@ -390,7 +429,12 @@ impl Swim {
             self.send(packet::PacketKind::Swim, &to, &data);
         }
         for (timer, after) in runtime.timers.drain(..) {
-            if let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer {
+            if let Timer::ChangeSuspectToDown {
+                member_id,
+                incarnation,
+                ..
+            } = timer
+            {
                 self.suspect(now, member_id, incarnation);
             } else {
                 self.alarms.push(now + after, Alarm::Foca(timer));
@@ -424,7 +468,8 @@ impl Swim {
         let wanted = transmissions(self.foca.num_members() + 1);
         if wanted != self.transmissions && self.standing == Standing::Member {
             self.transmissions = wanted;
-            let _only_intervals_are_refused = self.foca.set_config(foca_config(&self.timing, wanted));
+            let _only_intervals_are_refused =
+                self.foca.set_config(foca_config(&self.timing, wanted));
         }
     }
 
@@ -476,5 +521,14 @@ pub(crate) fn check_metadata(metadata: &[u8]) -> Result<(), Error> {
 }
 
 fn check_length(field: &'static str, bytes: usize, min: usize, max: usize) -> Result<(), Error> {
-    if (min..=max).contains(&bytes) { Ok(()) } else { Err(Error::Length { field, bytes, min, max }) }
+    if (min..=max).contains(&bytes) {
+        Ok(())
+    } else {
+        Err(Error::Length {
+            field,
+            bytes,
+            min,
+            max,
+        })
+    }
 }

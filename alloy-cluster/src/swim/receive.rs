@@ -70,9 +70,14 @@ impl Swim {
         self.hear(now);
         // A newcomer receives the states of all members. The others already know them, so it does
         // not pass them on.
-        let news = state.members.iter().filter(|member| self.known.is_news(member)).count();
+        let news = state
+            .members
+            .iter()
+            .filter(|member| self.known.is_news(member))
+            .count();
         let is_passed_on = news * 4 <= self.view.members().len() + 4;
-        let told = (state.kind == SyncKind::Ask).then(|| Told::by(&state, &self.known, &self.attributes));
+        let told =
+            (state.kind == SyncKind::Ask).then(|| Told::by(&state, &self.known, &self.attributes));
         for member in state.members.into_iter().take(ATTRIBUTES_MAX) {
             let me = self.foca.identity();
             if member.id().name == me.name {
@@ -126,8 +131,10 @@ impl Swim {
             }
             return;
         }
-        let namesakes: Vec<_> =
-            screened.namesakes(&me).map(|(identity, state)| (identity.clone(), state)).collect();
+        let namesakes: Vec<_> = screened
+            .namesakes(&me)
+            .map(|(identity, state)| (identity.clone(), state))
+            .collect();
         for (identity, state) in namesakes {
             self.handle_namesake(now, &identity, state);
         }
@@ -141,10 +148,18 @@ impl Swim {
             // A packet is outdated if its sender is down or if it is addressed to an earlier life
             // of this node.
             let is_taken = screened.header.dst == me && !self.known.is_down(&source);
-            let (own, others): (Vec<_>, Vec<_>) =
-                screened.members.iter().partition(|member| *member.id() == source);
+            let (own, others): (Vec<_>, Vec<_>) = screened
+                .members
+                .iter()
+                .partition(|member| *member.id() == source);
             if is_taken {
-                self.apply_news(now, others.iter().copied().filter(|member| member.id().name != me.name));
+                self.apply_news(
+                    now,
+                    others
+                        .iter()
+                        .copied()
+                        .filter(|member| member.id().name != me.name),
+                );
                 self.apply_about_me(others.iter().copied().filter(|member| *member.id() == me));
             }
             self.known.note(&foca::Member::new(
@@ -155,7 +170,8 @@ impl Swim {
             // Errors have been counted or concern another life of this node. In both cases nothing
             // has been applied.
             let payload = screened.without_members(payload);
-            self.attributes.pass_on(self.foca.custom_broadcast_backlog() < NEWCOMERS_MAX);
+            self.attributes
+                .pass_on(self.foca.custom_broadcast_backlog() < NEWCOMERS_MAX);
             let _refused = self.foca.handle_data(&payload, &mut self.runtime);
             // News about the sender itself comes last, because foca ignores the rest of a packet if
             // its sender is down or has left.
@@ -171,7 +187,11 @@ impl Swim {
         self.compare(now, digest, &source);
     }
 
-    fn apply_news<'a>(&mut self, now: Instant, members: impl Iterator<Item = &'a foca::Member<Identity>>) {
+    fn apply_news<'a>(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = &'a foca::Member<Identity>>,
+    ) {
         for member in members {
             if self.known.is_news(member) {
                 if member.state() == State::Alive {
@@ -188,13 +208,18 @@ impl Swim {
     /// node was declared down.
     fn apply_about_me<'a>(&mut self, members: impl Iterator<Item = &'a foca::Member<Identity>>) {
         for member in members.filter(|member| member.state() != State::Alive) {
-            let _sent = self.foca.apply_many(std::iter::once(member.clone()), true, &mut self.runtime);
+            let _sent =
+                self.foca
+                    .apply_many(std::iter::once(member.clone()), true, &mut self.runtime);
         }
     }
 
     /// Announces this life of the node to a living member that knows only an earlier one.
     fn greet(&mut self, now: Instant, source: &Identity) {
-        if self.greeted_at.is_none_or(|at| now >= at + self.timing.gossip_interval) {
+        if self
+            .greeted_at
+            .is_none_or(|at| now >= at + self.timing.gossip_interval)
+        {
             self.greeted_at = Some(now);
             let _sent_or_too_long = self.foca.announce(source.clone(), &mut self.runtime);
         }
@@ -205,7 +230,10 @@ impl Swim {
         if known.len() + members.len() < ATTRIBUTES_MAX {
             return true;
         }
-        known.map(|member| &member.id().name).any(|name| *name == source.name) && members.is_empty()
+        known
+            .map(|member| &member.id().name)
+            .any(|name| *name == source.name)
+            && members.is_empty()
     }
 
     /// Handles news about another life of this node's name. An older life is ignored. A newer life
@@ -233,7 +261,8 @@ impl Swim {
     /// Handles attributes that others know of this node. If they are from an earlier run with the same incarnation,
     /// the others would take them for newer than this node's own.
     fn handle_earlier_life(&mut self, now: Instant, known: &Attributes) {
-        let is_current = known.incarnation == self.mine.incarnation && known.revision >= self.mine.revision;
+        let is_current =
+            known.incarnation == self.mine.incarnation && known.revision >= self.mine.revision;
         if is_current && *known != self.mine {
             self.take_incarnation(known.incarnation.saturating_add(1));
             self.publish_mine(now);
@@ -242,7 +271,11 @@ impl Swim {
 
     /// Continues under a higher incarnation, as if this node had restarted.
     pub(super) fn take_incarnation(&mut self, incarnation: u64) {
-        let next = Identity::new(Life { incarnation, renewal: 0, ..Life::clone(self.foca.identity()) });
+        let next = Identity::new(Life {
+            incarnation,
+            renewal: 0,
+            ..Life::clone(self.foca.identity())
+        });
         let _sent_or_too_long = self.foca.change_identity(next, &mut self.runtime);
         self.mine.incarnation = incarnation;
         self.mine.revision = self.speaks.in_revision();
@@ -309,17 +342,25 @@ impl Swim {
     /// Applies a state that a peer sent about a member. If the peer reports a member as down that
     /// this node considers alive, the member is only suspected: the peer may have been cut off from
     /// it, and the state "down" cannot be reverted.
-    fn apply_from_state(&mut self, now: Instant, member: foca::Member<Identity>, is_passed_on: bool) {
+    fn apply_from_state(
+        &mut self,
+        now: Instant,
+        member: foca::Member<Identity>,
+        is_passed_on: bool,
+    ) {
         let known = self.known.of(member.id());
         match member.state() {
             State::Alive => self.apply_quietly(member, is_passed_on),
             State::Suspect if known.is_none() => {
-                let member = foca::Member::new(member.id().clone(), member.incarnation(), State::Alive);
+                let member =
+                    foca::Member::new(member.id().clone(), member.incarnation(), State::Alive);
                 self.apply_quietly(member, is_passed_on);
             }
             State::Suspect => {}
             State::Down => match known.map(|known| (known.state(), known.incarnation())) {
-                Some((State::Alive | State::Suspect, incarnation)) if !self.is_leaving(&member.id().name) => {
+                Some((State::Alive | State::Suspect, incarnation))
+                    if !self.is_leaving(&member.id().name) =>
+                {
                     self.suspect(now, member.id().clone(), incarnation);
                 }
                 _ => self.apply(member),
@@ -329,6 +370,8 @@ impl Swim {
 
     pub(super) fn apply_quietly(&mut self, member: foca::Member<Identity>, is_passed_on: bool) {
         self.known.note(&member);
-        let _sent = self.foca.apply_many(std::iter::once(member), is_passed_on, &mut self.runtime);
+        let _sent = self
+            .foca
+            .apply_many(std::iter::once(member), is_passed_on, &mut self.runtime);
     }
 }

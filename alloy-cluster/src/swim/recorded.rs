@@ -20,8 +20,17 @@ use crate::{ClusterEvent, Member, Node, Phase, Refused, Swim, SwimConfig, Timing
 const CLUSTER: &str = "recorded";
 
 fn identity(name: &str, last: u8, incarnation: u64, renewal: u16) -> Identity {
-    let ip: IpAddr = if name == "six" { "fd00::6".parse().expect("valid") } else { [10, 0, 0, last].into() };
-    Identity::new(Life { name: name.into(), address: (ip, 7946).into(), incarnation, renewal })
+    let ip: IpAddr = if name == "six" {
+        "fd00::6".parse().expect("valid")
+    } else {
+        [10, 0, 0, last].into()
+    };
+    Identity::new(Life {
+        name: name.into(),
+        address: (ip, 7946).into(),
+        incarnation,
+        renewal,
+    })
 }
 
 fn a() -> Identity {
@@ -55,16 +64,40 @@ fn sealer(ring: Option<KeyRing>) -> Sealer {
 
 /// Opens a recorded packet, checks that this version writes the same one, and returns the payload.
 fn payload(name: &str, kind: PacketKind) -> Vec<u8> {
-    let ring = name.ends_with("-sealed").then(|| KeyRing::new(NonZeroU8::MIN.saturating_add(2), [7; 32]));
+    let ring = name
+        .ends_with("-sealed")
+        .then(|| KeyRing::new(NonZeroU8::MIN.saturating_add(2), [7; 32]));
     let packet = recorded(name);
     let cluster = cluster_hash(CLUSTER);
-    let opened = packet::open(&mut sealer(ring.clone()), Versions::SPOKEN, cluster, &packet);
+    let opened = packet::open(
+        &mut sealer(ring.clone()),
+        Versions::SPOKEN,
+        cluster,
+        &packet,
+    );
     let opened = opened.unwrap_or_else(|error| panic!("{name}: {error:?}"));
     assert_eq!((opened.kind, opened.digest), (kind, 99), "{name}");
-    assert_eq!(opened.speaks, Versions { lowest: 1, highest: 1 }, "{name}");
-    let head = Head { version: 1, speaks: Versions::SPOKEN, cluster, kind, digest: 99 };
+    assert_eq!(
+        opened.speaks,
+        Versions {
+            lowest: 1,
+            highest: 1
+        },
+        "{name}"
+    );
+    let head = Head {
+        version: 1,
+        speaks: Versions::SPOKEN,
+        cluster,
+        kind,
+        digest: 99,
+    };
     if ring.is_none() {
-        assert_eq!(packet::seal(&mut sealer(None), head, &opened.payload), packet, "{name}");
+        assert_eq!(
+            packet::seal(&mut sealer(None), head, &opened.payload),
+            packet,
+            "{name}"
+        );
     }
     opened.payload.into_owned()
 }
@@ -75,10 +108,34 @@ fn packets_of_the_protocol() {
     for (name, message) in [
         ("ping", Message::Ping(17)),
         ("ack", Message::Ack(17)),
-        ("ping-request", Message::PingReq { target: target(), probe_number: 18 }),
-        ("indirect-ping", Message::IndirectPing { origin: target(), probe_number: 18 }),
-        ("indirect-ack", Message::IndirectAck { target: target(), probe_number: 18 }),
-        ("forwarded-ack", Message::ForwardedAck { origin: target(), probe_number: 18 }),
+        (
+            "ping-request",
+            Message::PingReq {
+                target: target(),
+                probe_number: 18,
+            },
+        ),
+        (
+            "indirect-ping",
+            Message::IndirectPing {
+                origin: target(),
+                probe_number: 18,
+            },
+        ),
+        (
+            "indirect-ack",
+            Message::IndirectAck {
+                target: target(),
+                probe_number: 18,
+            },
+        ),
+        (
+            "forwarded-ack",
+            Message::ForwardedAck {
+                origin: target(),
+                probe_number: 18,
+            },
+        ),
         ("feed", Message::Feed),
         ("gossip", Message::Gossip),
         ("turn-undead", Message::TurnUndead),
@@ -86,13 +143,26 @@ fn packets_of_the_protocol() {
         let payload = payload(&format!("packet/{name}"), PacketKind::Swim);
         let screened = screen(&"b".into(), &payload).expect(name);
         let header = screened.header;
-        assert_eq!((header.src, header.src_incarnation, header.dst), (a(), 5, b()), "{name}");
+        assert_eq!(
+            (header.src, header.src_incarnation, header.dst),
+            (a(), 5, b()),
+            "{name}"
+        );
         assert_eq!(header.message, message, "{name}");
         let six = identity("six", 6, 8, 2);
-        assert_eq!(screened.members, [Known::new(c(), 4, State::Suspect), Known::new(six, 4, State::Down)]);
+        assert_eq!(
+            screened.members,
+            [
+                Known::new(c(), 4, State::Suspect),
+                Known::new(six, 4, State::Down)
+            ]
+        );
         let mut item = Vec::new();
         attributes().encode(&mut item);
-        assert!(payload.ends_with(&item), "{name}: the attributes are the last");
+        assert!(
+            payload.ends_with(&item),
+            "{name}: the attributes are the last"
+        );
     }
     let payload = payload("packet/announce", PacketKind::Swim);
     let screened = screen(&"b".into(), &payload).expect("announce");
@@ -113,16 +183,25 @@ fn accusations_probes_and_heartbeats() {
         assert_eq!(codec::take_identity(&mut rest), Ok(b()));
         assert_eq!(codec::take_identity(&mut rest), Ok(a()));
         let beat = payload(&format!("packet/beat{suffix}"), PacketKind::Beat);
-        assert_eq!(beat, [b().tag().to_le_bytes(), a().tag().to_le_bytes()].concat());
+        assert_eq!(
+            beat,
+            [b().tag().to_le_bytes(), a().tag().to_le_bytes()].concat()
+        );
     }
 }
 
 #[test]
 fn full_states() {
-    for (name, kind) in [("state/ask", SyncKind::Ask), ("state/answer", SyncKind::Answer)] {
+    for (name, kind) in [
+        ("state/ask", SyncKind::Ask),
+        ("state/answer", SyncKind::Answer),
+    ] {
         let state = FullState::decode(&recorded(name)).expect(name);
         assert_eq!(state.kind, kind);
-        assert_eq!(state.members, [Known::new(c(), 4, State::Suspect), Known::alive(a())]);
+        assert_eq!(
+            state.members,
+            [Known::new(c(), 4, State::Suspect), Known::alive(a())]
+        );
         assert_eq!(*state.attributes[0], attributes());
         assert_eq!(state.encode(), recorded(name));
     }
@@ -153,7 +232,10 @@ fn a_session() {
     assert_eq!(swim.view().members().len(), 2, "{:?}", swim.view());
     assert_eq!(swim.view().member(&"b".into()), Some(&b));
     let events: Vec<_> = std::iter::from_fn(|| swim.poll_event()).collect();
-    assert!(events.contains(&ClusterEvent::MemberLeft(node("c", 3, 300))), "{events:?}");
+    assert!(
+        events.contains(&ClusterEvent::MemberLeft(node("c", 3, 300))),
+        "{events:?}"
+    );
 }
 
 /// Two agents of 20f842f joined, and `c` left. No timer runs, because nobody would answer this node's probes.
@@ -163,11 +245,20 @@ fn a_session_of_20f842f() {
     let mut swim = swim_of_a(start, 1_798_237_091_377);
     let mut most_members = 0;
     for received in session(SESSION_20F842F) {
-        receive(&mut swim, start + Duration::from_millis(received.at_ms), &received);
+        receive(
+            &mut swim,
+            start + Duration::from_millis(received.at_ms),
+            &received,
+        );
         most_members = most_members.max(swim.view().members().len());
     }
     assert_eq!(swim.refused(), Refused::default());
-    assert_eq!((most_members, swim.view().members().len()), (3, 2), "{:?}", swim.view());
+    assert_eq!(
+        (most_members, swim.view().members().len()),
+        (3, 2),
+        "{:?}",
+        swim.view()
+    );
     let view = swim.view();
     let b = view.member(&"b".into()).expect("b stays");
     assert_eq!(b.phase, Phase::Active);
@@ -180,12 +271,25 @@ fn a_session_of_20f842f() {
 }
 
 fn node(name: &str, last: u8, incarnation: u64) -> Node {
-    Node { name: name.into(), address: ([10, 0, 0, last], 7946).into(), incarnation }
+    Node {
+        name: name.into(),
+        address: ([10, 0, 0, last], 7946).into(),
+        incarnation,
+    }
 }
 
 fn swim_of_a(now: Instant, incarnation: u64) -> Swim {
-    let me = Member { phase: Phase::Active, ..Member::new(node("a", 1, incarnation)) };
-    let config = SwimConfig { cluster: CLUSTER.into(), me, timing: Timing::lan(), seed: 1, keys: None };
+    let me = Member {
+        phase: Phase::Active,
+        ..Member::new(node("a", 1, incarnation))
+    };
+    let config = SwimConfig {
+        cluster: CLUSTER.into(),
+        me,
+        timing: Timing::lan(),
+        seed: 1,
+        keys: None,
+    };
     Swim::new(now, config).expect("valid")
 }
 

@@ -28,16 +28,30 @@ struct CutOff {
 
 impl Renewal {
     pub(super) fn new(now: Instant) -> Self {
-        Renewal { renewed: now, resumed: None, cut_off: None }
+        Renewal {
+            renewed: now,
+            resumed: None,
+            cut_off: None,
+        }
     }
 }
 
 impl Swim {
     /// Returns the node's lease, as of the last call of a `handle_*` function.
     pub fn lease(&self) -> Lease {
-        let cut_off = self.renewal.cut_off.as_ref().map(|CutOff { since, others }| {
-            *since..*since + if *others < OTHERS_MIN { CUT_OFF_FROM_ONE_MAX } else { CUT_OFF_MAX }
-        });
+        let cut_off = self
+            .renewal
+            .cut_off
+            .as_ref()
+            .map(|CutOff { since, others }| {
+                *since
+                    ..*since
+                        + if *others < OTHERS_MIN {
+                            CUT_OFF_FROM_ONE_MAX
+                        } else {
+                            CUT_OFF_MAX
+                        }
+            });
         // A stall of 1.5 watch intervals plus the suspicion time is tolerated. Half an interval is the margin.
         let duration = self.timing.watch_interval + self.timing.suspicion;
         Lease {
@@ -70,12 +84,22 @@ impl Swim {
 
     /// Notes that the node is cut off if all members are silent. The time of a stall does not count as silence.
     pub(super) fn check_contact(&mut self, now: Instant) {
-        let heard = self.renewal.resumed.map_or(self.isolation.heard, |at| at.max(self.isolation.heard));
-        if self.renewal.cut_off.is_some() || now <= heard + silence_max(self.timing.watch_interval) {
+        let heard = self
+            .renewal
+            .resumed
+            .map_or(self.isolation.heard, |at| at.max(self.isolation.heard));
+        if self.renewal.cut_off.is_some() || now <= heard + silence_max(self.timing.watch_interval)
+        {
             return;
         }
-        let others = self.view.members().iter().filter(|member| member.node.name != self.mine.name);
-        let others = others.filter(|member| member.phase != Phase::Leaving).count();
+        let others = self
+            .view
+            .members()
+            .iter()
+            .filter(|member| member.node.name != self.mine.name);
+        let others = others
+            .filter(|member| member.phase != Phase::Leaving)
+            .count();
         self.renewal.cut_off = (others > 0).then_some(CutOff { since: now, others });
     }
 
@@ -91,7 +115,15 @@ impl Swim {
     }
 
     fn interrupt(&mut self) {
-        let View { epoch, interruptions, content } = View::clone(&self.view);
-        self.view = Arc::new(View { epoch: epoch + 1, interruptions: interruptions + 1, content });
+        let View {
+            epoch,
+            interruptions,
+            content,
+        } = View::clone(&self.view);
+        self.view = Arc::new(View {
+            epoch: epoch + 1,
+            interruptions: interruptions + 1,
+            content,
+        });
     }
 }

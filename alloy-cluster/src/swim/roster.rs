@@ -16,19 +16,28 @@ impl Swim {
             return;
         }
         self.view_is_stale = false;
-        let mut identities: Vec<Identity> =
-            self.foca.iter_members().map(|member| member.id().clone()).collect();
+        let mut identities: Vec<Identity> = self
+            .foca
+            .iter_members()
+            .map(|member| member.id().clone())
+            .collect();
         identities.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let members = self.attributes.with(|known| {
-            let others = identities.iter().map(|identity| member_of(identity, known.get(&identity.name)));
+            let others = identities
+                .iter()
+                .map(|identity| member_of(identity, known.get(&identity.name)));
             others.chain([self.my_member()]).collect()
         });
-        let next =
-            View { interruptions: self.view.interruptions, ..View::new(self.view.epoch() + 1, members) };
+        let next = View {
+            interruptions: self.view.interruptions,
+            ..View::new(self.view.epoch() + 1, members)
+        };
         let next = self.attributes.with(|known| {
             next.with_versions(|member| match known.get(&member.node.name) {
                 _ if member.node.name == self.mine.name => self.speaks.highest,
-                Some(known) if known.incarnation == member.node.incarnation => known.versions().highest,
+                Some(known) if known.incarnation == member.node.incarnation => {
+                    known.versions().highest
+                }
                 _ => self.speaks.lowest,
             })
         });
@@ -64,10 +73,14 @@ impl Swim {
 
     /// Watches the members that are next on the circle in this view.
     fn follow(&mut self, now: Instant, view: &View, identities: &[Identity]) {
-        let Some(me) = view.index_of(&self.mine.name) else { return };
+        let Some(me) = view.index_of(&self.mine.name) else {
+            return;
+        };
         self.watch.follow(now, me, view, |index| {
             let name = &view.members()[index].node.name;
-            let found = identities.binary_search_by(|identity| identity.name.cmp(name)).ok()?;
+            let found = identities
+                .binary_search_by(|identity| identity.name.cmp(name))
+                .ok()?;
             Some(identities[found].clone())
         });
     }
@@ -117,7 +130,10 @@ fn changes(old: &View, new: &View, me: &NodeName) -> (Vec<ClusterEvent>, Vec<Nod
             }
             Some(before) if before.phase != member.phase => {
                 let name = member.node.name.clone();
-                events.push(ClusterEvent::MemberPhase { name, phase: member.phase });
+                events.push(ClusterEvent::MemberPhase {
+                    name,
+                    phase: member.phase,
+                });
             }
             Some(_) => {}
         }

@@ -40,7 +40,10 @@ pub(super) fn foca_config(timing: &Timing, transmissions: u8) -> foca::Config {
         // Our own attempts to reconnect also work when no member is alive, and skip members that
         // left on purpose.
         periodic_announce_to_down_members: None,
-        periodic_gossip: Some(PeriodicParams { frequency: timing.gossip_interval, num_members: count(3) }),
+        periodic_gossip: Some(PeriodicParams {
+            frequency: timing.gossip_interval,
+            num_members: count(3),
+        }),
     }
 }
 

@@ -40,13 +40,21 @@ pub(super) fn screen(me: &NodeName, payload: &[u8]) -> Result<Screened, CodecErr
         Attributes::decode(&mut item)?;
         rest.advance(len);
     }
-    Ok(Screened { header, members, header_bytes, broadcasts_at })
+    Ok(Screened {
+        header,
+        members,
+        header_bytes,
+        broadcasts_at,
+    })
 }
 
 impl Screened {
     /// Returns the other lives of this node's name in the packet, with their reported states.
     pub(super) fn namesakes(&self, me: &Identity) -> impl Iterator<Item = (&Identity, State)> {
-        let members = self.members.iter().map(|member| (member.id(), member.state()));
+        let members = self
+            .members
+            .iter()
+            .map(|member| (member.id(), member.state()));
         members.filter(move |(identity, _)| identity.name == me.name && *identity != me)
     }
 

@@ -51,7 +51,13 @@ impl Strangers {
         if self.by_address.len() >= ADDRESSES_MAX && !self.by_address.contains_key(&address) {
             self.by_address.clear();
         }
-        let stranger = Stranger { since: now, refused: None, reported: None, noticed: None, speaks: None };
+        let stranger = Stranger {
+            since: now,
+            refused: None,
+            reported: None,
+            noticed: None,
+            speaks: None,
+        };
         self.by_address.entry(address).or_insert(stranger)
     }
 
@@ -75,15 +81,30 @@ impl Swim {
     pub fn problems(&self, now: Instant) -> Vec<PeerProblem> {
         let problem = |(address, stranger): (&SocketAddr, &Stranger)| {
             stranger.reported?;
-            let (kind, _) = stranger.refused.as_ref().filter(|(_, at)| now < *at + MEMORY)?;
+            let (kind, _) = stranger
+                .refused
+                .as_ref()
+                .filter(|(_, at)| now < *at + MEMORY)?;
             Some(self.problem(*address, kind.clone()))
         };
-        self.strangers.by_address.iter().filter_map(problem).collect()
+        self.strangers
+            .by_address
+            .iter()
+            .filter_map(problem)
+            .collect()
     }
 
     fn problem(&self, address: SocketAddr, kind: ProblemKind) -> PeerProblem {
-        let member = self.view.members().iter().find(|member| member.node.address == address);
-        PeerProblem { name: member.map(|member| member.node.name.clone()), address, kind }
+        let member = self
+            .view
+            .members()
+            .iter()
+            .find(|member| member.node.address == address);
+        PeerProblem {
+            name: member.map(|member| member.node.name.clone()),
+            address,
+            kind,
+        }
     }
 
     /// Returns the version for packets to a node: the highest that both speak, or this node's lowest if the node's
@@ -91,13 +112,21 @@ impl Swim {
     pub(super) fn version_for(&self, to: &Identity) -> u8 {
         let theirs = self.attributes.versions(&to.name, to.incarnation);
         let theirs = theirs.or_else(|| self.strangers.by_address.get(&to.address)?.speaks);
-        theirs.and_then(|theirs| self.speaks.common(theirs)).unwrap_or(self.speaks.lowest)
+        theirs
+            .and_then(|theirs| self.speaks.common(theirs))
+            .unwrap_or(self.speaks.lowest)
     }
 
     /// Handles a packet of another cluster.
     pub(super) fn handle_foreign(&mut self, now: Instant, from: SocketAddr, is_notice: bool) {
         self.stats.foreign += 1;
-        if self.refuse(now, from, is_notice, ProblemKind::OtherCluster, self.speaks.lowest) {
+        if self.refuse(
+            now,
+            from,
+            is_notice,
+            ProblemKind::OtherCluster,
+            self.speaks.lowest,
+        ) {
             self.push_event(ClusterEvent::ForeignCluster(from));
         }
     }
@@ -105,8 +134,16 @@ impl Swim {
     /// Handles a packet that no key decrypts, or that is not encrypted although it has to be.
     pub(super) fn handle_unsealed(&mut self, now: Instant, from: SocketAddr, is_notice: bool) {
         self.stats.unsealed += 1;
-        if self.refuse(now, from, is_notice, ProblemKind::OtherKey, self.speaks.lowest) {
-            self.push_event(ClusterEvent::Problem(self.problem(from, ProblemKind::OtherKey)));
+        if self.refuse(
+            now,
+            from,
+            is_notice,
+            ProblemKind::OtherKey,
+            self.speaks.lowest,
+        ) {
+            self.push_event(ClusterEvent::Problem(
+                self.problem(from, ProblemKind::OtherKey),
+            ));
         }
     }
 
@@ -124,7 +161,10 @@ impl Swim {
             self.strangers.note(now, from, theirs);
         }
         let common = self.speaks.common(theirs);
-        let kind = ProblemKind::OtherVersion { theirs: theirs.range(), ours: self.speaks.range() };
+        let kind = ProblemKind::OtherVersion {
+            theirs: theirs.range(),
+            ours: self.speaks.range(),
+        };
         let version = common.unwrap_or(self.speaks.highest);
         if self.refuse(now, from, is_notice, kind.clone(), version) {
             self.push_event(ClusterEvent::Problem(self.problem(from, kind)));
@@ -141,7 +181,11 @@ impl Swim {
         version: u8,
     ) -> bool {
         let stranger = self.strangers.of(now, from);
-        if stranger.refused.as_ref().is_some_and(|(_, last)| now > *last + PAUSE_MAX) {
+        if stranger
+            .refused
+            .as_ref()
+            .is_some_and(|(_, last)| now > *last + PAUSE_MAX)
+        {
             stranger.since = now;
         }
         let may_end = match &kind {

@@ -47,17 +47,26 @@ impl Suspicions {
         patience: Duration,
     ) -> bool {
         let known = self.by_name.get(&identity.name);
-        if known.is_some_and(|known| known.identity == identity && known.incarnation == incarnation) {
+        if known.is_some_and(|known| known.identity == identity && known.incarnation == incarnation)
+        {
             return false;
         }
         let name = identity.name.clone();
-        let suspicion = Suspicion { identity, incarnation, deadline: now + patience, accuse_at: now };
+        let suspicion = Suspicion {
+            identity,
+            incarnation,
+            deadline: now + patience,
+            accuse_at: now,
+        };
         self.by_name.insert(name, suspicion);
         true
     }
 
     pub(super) fn next(&self) -> Option<Instant> {
-        self.by_name.values().map(|suspicion| suspicion.deadline.min(suspicion.accuse_at)).min()
+        self.by_name
+            .values()
+            .map(|suspicion| suspicion.deadline.min(suspicion.accuse_at))
+            .min()
     }
 
     /// Restarts the time of all suspects, because this node could not hear their objections until
@@ -80,11 +89,22 @@ impl Suspicions {
     /// Postpones the decision about a suspect to a new deadline.
     pub(super) fn postpone(&mut self, suspicion: Suspicion, deadline: Instant) {
         let accuse_at = suspicion.deadline + ACCUSE_INTERVAL;
-        self.by_name.insert(suspicion.identity.name.clone(), Suspicion { deadline, accuse_at, ..suspicion });
+        self.by_name.insert(
+            suspicion.identity.name.clone(),
+            Suspicion {
+                deadline,
+                accuse_at,
+                ..suspicion
+            },
+        );
     }
 
     /// Returns the steps that are due. Suspicions that are no longer valid are removed.
-    pub(super) fn take_due(&mut self, now: Instant, stands: impl Fn(&Suspicion) -> bool) -> Vec<Due> {
+    pub(super) fn take_due(
+        &mut self,
+        now: Instant,
+        stands: impl Fn(&Suspicion) -> bool,
+    ) -> Vec<Due> {
         let mut due = Vec::new();
         self.by_name.retain(|_, suspicion| {
             if suspicion.deadline.min(suspicion.accuse_at) > now {

@@ -72,9 +72,14 @@ impl Swim {
         if now >= since + DISAGREEMENT && !self.syncs.is_told {
             self.syncs.is_told = true;
             self.stats.disagreements += 1;
-            self.push_event(ClusterEvent::ViewsDiffer { with: source.name.clone() });
+            self.push_event(ClusterEvent::ViewsDiffer {
+                with: source.name.clone(),
+            });
         }
-        let is_stranger = self.attributes.of(&source.name, source.incarnation).is_none();
+        let is_stranger = self
+            .attributes
+            .of(&source.name, source.incarnation)
+            .is_none();
         let is_lasting = now >= since + self.timing.gossip_interval * GOSSIP_INTERVALS;
         let pause = PAUSE * (self.view.members().len() as u32).div_ceil(100);
         let is_early = self.syncs.asked.is_some_and(|at| now < at + pause);
@@ -89,12 +94,20 @@ impl Swim {
     /// Returns the full state, without the parts that the other member has just sent.
     pub(super) fn full_state(&self, kind: SyncKind, told: &Told) -> Bytes {
         let me = self.foca.identity();
-        let others = self.foca.iter_membership_state().filter(|member| member.id().name != me.name);
+        let others = self
+            .foca
+            .iter_membership_state()
+            .filter(|member| member.id().name != me.name);
         let others = others.filter(|member| !told.states.contains(&member.id().name));
         let members = others.cloned().chain([Member::alive(me.clone())]).collect();
         let mut attributes = self.attributes.all();
         attributes.retain(|attributes| !told.attributes.contains(&attributes.name));
-        FullState { kind, members, attributes }.encode()
+        FullState {
+            kind,
+            members,
+            attributes,
+        }
+        .encode()
     }
 }
 
@@ -108,12 +121,20 @@ pub(super) struct Told {
 impl Told {
     /// Returns the names for which a received state equals this node's knowledge.
     pub(super) fn by(state: &FullState, known: &Known, attributes: &AttributeStore) -> Self {
-        let states = state.members.iter().filter(|member| known.of(member.id()) == Some(*member));
+        let states = state
+            .members
+            .iter()
+            .filter(|member| known.of(member.id()) == Some(*member));
         attributes.with(|newest| {
             let equal = |told: &&Arc<Attributes>| newest.get(&told.name) == Some(*told);
             Told {
                 states: states.map(|member| member.id().name.clone()).collect(),
-                attributes: state.attributes.iter().filter(equal).map(|told| told.name.clone()).collect(),
+                attributes: state
+                    .attributes
+                    .iter()
+                    .filter(equal)
+                    .map(|told| told.name.clone())
+                    .collect(),
             }
         })
     }
@@ -167,6 +188,10 @@ impl FullState {
             attributes.push(Arc::new(Attributes::decode(&mut bytes)?));
         }
         // Fields that this version does not know may follow.
-        Ok(FullState { kind, members, attributes })
+        Ok(FullState {
+            kind,
+            members,
+            attributes,
+        })
     }
 }

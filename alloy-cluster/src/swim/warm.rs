@@ -17,7 +17,10 @@ impl Everybody {
     pub(crate) fn of<'a>(nodes: impl Iterator<Item = &'a Swim> + Clone) -> Self {
         Everybody(FullState {
             kind: SyncKind::Answer,
-            members: nodes.clone().map(|node| Member::alive(node.foca.identity().clone())).collect(),
+            members: nodes
+                .clone()
+                .map(|node| Member::alive(node.foca.identity().clone()))
+                .collect(),
             attributes: nodes.map(|node| Arc::new(node.mine.clone())).collect(),
         })
     }

@@ -57,7 +57,10 @@ impl Watch {
         // The distance on the circle from this node to another one. The order of names decides
         // between equal hashes.
         let way = |index: usize| (hashes[index].wrapping_sub(hashes[me]), index);
-        let mut others: Vec<_> = (0..hashes.len()).filter(|index| *index != me).map(way).collect();
+        let mut others: Vec<_> = (0..hashes.len())
+            .filter(|index| *index != me)
+            .map(way)
+            .collect();
         if others.len() > 2 * WATCHED {
             others.select_nth_unstable(WATCHED - 1);
             let last = others.len() - WATCHED;
@@ -66,8 +69,11 @@ impl Watch {
             others.sort_unstable();
         }
         let near = others.len().min(WATCHED);
-        let identities =
-            |some: &[(u64, usize)]| some.iter().filter_map(|(_, index)| identity_of(*index)).collect();
+        let identities = |some: &[(u64, usize)]| {
+            some.iter()
+                .filter_map(|(_, index)| identity_of(*index))
+                .collect()
+        };
         let next: Vec<Identity> = identities(&others[..near]);
         self.watchers = identities(&others[others.len() - near..]);
         let before = std::mem::take(&mut self.targets);
@@ -75,7 +81,11 @@ impl Watch {
             let known = before.iter().find(|target| target.identity == *identity);
             known.map_or(now, |target| target.heard)
         };
-        let target = |identity: Identity| Target { heard: heard(&identity), tag: identity.tag(), identity };
+        let target = |identity: Identity| Target {
+            heard: heard(&identity),
+            tag: identity.tag(),
+            identity,
+        };
         self.targets = next.into_iter().map(target).collect();
     }
 
@@ -87,7 +97,11 @@ impl Watch {
 
     /// Notes a sign of life from a member.
     pub(super) fn heard(&mut self, now: Instant, from: &Identity) {
-        for target in self.targets.iter_mut().filter(|target| target.identity == *from) {
+        for target in self
+            .targets
+            .iter_mut()
+            .filter(|target| target.identity == *from)
+        {
             target.heard = now;
         }
     }

@@ -31,6 +31,8 @@ impl Clock {
         if self.rate == 1000 {
             return at;
         }
-        self.start + at.saturating_duration_since(self.start) * 1000 / self.rate + Duration::from_nanos(2)
+        self.start
+            + at.saturating_duration_since(self.start) * 1000 / self.rate
+            + Duration::from_nanos(2)
     }
 }

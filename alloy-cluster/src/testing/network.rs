@@ -103,7 +103,10 @@ impl Network {
 
     /// Makes all nodes that are started from now on speak these versions of the protocol, as older or newer programs do.
     pub fn speak(&mut self, versions: RangeInclusive<u8>) {
-        self.speaks = Versions { lowest: *versions.start(), highest: *versions.end() };
+        self.speaks = Versions {
+            lowest: *versions.start(),
+            highest: *versions.end(),
+        };
     }
 
     /// Makes all nodes that are started from now on use this sharder.
@@ -159,7 +162,8 @@ impl Network {
         for name in self.names() {
             if let Some(node) = self.nodes.get_mut(&name) {
                 node.alone_until = None;
-                node.swim.handle_everybody(node.clock.local(self.now), &everybody);
+                node.swim
+                    .handle_everybody(node.clock.local(self.now), &everybody);
             }
             self.drain(&name);
             if let Some(node) = self.nodes.get_mut(&name) {
@@ -176,8 +180,17 @@ impl Network {
         self.next_port += 1;
         let skew = i64::from(self.options.clock_skew);
         let clock = Clock::new(self.now, self.rng.random_range(-skew..=skew));
-        let node = Node { name: name.clone(), address, incarnation };
-        let me = Member { zone: zone.into(), phase, weight: self.weight, ..Member::new(node) };
+        let node = Node {
+            name: name.clone(),
+            address,
+            incarnation,
+        };
+        let me = Member {
+            zone: zone.into(),
+            phase,
+            weight: self.weight,
+            ..Member::new(node)
+        };
         let config = SwimConfig {
             cluster: "simulated".into(),
             me,
@@ -185,14 +198,30 @@ impl Network {
             seed: self.rng.random(),
             keys: self.options.keys.clone(),
         };
-        let swim = Swim::speaking(self.now, config, self.speaks).expect("the names of tests are short");
-        let mut handover = Handover::new(name.clone(), HandoverOptions::default(), self.sharder.clone());
-        handover.set_keys_and_zones(self.now, self.keys.iter().copied(), self.zones.iter().cloned());
-        let alone_until = Some(if self.nodes.is_empty() { self.now } else { self.now + JOIN_TIMEOUT });
+        let swim =
+            Swim::speaking(self.now, config, self.speaks).expect("the names of tests are short");
+        let mut handover = Handover::new(
+            name.clone(),
+            HandoverOptions::default(),
+            self.sharder.clone(),
+        );
+        handover.set_keys_and_zones(
+            self.now,
+            self.keys.iter().copied(),
+            self.zones.iter().cloned(),
+        );
+        let alone_until = Some(if self.nodes.is_empty() {
+            self.now
+        } else {
+            self.now + JOIN_TIMEOUT
+        });
         let node = Simulated {
             swim,
             handover,
-            balancer: self.cost.is_some().then(|| Balancer::new(self.now, name.clone())),
+            balancer: self
+                .cost
+                .is_some()
+                .then(|| Balancer::new(self.now, name.clone())),
             worker: (!self.keys.is_empty()).then(|| Worker::new(name.clone(), self.now, self.step)),
             address,
             incarnation,
@@ -218,7 +247,9 @@ impl Network {
         let addresses: Vec<_> = if count <= ADDRESSES_MAX {
             self.nodes.values().map(|node| node.address).collect()
         } else {
-            (0..ADDRESSES_MAX).map(|_| self.addresses[self.rng.random_range(0..count)]).collect()
+            (0..ADDRESSES_MAX)
+                .map(|_| self.addresses[self.rng.random_range(0..count)])
+                .collect()
         };
         let now = self.now;
         if let Some(node) = self.nodes.get_mut(name) {
@@ -243,13 +274,19 @@ impl Network {
         let name = NodeName::from(name);
         let now = self.now;
         if let Some(node) = self.nodes.get_mut(&name) {
-            node.swim.set_metadata(node.clock.local(now), metadata).expect("it is short");
+            node.swim
+                .set_metadata(node.clock.local(now), metadata)
+                .expect("it is short");
         }
         self.drain(&name);
     }
 
     /// Calls a node's handover, with the node's time, as the program around it would.
-    pub fn with_handover<T>(&mut self, name: &str, call: impl FnOnce(&mut Handover, Instant) -> T) -> T {
+    pub fn with_handover<T>(
+        &mut self,
+        name: &str,
+        call: impl FnOnce(&mut Handover, Instant) -> T,
+    ) -> T {
         let name = NodeName::from(name);
         let node = self.nodes.get_mut(&name).expect("the node runs");
         let result = call(&mut node.handover, node.clock.local(self.now));
@@ -294,7 +331,10 @@ impl Network {
 
     /// Resumes a paused node.
     pub fn resume(&mut self, name: &str) {
-        let waiting = self.nodes.get_mut(&NodeName::from(name)).and_then(|node| node.paused.take());
+        let waiting = self
+            .nodes
+            .get_mut(&NodeName::from(name))
+            .and_then(|node| node.paused.take());
         for delivery in waiting.into_iter().flatten() {
             self.deliver(delivery);
         }
@@ -326,7 +366,11 @@ impl Network {
     /// Blocks all traffic between the nodes of one side and all others.
     pub fn partition(&mut self, side: &[&str]) {
         let side: BTreeSet<NodeName> = side.iter().map(|name| NodeName::from(*name)).collect();
-        let (near, far): (Vec<_>, Vec<_>) = self.nodes.keys().cloned().partition(|name| side.contains(name));
+        let (near, far): (Vec<_>, Vec<_>) = self
+            .nodes
+            .keys()
+            .cloned()
+            .partition(|name| side.contains(name));
         for one in &near {
             for other in &far {
                 self.cut.insert((one.clone(), other.clone()));
@@ -353,14 +397,20 @@ impl Network {
         let name = NodeName::from(name);
         let now = self.now;
         if let Some(node) = self.nodes.get_mut(&name) {
-            node.swim.handle_packet(node.clock.local(now), SocketAddr::from(([10, 9, 9, 9], 9)), bytes);
+            node.swim.handle_packet(
+                node.clock.local(now),
+                SocketAddr::from(([10, 9, 9, 9], 9)),
+                bytes,
+            );
         }
         self.drain(&name);
     }
 
     /// Returns the packet that a node received last.
     pub fn last_packet_to(&self, name: &str) -> Option<&Bytes> {
-        self.nodes.get(&NodeName::from(name)).map(|node| &node.last_packet)
+        self.nodes
+            .get(&NodeName::from(name))
+            .map(|node| &node.last_packet)
     }
 
     /// Runs for a duration, and calls `check` after every step.
@@ -374,11 +424,20 @@ impl Network {
 
     /// Runs until `is_so` returns true, and returns the time that this took. Panics with the state of all nodes if
     /// it takes longer than `within`.
-    pub fn run_until(&mut self, what: &str, within: Duration, is_so: impl Fn(&Network) -> bool) -> Duration {
+    pub fn run_until(
+        &mut self,
+        what: &str,
+        within: Duration,
+        is_so: impl Fn(&Network) -> bool,
+    ) -> Duration {
         let (begin, end) = (self.now, self.now + within);
         while !is_so(self) {
             if !self.step(end) {
-                panic!("seed {}: not within {within:?}: {what}\n{}", self.options.seed, self.describe());
+                panic!(
+                    "seed {}: not within {within:?}: {what}\n{}",
+                    self.options.seed,
+                    self.describe()
+                );
             }
         }
         self.now - begin
@@ -413,8 +472,9 @@ impl Network {
     /// states.
     pub fn traffic(&self) -> (u64, u64, u64) {
         let stats = self.nodes.values().map(|node| node.swim.stats());
-        let (packets, bytes) = stats
-            .fold((0, 0), |(packets, bytes), stats| (packets + stats.packets_sent, bytes + stats.bytes_sent));
+        let (packets, bytes) = stats.fold((0, 0), |(packets, bytes), stats| {
+            (packets + stats.packets_sent, bytes + stats.bytes_sent)
+        });
         (packets, bytes, self.state_bytes)
     }
 
@@ -437,13 +497,17 @@ impl Network {
     pub fn agrees(&self) -> bool {
         let mut digests = self.nodes.values().map(|node| node.swim.view().digest());
         let first = digests.next();
-        let counts = self.nodes.values().all(|node| node.swim.view().members().len() == self.nodes.len());
+        let counts = self
+            .nodes
+            .values()
+            .all(|node| node.swim.view().members().len() == self.nodes.len());
         counts && digests.all(|digest| Some(digest) == first)
     }
 
     /// Returns the nodes that act on each key, that is, have started it and have not finished stopping it.
     pub fn actors(&self) -> BTreeMap<Key, Vec<NodeName>> {
-        let mut actors: BTreeMap<Key, Vec<NodeName>> = self.keys.iter().map(|key| (*key, vec![])).collect();
+        let mut actors: BTreeMap<Key, Vec<NodeName>> =
+            self.keys.iter().map(|key| (*key, vec![])).collect();
         for (name, node) in &self.nodes {
             for key in node.worker.iter().flat_map(Worker::keys) {
                 actors.entry(key).or_default().push(name.clone());
@@ -454,16 +518,21 @@ impl Network {
 
     /// Returns true if exactly one node acts on every key, this node is the owner, and it does not have to claim the key again.
     pub fn is_settled(&self) -> bool {
-        self.actors().iter().all(|(key, actors)| match actors.as_slice() {
-            [one] => {
-                let Simulated { swim, handover, .. } = &self.nodes[one];
-                let status = handover.status(*key).filter(|_| !handover.is_in_doubt(*key));
-                // A node that is cut off claims its keys again when it hears the members in its view.
-                let is_cut_off = swim.view().members().len() > 2 && swim.lease().cut_off.is_some();
-                !is_cut_off && status.is_some_and(|status| status.owner.as_ref() == Some(one))
-            }
-            _ => false,
-        })
+        self.actors()
+            .iter()
+            .all(|(key, actors)| match actors.as_slice() {
+                [one] => {
+                    let Simulated { swim, handover, .. } = &self.nodes[one];
+                    let status = handover
+                        .status(*key)
+                        .filter(|_| !handover.is_in_doubt(*key));
+                    // A node that is cut off claims its keys again when it hears the members in its view.
+                    let is_cut_off =
+                        swim.view().members().len() > 2 && swim.lease().cut_off.is_some();
+                    !is_cut_off && status.is_some_and(|status| status.owner.as_ref() == Some(one))
+                }
+                _ => false,
+            })
     }
 
     /// Returns the state of all nodes, for the message of a failed test.
@@ -483,7 +552,12 @@ impl Network {
                 node.handover.stats(self.now)
             );
         }
-        for (key, actors) in self.actors().iter().filter(|(_, actors)| actors.len() != 1).take(3) {
+        for (key, actors) in self
+            .actors()
+            .iter()
+            .filter(|(_, actors)| actors.len() != 1)
+            .take(3)
+        {
             text += &format!("key {key}: {actors:?}\n");
             for (name, node) in &self.nodes {
                 text += &format!("  {name}: {:?}\n", node.handover.status(*key));

@@ -22,14 +22,18 @@ impl SharedViews {
     /// Returns an equal view that shares its members with all other equal views.
     pub(super) fn share(&mut self, view: &View) -> View {
         let known = self.by_digest.get(&view.digest()).and_then(Weak::upgrade);
-        let content = known.filter(|known| **known == *view.content).unwrap_or_else(|| {
-            if self.by_digest.len() >= self.room {
-                self.by_digest.retain(|_, content| content.strong_count() > 0);
-                self.room = SWEEP_MIN + 2 * self.by_digest.len();
-            }
-            self.by_digest.insert(view.digest(), Arc::downgrade(&view.content));
-            view.content.clone()
-        });
+        let content = known
+            .filter(|known| **known == *view.content)
+            .unwrap_or_else(|| {
+                if self.by_digest.len() >= self.room {
+                    self.by_digest
+                        .retain(|_, content| content.strong_count() > 0);
+                    self.room = SWEEP_MIN + 2 * self.by_digest.len();
+                }
+                self.by_digest
+                    .insert(view.digest(), Arc::downgrade(&view.content));
+                view.content.clone()
+            });
         View { content, ..*view }
     }
 }

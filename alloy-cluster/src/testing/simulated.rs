@@ -37,8 +37,18 @@ pub(super) struct Simulated {
 }
 
 pub(super) enum Delivery {
-    Packet { from: SocketAddr, to: SocketAddr, bytes: Bytes },
-    Message { from: NodeName, to: NodeName, incarnation: u64, is_state: bool, bytes: Bytes },
+    Packet {
+        from: SocketAddr,
+        to: SocketAddr,
+        bytes: Bytes,
+    },
+    Message {
+        from: NodeName,
+        to: NodeName,
+        incarnation: u64,
+        is_state: bool,
+        bytes: Bytes,
+    },
 }
 
 impl Simulated {
@@ -49,9 +59,16 @@ impl Simulated {
             self.handover.poll_deadline(),
             self.balancer.as_ref().map(Balancer::poll_deadline),
         ];
-        let local = local.into_iter().flatten().chain(self.worker.as_ref().map(Worker::deadline)).min();
+        let local = local
+            .into_iter()
+            .flatten()
+            .chain(self.worker.as_ref().map(Worker::deadline))
+            .min();
         let deadlines = [local.map(|at| self.clock.global(at)), self.alone_until];
-        deadlines.into_iter().flatten().fold(self.rejoin_at, Instant::min)
+        deadlines
+            .into_iter()
+            .flatten()
+            .fold(self.rejoin_at, Instant::min)
     }
 }
 
@@ -60,7 +77,9 @@ impl Network {
     pub(super) fn step(&mut self, end: Instant) -> bool {
         let (next_wake, next_delivery) = (self.wakes.next(), self.travelling.next());
         let next = [next_wake, next_delivery].into_iter().flatten().min();
-        let Some(at) = next.filter(|at| *at <= end) else { return false };
+        let Some(at) = next.filter(|at| *at <= end) else {
+            return false;
+        };
         self.now = self.now.max(at);
         if next_delivery == Some(at) {
             if let Some(delivery) = self.travelling.pop_due(self.now) {
@@ -74,7 +93,9 @@ impl Network {
 
     fn wake(&mut self, name: &NodeName, at: Instant) {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(name) else { return };
+        let Some(node) = self.nodes.get_mut(name) else {
+            return;
+        };
         if node.wake_at != Some(at) {
             return;
         }
@@ -107,7 +128,13 @@ impl Network {
 
     /// Adds the node to the list of wake-ups, unless it already has an earlier entry.
     fn schedule(&mut self, name: &NodeName) {
-        let Some(node) = self.nodes.get_mut(name).filter(|node| node.paused.is_none()) else { return };
+        let Some(node) = self
+            .nodes
+            .get_mut(name)
+            .filter(|node| node.paused.is_none())
+        else {
+            return;
+        };
         let at = node.deadline().max(self.now);
         if node.wake_at.is_none_or(|known| at < known) {
             node.wake_at = Some(at);
@@ -122,7 +149,9 @@ impl Network {
         };
         let Some(name) = name else { return };
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(&name) else { return };
+        let Some(node) = self.nodes.get_mut(&name) else {
+            return;
+        };
         if let Some(waiting) = &mut node.paused {
             waiting.push(delivery);
             return;
@@ -135,7 +164,12 @@ impl Network {
             }
             // The stream led to a process that no longer exists.
             Delivery::Message { incarnation, .. } if incarnation != node.incarnation => {}
-            Delivery::Message { from, is_state: true, bytes, .. } => {
+            Delivery::Message {
+                from,
+                is_state: true,
+                bytes,
+                ..
+            } => {
                 node.swim.handle_message(local, &from, &bytes);
             }
             Delivery::Message { from, bytes, .. } if Balancer::is_message(&bytes) => {
@@ -143,7 +177,9 @@ impl Network {
                     balancer.handle_message(local, &from, &bytes, &mut node.handover);
                 }
             }
-            Delivery::Message { from, bytes, .. } => node.handover.handle_message(local, &from, &bytes),
+            Delivery::Message { from, bytes, .. } => {
+                node.handover.handle_message(local, &from, &bytes)
+            }
         }
         self.drain(&name);
     }
@@ -151,11 +187,17 @@ impl Network {
     /// Takes all output from a node and sends it.
     pub(super) fn drain(&mut self, name: &NodeName) {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(name) else { return };
+        let Some(node) = self.nodes.get_mut(name) else {
+            return;
+        };
         let local = node.clock.local(now);
         let stop_takes_max = self.options.stop_takes_max;
         let is_joined = node.swim.is_joined();
-        if node.alone_until.take_if(|until| is_joined || *until <= now).is_some() {
+        if node
+            .alone_until
+            .take_if(|until| is_joined || *until <= now)
+            .is_some()
+        {
             node.swim.set_phase(local, Phase::Active);
         }
         if node.shared_epoch != node.swim.view().epoch() {
@@ -171,37 +213,66 @@ impl Network {
                         balancer.set_view(local, node.swim.view().clone());
                     }
                 }
-                let Some(event) = node.handover.poll_event() else { break };
+                let Some(event) = node.handover.poll_event() else {
+                    break;
+                };
                 let stop_takes = self.rng.random_range(Duration::ZERO..=stop_takes_max);
                 let started = worker.handle_event(local, event, stop_takes);
-                self.started.extend(started.map(|started| super::Started { at: now, ..started }));
+                self.started
+                    .extend(started.map(|started| super::Started { at: now, ..started }));
             }
         }
-        while let Some(event) = node.swim.poll_event().or_else(|| node.handover.poll_report()) {
+        while let Some(event) = node
+            .swim
+            .poll_event()
+            .or_else(|| node.handover.poll_report())
+        {
             node.events.push(event);
         }
         let address = node.address;
-        while let Some((to, bytes)) = self.nodes.get_mut(name).and_then(|node| node.swim.poll_packet()) {
+        while let Some((to, bytes)) = self
+            .nodes
+            .get_mut(name)
+            .and_then(|node| node.swim.poll_packet())
+        {
             self.send_packet(name, address, to, bytes);
         }
-        while let Some((to, bytes)) = self.nodes.get_mut(name).and_then(|node| node.swim.poll_message()) {
+        while let Some((to, bytes)) = self
+            .nodes
+            .get_mut(name)
+            .and_then(|node| node.swim.poll_message())
+        {
             self.state_bytes += bytes.len() as u64;
             self.send_message(name, to, true, bytes);
         }
-        while let Some((to, bytes)) = self.nodes.get_mut(name).and_then(|node| node.handover.poll_message()) {
+        while let Some((to, bytes)) = self
+            .nodes
+            .get_mut(name)
+            .and_then(|node| node.handover.poll_message())
+        {
             self.send_message(name, to, false, bytes);
         }
-        while let Some((to, bytes)) =
-            self.nodes.get_mut(name).and_then(|node| node.balancer.as_mut()?.poll_message())
+        while let Some((to, bytes)) = self
+            .nodes
+            .get_mut(name)
+            .and_then(|node| node.balancer.as_mut()?.poll_message())
         {
             self.send_message(name, to, false, bytes);
         }
         self.schedule(name);
     }
 
-    fn send_packet(&mut self, from: &NodeName, from_address: SocketAddr, to: SocketAddr, bytes: Bytes) {
+    fn send_packet(
+        &mut self,
+        from: &NodeName,
+        from_address: SocketAddr,
+        to: SocketAddr,
+        bytes: Bytes,
+    ) {
         self.bytes_sent += bytes.len() as u64;
-        let Some(receiver) = self.by_address.get(&to) else { return };
+        let Some(receiver) = self.by_address.get(&to) else {
+            return;
+        };
         let is_cut = !self.cut.is_empty() && self.cut.contains(&(from.clone(), receiver.clone()));
         let slow = self.slow.get(receiver).copied().unwrap_or_default();
         if is_cut || self.rng.random_range(0..1000) < self.options.lost_packets {
@@ -210,28 +281,53 @@ impl Network {
         let at = self.now + self.latency(slow);
         if self.rng.random_range(0..1000) < self.options.doubled_packets {
             let late = at + self.rng.random_range(Duration::ZERO..LATE_MAX);
-            self.travelling.push(late, Delivery::Packet { from: from_address, to, bytes: bytes.clone() });
+            self.travelling.push(
+                late,
+                Delivery::Packet {
+                    from: from_address,
+                    to,
+                    bytes: bytes.clone(),
+                },
+            );
         }
-        self.travelling.push(at, Delivery::Packet { from: from_address, to, bytes });
+        self.travelling.push(
+            at,
+            Delivery::Packet {
+                from: from_address,
+                to,
+                bytes,
+            },
+        );
     }
 
     fn latency(&mut self, slow: Duration) -> Duration {
         let latency = self.rng.random_range(self.options.latency.clone());
-        if slow.is_zero() { latency } else { latency + self.rng.random_range(Duration::ZERO..slow) }
+        if slow.is_zero() {
+            latency
+        } else {
+            latency + self.rng.random_range(Duration::ZERO..slow)
+        }
     }
 
     fn send_message(&mut self, from: &NodeName, to: NodeName, is_state: bool, bytes: Bytes) {
         self.bytes_sent += bytes.len() as u64;
         let pair = (from.clone(), to.clone());
-        let Some(incarnation) = self.nodes.get(&to).map(|node| node.incarnation) else { return };
+        let Some(incarnation) = self.nodes.get(&to).map(|node| node.incarnation) else {
+            return;
+        };
         // A stream needs both directions.
         if self.cut.contains(&pair) || self.cut.contains(&(to.clone(), from.clone())) {
             return;
         }
         let slow = self.slow.get(&to).copied().unwrap_or_default();
         let latency = self.latency(slow);
-        let message =
-            |bytes| Delivery::Message { from: from.clone(), to: to.clone(), incarnation, is_state, bytes };
+        let message = |bytes| Delivery::Message {
+            from: from.clone(),
+            to: to.clone(),
+            incarnation,
+            is_state,
+            bytes,
+        };
         if self.rng.random_range(0..1000) < self.options.disturbed_messages {
             let late = self.now + latency + self.rng.random_range(Duration::ZERO..LATE_MAX);
             self.travelling.push(late, message(bytes.clone()));

@@ -40,7 +40,13 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn new(me: NodeName, now: Instant, step: Duration) -> Self {
-        Worker { me, counts: BTreeMap::new(), stopping: BTreeMap::new(), step, next_step: now + step }
+        Worker {
+            me,
+            counts: BTreeMap::new(),
+            stopping: BTreeMap::new(),
+            step,
+            next_step: now + step,
+        }
     }
 
     /// Returns the keys that have started and have not finished stopping.
@@ -49,7 +55,10 @@ impl Worker {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        self.stopping.values().min().map_or(self.next_step, |at| self.next_step.min(*at))
+        self.stopping
+            .values()
+            .min()
+            .map_or(self.next_step, |at| self.next_step.min(*at))
     }
 
     /// Increases the counts, and finishes the keys whose stop is due. Reports every new count to
@@ -61,7 +70,12 @@ impl Worker {
         cost: &mut Option<CostOf>,
         mut wrote: impl FnMut(Key, u64),
     ) {
-        let due: Vec<Key> = self.stopping.iter().filter(|(_, at)| **at <= now).map(|(key, _)| *key).collect();
+        let due: Vec<Key> = self
+            .stopping
+            .iter()
+            .filter(|(_, at)| **at <= now)
+            .map(|(key, _)| *key)
+            .collect();
         for key in due {
             self.stopping.remove(&key);
             let count = self.counts.remove(&key).map(|count| count + 1);
@@ -95,10 +109,20 @@ impl Worker {
                 let count = state.map_or(0, |state| from_state(&state));
                 let before = self.counts.insert(key, count);
                 assert!(before.is_none(), "{}: key {key} was started twice", self.me);
-                Some(Started { at: now, node: self.me.clone(), key, count, origin })
+                Some(Started {
+                    at: now,
+                    node: self.me.clone(),
+                    key,
+                    count,
+                    origin,
+                })
             }
             Event::Stop { key } => {
-                assert!(self.counts.contains_key(&key), "{}: key {key} was stopped and not started", self.me);
+                assert!(
+                    self.counts.contains_key(&key),
+                    "{}: key {key} was stopped and not started",
+                    self.me
+                );
                 self.stopping.insert(key, now + stop_takes);
                 None
             }

@@ -34,17 +34,44 @@ pub(crate) struct Check {
 
 impl Check {
     pub(crate) fn of(node: &Node, clock_ms: u64) -> Self {
-        let Node { name, address, incarnation } = node.clone();
-        Check { name, address, incarnation, clock_ms, hears_no_packets: false, cannot_connect: false }
+        let Node {
+            name,
+            address,
+            incarnation,
+        } = node.clone();
+        Check {
+            name,
+            address,
+            incarnation,
+            clock_ms,
+            hears_no_packets: false,
+            cannot_connect: false,
+        }
     }
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u64_le(self.clock_ms);
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        out.put_u8(flag(self.hears_no_packets, HEARS_NO_PACKETS) | flag(self.cannot_connect, CANNOT_CONNECT));
-        let Check { name, address, incarnation, .. } = self.clone();
-        put_identity(&mut out, &Life { name, address, incarnation, renewal: 0 });
+        out.put_u8(
+            flag(self.hears_no_packets, HEARS_NO_PACKETS)
+                | flag(self.cannot_connect, CANNOT_CONNECT),
+        );
+        let Check {
+            name,
+            address,
+            incarnation,
+            ..
+        } = self.clone();
+        put_identity(
+            &mut out,
+            &Life {
+                name,
+                address,
+                incarnation,
+                renewal: 0,
+            },
+        );
         out.freeze()
     }
 
@@ -52,7 +79,11 @@ impl Check {
     pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, CodecError> {
         let clock_ms = take_u64(&mut bytes)?;
         let flags = take_u8(&mut bytes)?;
-        let Node { name, address, incarnation } = take_identity(&mut bytes)?.node();
+        let Node {
+            name,
+            address,
+            incarnation,
+        } = take_identity(&mut bytes)?.node();
         Ok(Check {
             name,
             address,
@@ -70,9 +101,17 @@ mod tests {
 
     #[test]
     fn a_check_survives_the_wire() {
-        let node = Node { name: "a".into(), address: ([10, 0, 0, 1], 7).into(), incarnation: 9 };
+        let node = Node {
+            name: "a".into(),
+            address: ([10, 0, 0, 1], 7).into(),
+            incarnation: 9,
+        };
         for (hears_no_packets, cannot_connect) in [(false, false), (true, false), (false, true)] {
-            let check = Check { hears_no_packets, cannot_connect, ..Check::of(&node, 1234) };
+            let check = Check {
+                hears_no_packets,
+                cannot_connect,
+                ..Check::of(&node, 1234)
+            };
             let bytes = check.encode();
             assert_eq!(Check::decode(&bytes), Ok(check.clone()));
             assert_eq!(Check::decode(&[&bytes[..], b"more"].concat()), Ok(check));

@@ -89,7 +89,16 @@ impl Attributes {
             return Err(CodecError::Malformed);
         }
         let metadata = take_slice(bytes, len)?.into();
-        Ok(Attributes { name, incarnation, revision, phase, weight, zone, version, metadata })
+        Ok(Attributes {
+            name,
+            incarnation,
+            revision,
+            phase,
+            weight,
+            zone,
+            version,
+            metadata,
+        })
     }
 }
 
@@ -103,7 +112,11 @@ pub(crate) struct Codec {
 impl foca::Codec<Identity> for Codec {
     type Error = CodecError;
 
-    fn encode_header(&mut self, header: &Header<Identity>, mut buf: impl BufMut) -> Result<(), CodecError> {
+    fn encode_header(
+        &mut self,
+        header: &Header<Identity>,
+        mut buf: impl BufMut,
+    ) -> Result<(), CodecError> {
         let mut out = Vec::with_capacity(128);
         put_identity(&mut out, &header.src);
         out.put_u16_le(header.src_incarnation);
@@ -121,10 +134,19 @@ impl foca::Codec<Identity> for Codec {
         }
         let dst = Identity::new(dst);
         let message = take_message(&mut buf)?;
-        Ok(Header { src, src_incarnation, dst, message })
+        Ok(Header {
+            src,
+            src_incarnation,
+            dst,
+            message,
+        })
     }
 
-    fn encode_member(&mut self, member: &Member<Identity>, mut buf: impl BufMut) -> Result<(), CodecError> {
+    fn encode_member(
+        &mut self,
+        member: &Member<Identity>,
+        mut buf: impl BufMut,
+    ) -> Result<(), CodecError> {
         let mut out = Vec::with_capacity(64);
         put_member(&mut out, member);
         put_all(&mut buf, &out)
@@ -139,7 +161,9 @@ impl foca::Codec<Identity> for Codec {
 /// identities before the tag are skipped without decoding them.
 pub(crate) fn is_turn_undead(mut packet: &[u8]) -> bool {
     let bytes = &mut packet;
-    let tag = skip_identity(bytes).and_then(|()| take_u16(bytes)).and_then(|_| skip_identity(bytes));
+    let tag = skip_identity(bytes)
+        .and_then(|()| take_u16(bytes))
+        .and_then(|_| skip_identity(bytes));
     tag.and_then(|()| take_u8(bytes)) == Ok(TURN_UNDEAD)
 }
 
@@ -148,7 +172,9 @@ fn skip_identity(bytes: &mut &[u8]) -> Result<(), CodecError> {
     *bytes = bytes.get(name..).ok_or(CodecError::Malformed)?;
     let address = if take_u8(bytes)? == 4 { 4 } else { 16 };
     // The port (2 bytes), the incarnation (8) and the renewal (2) follow.
-    *bytes = bytes.get(address + 2 + 8 + 2..).ok_or(CodecError::Malformed)?;
+    *bytes = bytes
+        .get(address + 2 + 8 + 2..)
+        .ok_or(CodecError::Malformed)?;
     Ok(())
 }
 
@@ -201,7 +227,11 @@ pub(crate) fn put_identity(out: &mut impl BufMut, identity: &Life) {
 
 pub(crate) fn take_identity(bytes: &mut impl Buf) -> Result<Identity, CodecError> {
     let life = take_life_or_wildcard(bytes)?;
-    if life.name.as_str().is_empty() { Err(CodecError::Malformed) } else { Ok(Identity::new(life)) }
+    if life.name.as_str().is_empty() {
+        Err(CodecError::Malformed)
+    } else {
+        Ok(Identity::new(life))
+    }
 }
 
 fn take_life_or_wildcard(bytes: &mut impl Buf) -> Result<Life, CodecError> {
@@ -212,17 +242,34 @@ fn take_life_or_wildcard(bytes: &mut impl Buf) -> Result<Life, CodecError> {
         _ => return Err(CodecError::Malformed),
     };
     let address = SocketAddr::new(ip, take_u16(bytes)?);
-    Ok(Life { name, address, incarnation: take_u64(bytes)?, renewal: take_u16(bytes)? })
+    Ok(Life {
+        name,
+        address,
+        incarnation: take_u64(bytes)?,
+        renewal: take_u16(bytes)?,
+    })
 }
 
 fn put_message(out: &mut impl BufMut, message: &Message<Identity>) {
     let (tag, number, identity) = match message {
         Message::Ping(number) => (0, Some(*number), None),
         Message::Ack(number) => (1, Some(*number), None),
-        Message::PingReq { target, probe_number } => (2, Some(*probe_number), Some(target)),
-        Message::IndirectPing { origin, probe_number } => (3, Some(*probe_number), Some(origin)),
-        Message::IndirectAck { target, probe_number } => (4, Some(*probe_number), Some(target)),
-        Message::ForwardedAck { origin, probe_number } => (5, Some(*probe_number), Some(origin)),
+        Message::PingReq {
+            target,
+            probe_number,
+        } => (2, Some(*probe_number), Some(target)),
+        Message::IndirectPing {
+            origin,
+            probe_number,
+        } => (3, Some(*probe_number), Some(origin)),
+        Message::IndirectAck {
+            target,
+            probe_number,
+        } => (4, Some(*probe_number), Some(target)),
+        Message::ForwardedAck {
+            origin,
+            probe_number,
+        } => (5, Some(*probe_number), Some(origin)),
         Message::Announce => (6, None, None),
         Message::Feed => (7, None, None),
         Message::Gossip => (8, None, None),
@@ -244,10 +291,22 @@ fn take_message(bytes: &mut impl Buf) -> Result<Message<Identity>, CodecError> {
     Ok(match tag {
         0 => Message::Ping(probe_number),
         1 => Message::Ack(probe_number),
-        2 => Message::PingReq { target: take_identity(bytes)?, probe_number },
-        3 => Message::IndirectPing { origin: take_identity(bytes)?, probe_number },
-        4 => Message::IndirectAck { target: take_identity(bytes)?, probe_number },
-        5 => Message::ForwardedAck { origin: take_identity(bytes)?, probe_number },
+        2 => Message::PingReq {
+            target: take_identity(bytes)?,
+            probe_number,
+        },
+        3 => Message::IndirectPing {
+            origin: take_identity(bytes)?,
+            probe_number,
+        },
+        4 => Message::IndirectAck {
+            target: take_identity(bytes)?,
+            probe_number,
+        },
+        5 => Message::ForwardedAck {
+            origin: take_identity(bytes)?,
+            probe_number,
+        },
         6 => Message::Announce,
         7 => Message::Feed,
         8 => Message::Gossip,
@@ -265,12 +324,19 @@ pub(crate) fn put_text(out: &mut impl BufMut, text: &str) {
 }
 
 /// Reads a text of at most `max` bytes and converts it to the requested type.
-pub(crate) fn take_text<T: for<'a> From<&'a str>>(bytes: &mut impl Buf, max: usize) -> Result<T, CodecError> {
+pub(crate) fn take_text<T: for<'a> From<&'a str>>(
+    bytes: &mut impl Buf,
+    max: usize,
+) -> Result<T, CodecError> {
     let len = usize::from(take_u8(bytes)?);
     if len > max || bytes.remaining() < len {
         return Err(CodecError::Malformed);
     }
-    let made = |text: &[u8]| std::str::from_utf8(text).map(T::from).map_err(|_| CodecError::Malformed);
+    let made = |text: &[u8]| {
+        std::str::from_utf8(text)
+            .map(T::from)
+            .map_err(|_| CodecError::Malformed)
+    };
     if bytes.chunk().len() < len {
         return made(&take_slice(bytes, len)?);
     }
@@ -281,7 +347,11 @@ pub(crate) fn take_text<T: for<'a> From<&'a str>>(bytes: &mut impl Buf, max: usi
 
 pub(crate) fn take_name(bytes: &mut impl Buf) -> Result<NodeName, CodecError> {
     let name: NodeName = take_text(bytes, NAME_BYTES_MAX)?;
-    if name.as_str().is_empty() { Err(CodecError::Malformed) } else { Ok(name) }
+    if name.as_str().is_empty() {
+        Err(CodecError::Malformed)
+    } else {
+        Ok(name)
+    }
 }
 
 pub(crate) fn take_slice(bytes: &mut impl Buf, len: usize) -> Result<Vec<u8>, CodecError> {
@@ -295,7 +365,9 @@ pub(crate) fn take_slice(bytes: &mut impl Buf, len: usize) -> Result<Vec<u8>, Co
 
 fn take_array<const N: usize>(bytes: &mut impl Buf) -> Result<[u8; N], CodecError> {
     let mut array = [0; N];
-    bytes.try_copy_to_slice(&mut array).map_err(|_| CodecError::Malformed)?;
+    bytes
+        .try_copy_to_slice(&mut array)
+        .map_err(|_| CodecError::Malformed)?;
     Ok(array)
 }
 

@@ -53,7 +53,9 @@ impl Hello {
     }
 
     pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, CodecError> {
-        let is_ours = bytes.strip_prefix(&LINK_MAGIC).and_then(|rest| rest.strip_prefix(&[VERSION]));
+        let is_ours = bytes
+            .strip_prefix(&LINK_MAGIC)
+            .and_then(|rest| rest.strip_prefix(&[VERSION]));
         bytes = is_ours.ok_or(CodecError::Malformed)?;
         let key_id = take_u8(&mut bytes)?;
         let (cluster, incarnation) = (take_u64(&mut bytes)?, take_u64(&mut bytes)?);
@@ -61,7 +63,12 @@ impl Hello {
         if bytes.has_remaining() {
             Err(CodecError::Malformed)
         } else {
-            Ok(Hello { key_id, cluster, incarnation, name })
+            Ok(Hello {
+                key_id,
+                cluster,
+                incarnation,
+                name,
+            })
         }
     }
 }
@@ -118,9 +125,15 @@ impl Frame {
     pub(crate) fn decode(mut rest: Bytes) -> Result<Self, CodecError> {
         match take_u8(&mut rest)? {
             0 => Ok(Frame::State(rest)),
-            1 => Ok(Frame::Message { channel: take_text(&mut rest, 255)?, payload: rest }),
+            1 => Ok(Frame::Message {
+                channel: take_text(&mut rest, 255)?,
+                payload: rest,
+            }),
             2 => Ok(Frame::Check(rest)),
-            kind => Ok(Frame::Unknown { kind, payload: rest }),
+            kind => Ok(Frame::Unknown {
+                kind,
+                payload: rest,
+            }),
         }
     }
 }
@@ -131,14 +144,25 @@ mod tests {
 
     #[test]
     fn hello_and_frames_survive_the_wire() {
-        let hello = Hello { key_id: 3, cluster: 1, incarnation: 2, name: "node".into() };
+        let hello = Hello {
+            key_id: 3,
+            cluster: 1,
+            incarnation: 2,
+            name: "node".into(),
+        };
         assert_eq!(Hello::decode(&hello.encode()), Ok(hello.clone()));
         assert_eq!(hello.encode().len(), HELLO_HEAD_BYTES + 4);
         for frame in [
             Frame::State(Bytes::from_static(b"state")),
-            Frame::Message { channel: "targets".into(), payload: Bytes::from_static(b"claim") },
+            Frame::Message {
+                channel: "targets".into(),
+                payload: Bytes::from_static(b"claim"),
+            },
             Frame::Check(Bytes::from_static(b"question")),
-            Frame::Unknown { kind: 200, payload: Bytes::from_static(b"of the future") },
+            Frame::Unknown {
+                kind: 200,
+                payload: Bytes::from_static(b"of the future"),
+            },
         ] {
             let (head, payload) = frame.encode();
             assert_eq!(head.len() + payload.len(), frame.bytes());

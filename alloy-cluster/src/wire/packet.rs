@@ -98,8 +98,15 @@ pub(crate) fn cluster_hash(name: &str) -> u64 {
 
 /// Puts a payload into its envelope, and encrypts it if there is a key.
 pub(crate) fn seal(sealer: &mut Sealer, head: Head, payload: &[u8]) -> Bytes {
-    let Head { version, speaks, cluster, kind, digest } = head;
-    let mut packet = BytesMut::with_capacity(ENVELOPE_BYTES + crate::wire::seal::SEAL_BYTES + payload.len());
+    let Head {
+        version,
+        speaks,
+        cluster,
+        kind,
+        digest,
+    } = head;
+    let mut packet =
+        BytesMut::with_capacity(ENVELOPE_BYTES + crate::wire::seal::SEAL_BYTES + payload.len());
     packet.put_slice(&MAGIC);
     packet.put_slice(&[version, sealer.key_id(), kind as u8, speaks.beside(version)]);
     packet.put_u64_le(cluster);
@@ -162,7 +169,12 @@ pub(crate) fn open<'a>(
         0 if sealer.is_open() => Cow::Borrowed(payload),
         key_id => Cow::Owned(sealer.open(key_id, head, payload)?),
     };
-    Ok(Packet { speaks: theirs, kind, digest: word(16), payload })
+    Ok(Packet {
+        speaks: theirs,
+        kind,
+        digest: word(16),
+        payload,
+    })
 }
 
 #[cfg(test)]
@@ -174,13 +186,26 @@ mod tests {
     use crate::wire::seal::KeyRing;
 
     fn sealers() -> [Sealer; 2] {
-        let node = Node { name: "n".into(), address: ([127, 0, 0, 1], 1).into(), incarnation: 1 };
+        let node = Node {
+            name: "n".into(),
+            address: ([127, 0, 0, 1], 1).into(),
+            incarnation: 1,
+        };
         let ring = KeyRing::new(NonZeroU8::MIN, [7; 32]);
-        [Sealer::new(None, 1, &node), Sealer::new(Some(ring), 1, &node)]
+        [
+            Sealer::new(None, 1, &node),
+            Sealer::new(Some(ring), 1, &node),
+        ]
     }
 
     fn head(version: u8, speaks: Versions) -> Head {
-        Head { version, speaks, cluster: 7, kind: PacketKind::Accuse, digest: 9 }
+        Head {
+            version,
+            speaks,
+            cluster: 7,
+            kind: PacketKind::Accuse,
+            digest: 9,
+        }
     }
 
     const SPOKEN: Versions = Versions::SPOKEN;
@@ -188,11 +213,27 @@ mod tests {
     #[test]
     fn a_sealed_packet_opens() {
         for mut sealer in sealers() {
-            for (version, speaks) in [(1, Versions { lowest: 1, highest: 1 }), (2, SPOKEN)] {
+            for (version, speaks) in [
+                (
+                    1,
+                    Versions {
+                        lowest: 1,
+                        highest: 1,
+                    },
+                ),
+                (2, SPOKEN),
+            ] {
                 let packet = seal(&mut sealer, head(version, SPOKEN), b"payload");
-                assert_eq!(open(&mut sealer, SPOKEN, 8, &packet), Err(PacketError::Foreign));
-                let expected =
-                    Packet { speaks, kind: PacketKind::Accuse, digest: 9, payload: b"payload".into() };
+                assert_eq!(
+                    open(&mut sealer, SPOKEN, 8, &packet),
+                    Err(PacketError::Foreign)
+                );
+                let expected = Packet {
+                    speaks,
+                    kind: PacketKind::Accuse,
+                    digest: 9,
+                    payload: b"payload".into(),
+                };
                 assert_eq!(open(&mut sealer, SPOKEN, 7, &packet), Ok(expected));
             }
         }
@@ -218,15 +259,24 @@ mod tests {
     #[test]
     fn another_version_and_an_unknown_kind_are_not_damage() {
         for mut sealer in sealers() {
-            let theirs = Versions { lowest: 5, highest: 7 };
+            let theirs = Versions {
+                lowest: 5,
+                highest: 7,
+            };
             let packet = seal(&mut sealer, head(5, theirs), b"of the future");
-            assert_eq!(open(&mut sealer, SPOKEN, 7, &packet), Err(PacketError::OtherVersion(theirs)));
+            assert_eq!(
+                open(&mut sealer, SPOKEN, 7, &packet),
+                Err(PacketError::OtherVersion(theirs))
+            );
         }
         let [mut sealer, _] = sealers();
         let mut packet = seal(&mut sealer, head(2, SPOKEN), b"of an unknown kind").to_vec();
         packet[6] = 200;
         let sum = checksum(&packet[..HEAD_BYTES], &packet[ENVELOPE_BYTES..]);
         packet[HEAD_BYTES..ENVELOPE_BYTES].copy_from_slice(&sum.to_le_bytes());
-        assert_eq!(open(&mut sealer, SPOKEN, 7, &packet), Err(PacketError::UnknownKind));
+        assert_eq!(
+            open(&mut sealer, SPOKEN, 7, &packet),
+            Err(PacketError::UnknownKind)
+        );
     }
 }

@@ -17,8 +17,15 @@ pub(crate) struct Received {
 pub(crate) fn session(text: &'static str) -> Vec<Received> {
     let mut all = Vec::new();
     for line in text.lines().skip(1) {
-        let [at_ms, kind, from, digits] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
-        all.push(Received { at_ms: at_ms.parse().expect("a number"), kind, from, bytes: bytes(digits) });
+        let [at_ms, kind, from, digits] = line.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
+        all.push(Received {
+            at_ms: at_ms.parse().expect("a number"),
+            kind,
+            from,
+            bytes: bytes(digits),
+        });
     }
     all
 }
@@ -26,13 +33,21 @@ pub(crate) fn session(text: &'static str) -> Vec<Received> {
 /// Returns the bytes with this name that the encoders of version 0.1.0 wrote.
 pub(crate) fn recorded(name: &str) -> Vec<u8> {
     let lines = include_str!("../../fixtures/0.1.0/wire.txt").lines();
-    let found = lines.filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
+    let found = lines
+        .filter_map(|line| line.split_once(' '))
+        .find(|(found, _)| *found == name);
     bytes(found.unwrap_or_else(|| panic!("{name} is not recorded")).1)
 }
 
 /// Converts hexadecimal digits to bytes.
 fn bytes(text: &str) -> Vec<u8> {
-    let digits =
-        |pair: &[u8]| std::str::from_utf8(pair).ok().and_then(|pair| u8::from_str_radix(pair, 16).ok());
-    text.as_bytes().chunks(2).map(|pair| digits(pair).expect("hexadecimal digits")).collect()
+    let digits = |pair: &[u8]| {
+        std::str::from_utf8(pair)
+            .ok()
+            .and_then(|pair| u8::from_str_radix(pair, 16).ok())
+    };
+    text.as_bytes()
+        .chunks(2)
+        .map(|pair| digits(pair).expect("hexadecimal digits"))
+        .collect()
 }

@@ -29,7 +29,12 @@ mod cipher;
 /// Without the feature there is no way to make a ring, so nothing is ever encrypted.
 #[cfg(not(feature = "encryption"))]
 mod cipher {
-    pub(crate) fn encrypt(_key: &[u8; 32], _nonce: [u8; 24], _head: &[u8], _plain: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn encrypt(
+        _key: &[u8; 32],
+        _nonce: [u8; 24],
+        _head: &[u8],
+        _plain: &[u8],
+    ) -> Option<Vec<u8>> {
         None
     }
     pub(crate) fn decrypt(
@@ -92,7 +97,11 @@ impl KeyRing {
     /// The id is sent with each packet and is not a secret. Needs the feature `encryption`.
     #[cfg(feature = "encryption")]
     pub fn new(id: NonZeroU8, key: [u8; 32]) -> Self {
-        KeyRing { seals: id, keys: vec![(id, key)], plain: Plain::Refused }
+        KeyRing {
+            seals: id,
+            keys: vec![(id, key)],
+            plain: Plain::Refused,
+        }
     }
 
     /// Adds a key that only decrypts. If the ring already has a key with this id, the new key is
@@ -122,7 +131,11 @@ impl KeyRing {
 
     /// Returns the id of the key that encrypts, or 0 if packets are not encrypted yet.
     pub(crate) fn sealing_id(&self) -> u8 {
-        if self.plain == Plain::Sent { 0 } else { self.seals.get() }
+        if self.plain == Plain::Sent {
+            0
+        } else {
+            self.seals.get()
+        }
     }
 
     pub(crate) fn takes_plain(&self) -> bool {
@@ -135,7 +148,10 @@ impl KeyRing {
     }
 
     fn key(&self, id: u8) -> Option<&[u8; 32]> {
-        self.keys.iter().find(|(known, _)| known.get() == id).map(|(_, key)| key)
+        self.keys
+            .iter()
+            .find(|(known, _)| known.get() == id)
+            .map(|(_, key)| key)
     }
 
     /// Encrypts with the key of that id. Returns `None` if the ring does not have the key.
@@ -180,7 +196,13 @@ impl Nonce {
     fn split(bytes: &[u8]) -> Option<(Nonce, &[u8])> {
         let (salt, rest) = bytes.split_first_chunk()?;
         let (counter, rest) = rest.split_first_chunk()?;
-        Some((Nonce { salt: *salt, counter: u64::from_le_bytes(*counter) }, rest))
+        Some((
+            Nonce {
+                salt: *salt,
+                counter: u64::from_le_bytes(*counter),
+            },
+            rest,
+        ))
     }
 }
 
@@ -200,7 +222,12 @@ impl Sealer {
         salt[..8].copy_from_slice(&StdRng::seed_from_u64(seed).random::<u64>().to_le_bytes());
         let life = XxHash3_64::oneshot_with_seed(node.incarnation, node.name.as_str().as_bytes());
         salt[8..].copy_from_slice(&life.to_le_bytes());
-        Sealer { ring, salt, counter: 0, senders: Senders::default() }
+        Sealer {
+            ring,
+            salt,
+            counter: 0,
+            senders: Senders::default(),
+        }
     }
 
     /// Returns true if this node's packets are not encrypted.
@@ -223,25 +250,43 @@ impl Sealer {
             return plain.to_vec();
         };
         self.counter += 1;
-        let nonce = Nonce { salt: self.salt, counter: self.counter };
+        let nonce = Nonce {
+            salt: self.salt,
+            counter: self.counter,
+        };
         let sealed = ring.seal(ring.sealing_id(), nonce, head, plain);
-        let sealed =
-            sealed.expect("the sealing key is in the ring, and a packet is far below the cipher's limit");
+        let sealed = sealed
+            .expect("the sealing key is in the ring, and a packet is far below the cipher's limit");
         [&nonce.bytes()[..], &sealed].concat()
     }
 
     /// Decrypts a payload with the key of that id.
-    pub(crate) fn open(&mut self, key_id: u8, head: &[u8], payload: &[u8]) -> Result<Vec<u8>, PacketError> {
+    pub(crate) fn open(
+        &mut self,
+        key_id: u8,
+        head: &[u8],
+        payload: &[u8],
+    ) -> Result<Vec<u8>, PacketError> {
         if key_id == 0 {
             let is_taken = self.ring.as_ref().is_none_or(KeyRing::takes_plain);
-            return if is_taken { Ok(payload.to_vec()) } else { Err(PacketError::Unsealed) };
+            return if is_taken {
+                Ok(payload.to_vec())
+            } else {
+                Err(PacketError::Unsealed)
+            };
         }
         let ring = self.ring.as_ref().ok_or(PacketError::Unsealed)?;
         let (nonce, sealed) = Nonce::split(payload).ok_or(PacketError::Unsealed)?;
-        let plain = ring.open(key_id, nonce, head, sealed).ok_or(PacketError::Unsealed)?;
+        let plain = ring
+            .open(key_id, nonce, head, sealed)
+            .ok_or(PacketError::Unsealed)?;
         // Only packets that were decrypted are noted. Otherwise an attacker could fill the memory
         // or make valid packets look repeated.
-        if self.senders.is_first(nonce) { Ok(plain) } else { Err(PacketError::Repeated) }
+        if self.senders.is_first(nonce) {
+            Ok(plain)
+        } else {
+            Err(PacketError::Repeated)
+        }
     }
 }
 
@@ -259,8 +304,10 @@ impl Senders {
             self.old = std::mem::take(&mut self.young);
         }
         let old = &mut self.old;
-        let window =
-            self.young.entry(nonce.salt).or_insert_with(|| old.remove(&nonce.salt).unwrap_or_default());
+        let window = self
+            .young
+            .entry(nonce.salt)
+            .or_insert_with(|| old.remove(&nonce.salt).unwrap_or_default());
         window.is_first(nonce.counter)
     }
 }
@@ -277,7 +324,11 @@ impl Window {
     fn is_first(&mut self, counter: u64) -> bool {
         if counter > self.highest {
             let ahead = counter - self.highest;
-            self.came = if ahead < WINDOW { self.came << ahead } else { 0 };
+            self.came = if ahead < WINDOW {
+                self.came << ahead
+            } else {
+                0
+            };
             self.highest = counter;
         }
         let behind = self.highest - counter;
@@ -298,7 +349,11 @@ mod tests {
     }
 
     fn sealer(ring: Option<KeyRing>, seed: u64) -> Sealer {
-        let node = Node { name: "n".into(), address: ([127, 0, 0, 1], 1).into(), incarnation: 1 };
+        let node = Node {
+            name: "n".into(),
+            address: ([127, 0, 0, 1], 1).into(),
+            incarnation: 1,
+        };
         Sealer::new(ring, seed, &node)
     }
 
@@ -313,9 +368,16 @@ mod tests {
         assert_eq!(stranger.open(1, b"head", &sealed), unsealed);
         assert_eq!(other.open(1, b"heaD", &sealed), unsealed);
         assert_eq!(other.open(2, b"head", &sealed), unsealed);
-        assert_eq!(other.open(1, b"head", &sealed).as_deref(), Ok(&b"payload"[..]));
+        assert_eq!(
+            other.open(1, b"head", &sealed).as_deref(),
+            Ok(&b"payload"[..])
+        );
         assert_eq!(other.open(1, b"head", &sealed), Err(PacketError::Repeated));
-        assert_eq!(other.open(0, b"head", b"payload"), unsealed, "plain is refused");
+        assert_eq!(
+            other.open(0, b"head", b"payload"),
+            unsealed,
+            "plain is refused"
+        );
         for len in 0..sealed.len() {
             assert_eq!(other.open(1, b"head", &sealed[..len]), unsealed);
         }
@@ -328,7 +390,10 @@ mod tests {
             assert!(window.is_first(counter), "{counter}");
         }
         for counter in [5, 3, 130, 10, 131, 129, 0, 1] {
-            assert!(!window.is_first(counter), "{counter} came before or is too old");
+            assert!(
+                !window.is_first(counter),
+                "{counter} came before or is too old"
+            );
         }
         assert!(window.is_first(10_000));
         assert!(!window.is_first(131) && !window.is_first(10_000 - 128));
@@ -339,7 +404,13 @@ mod tests {
     fn two_lives_of_a_node_share_no_nonce() {
         let ring = || Some(KeyRing::new(id(1), [1; 32]));
         let (mut one, mut other) = (sealer(ring(), 1), sealer(ring(), 2));
-        assert_ne!(one.seal(b"", b"x")[..NONCE_BYTES], other.seal(b"", b"x")[..NONCE_BYTES]);
-        assert!(!format!("{:?}", ring()).contains("1, 1, 1"), "a ring never prints its keys");
+        assert_ne!(
+            one.seal(b"", b"x")[..NONCE_BYTES],
+            other.seal(b"", b"x")[..NONCE_BYTES]
+        );
+        assert!(
+            !format!("{:?}", ring()).contains("1, 1, 1"),
+            "a ring never prints its keys"
+        );
     }
 }

@@ -31,7 +31,10 @@ pub(crate) const REVISION_COUNTER: u32 = 0x00ff_ffff;
 
 impl Versions {
     /// The versions that this program speaks.
-    pub(crate) const SPOKEN: Versions = Versions { lowest: 1, highest: 4 };
+    pub(crate) const SPOKEN: Versions = Versions {
+        lowest: 1,
+        highest: 4,
+    };
 
     /// Returns the highest version that both speak.
     pub(crate) fn common(self, other: Versions) -> Option<u8> {
@@ -73,7 +76,10 @@ impl Versions {
     /// Returns the versions that a revision tells.
     pub(crate) fn of_revision(revision: u32) -> Self {
         let version = |bits: u32| (bits & 15) as u8 + 1;
-        Versions { lowest: version(revision >> 28), highest: version(revision >> 24) }
+        Versions {
+            lowest: version(revision >> 28),
+            highest: version(revision >> 24),
+        }
     }
 }
 
@@ -99,7 +105,12 @@ mod tests {
 
     #[test]
     fn packets_and_revisions_tell_the_versions() {
-        for spoken in [versions(1, 2), versions(2, 2), versions(3, 7), versions(1, 16)] {
+        for spoken in [
+            versions(1, 2),
+            versions(2, 2),
+            versions(3, 7),
+            versions(1, 16),
+        ] {
             for version in spoken.lowest.max(2)..=spoken.highest {
                 assert_eq!(Versions::around(version, spoken.beside(version)), spoken);
             }

@@ -54,13 +54,17 @@ impl WorkerHandle {
         let keys: Vec<Key> = keys.into_iter().collect();
         let mut items = lock(&self.items);
         *items = Items::keys();
-        self.shared.change(|handover, now| handover.set_keys(now, keys));
+        self.shared
+            .change(|handover, now| handover.set_keys(now, keys));
     }
 }
 
 impl<T> WorkerHandle<T> {
     pub(super) fn new(shared: Shared, items: Items<T>) -> Self {
-        WorkerHandle { shared: Arc::new(shared), items: Arc::new(Mutex::new(items)) }
+        WorkerHandle {
+            shared: Arc::new(shared),
+            items: Arc::new(Mutex::new(items)),
+        }
     }
 
     /// Replaces the items, as [`set_keys`](WorkerHandle::set_keys) replaces keys. If a key has another item than before,
@@ -75,9 +79,15 @@ impl<T> WorkerHandle<T> {
             Items::Keys(item_of) => item_of(**key) != **item,
             Items::Table(old) => old.get(key).is_some_and(|old| old != *item),
         };
-        let changed: Vec<Key> = new.iter().filter(has_changed).map(|(key, _)| *key).collect();
+        let changed: Vec<Key> = new
+            .iter()
+            .filter(has_changed)
+            .map(|(key, _)| *key)
+            .collect();
         self.shared.change(|handover, now| {
-            changed.into_iter().for_each(|key| handover.restart_key(now, key));
+            changed
+                .into_iter()
+                .for_each(|key| handover.restart_key(now, key));
             handover.set_keys(now, new.keys().copied());
         });
         *items = Items::Table(new);
@@ -85,8 +95,12 @@ impl<T> WorkerHandle<T> {
 
     /// Replaces the preferred zones of the keys; see [`Handover::set_zones`]. Set the zone of a new key before the key.
     pub fn set_zones<Z: Into<Arc<str>>>(&self, zones: impl IntoIterator<Item = (Key, Z)>) {
-        let zones: Vec<(Key, Arc<str>)> = zones.into_iter().map(|(key, zone)| (key, zone.into())).collect();
-        self.shared.change(|handover, now| handover.set_zones(now, zones));
+        let zones: Vec<(Key, Arc<str>)> = zones
+            .into_iter()
+            .map(|(key, zone)| (key, zone.into()))
+            .collect();
+        self.shared
+            .change(|handover, now| handover.set_zones(now, zones));
     }
 
     /// Returns the loads of the members: the [costs](super::KeyState::set_cost) of the keys of all their workers.
@@ -96,7 +110,8 @@ impl<T> WorkerHandle<T> {
 
     /// Returns the reasons for the owner of a key.
     pub fn placement(&self, key: Key) -> Placement {
-        self.shared.with_handover(|handover| handover.placement(key))
+        self.shared
+            .with_handover(|handover| handover.placement(key))
     }
 
     /// Returns the item of a key, such as one that a [report](crate::WorkerReport) names.
@@ -127,12 +142,14 @@ impl<T> WorkerHandle<T> {
 
     /// Returns the keys whose owners do not know them or cannot work; see [`Handover::key_problems`].
     pub fn key_problems(&self) -> Vec<KeyProblem> {
-        self.shared.with_handover(|handover| handover.key_problems())
+        self.shared
+            .with_handover(|handover| handover.key_problems())
     }
 
     /// Returns the counters of the worker's handover.
     pub fn stats(&self) -> HandoverStats {
-        self.shared.with_handover(|handover| handover.stats(Instant::now()))
+        self.shared
+            .with_handover(|handover| handover.stats(Instant::now()))
     }
 
     /// Returns the counters of the worker's jobs.
@@ -143,6 +160,9 @@ impl<T> WorkerHandle<T> {
 
 impl<T> Clone for WorkerHandle<T> {
     fn clone(&self) -> Self {
-        WorkerHandle { shared: self.shared.clone(), items: self.items.clone() }
+        WorkerHandle {
+            shared: self.shared.clone(),
+            items: self.items.clone(),
+        }
     }
 }

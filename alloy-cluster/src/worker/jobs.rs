@@ -27,7 +27,8 @@ const PANIC_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const ABORT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Makes the future of a job: it looks up the item of the key, and calls the caller's function.
-pub(super) type Work = dyn Fn(KeyState, StopSignal) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+pub(super) type Work =
+    dyn Fn(KeyState, StopSignal) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
 
 /// The job of one key.
 struct Job {
@@ -92,7 +93,9 @@ impl Jobs {
     /// Tells all jobs to stop.
     pub(super) fn stop_all(&mut self) {
         if !std::mem::replace(&mut self.is_ending, true) {
-            self.jobs.values().for_each(|job| _ = job.stop.send_replace(true));
+            self.jobs
+                .values()
+                .for_each(|job| _ = job.stop.send_replace(true));
         }
     }
 
@@ -140,7 +143,9 @@ impl Jobs {
             Ok((id, ())) => (id, None),
             Err(error) => (error.id(), error.try_into_panic().ok()),
         };
-        let Some(&key) = self.keys.get(&id) else { return };
+        let Some(&key) = self.keys.get(&id) else {
+            return;
+        };
         if let Some(panic) = &panic {
             let text = panic.downcast_ref::<&str>().copied();
             let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
@@ -148,10 +153,20 @@ impl Jobs {
         }
         self.handle_returned(key);
         if panic.is_some() && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
-            let state = self.shared.with_handover(|handover| handover.state(key)).map(|(_, state)| state);
-            let origin = if state.is_some() { Origin::Restored } else { Origin::Fresh };
+            let state = self
+                .shared
+                .with_handover(|handover| handover.state(key))
+                .map(|(_, state)| state);
+            let origin = if state.is_some() {
+                Origin::Restored
+            } else {
+                Origin::Fresh
+            };
             let panic_reported_at = self.jobs[&key].panic_reported_at;
-            let job = Job { panic_reported_at, ..self.spawn(RESTART_PAUSE, key, state, origin) };
+            let job = Job {
+                panic_reported_at,
+                ..self.spawn(RESTART_PAUSE, key, state, origin)
+            };
             self.jobs.insert(key, job);
         }
     }
@@ -165,7 +180,13 @@ impl Jobs {
     fn spawn(&mut self, pause: Duration, key: Key, bytes: Option<Bytes>, origin: Origin) -> Job {
         let (stop, receiver) = watch::channel(false);
         let signal = StopSignal { receiver };
-        let state = KeyState { key, bytes, origin, shared: self.shared.clone(), signal: signal.clone() };
+        let state = KeyState {
+            key,
+            bytes,
+            origin,
+            shared: self.shared.clone(),
+            signal: signal.clone(),
+        };
         let work = self.work.clone();
         let task = self.tasks.spawn(async move {
             if pause.is_zero() || !signal.is_requested_within(pause).await {
@@ -174,11 +195,20 @@ impl Jobs {
         });
         self.keys.insert(task.id(), key);
         let task = Some(task);
-        Job { stop, task, is_awaited: false, is_aborted: false, deadline: None, panic_reported_at: None }
+        Job {
+            stop,
+            task,
+            is_awaited: false,
+            is_aborted: false,
+            deadline: None,
+            panic_reported_at: None,
+        }
     }
 
     fn abort(&mut self, now: Instant, key: Key) {
-        let Some(job) = self.jobs.get_mut(&key).filter(|job| !job.is_aborted) else { return };
+        let Some(job) = self.jobs.get_mut(&key).filter(|job| !job.is_aborted) else {
+            return;
+        };
         job.is_aborted = true;
         job.task.iter().for_each(AbortHandle::abort);
         self.set_deadline(key, Some(now + ABORT_PATIENCE));
@@ -188,17 +218,27 @@ impl Jobs {
 
     fn note_panic(&mut self, now: Instant, key: Key, message: &str) {
         lock(&self.shared.stats).panicked += 1;
-        let Some(job) = self.jobs.get_mut(&key) else { return };
-        if job.panic_reported_at.is_none_or(|at| now >= at + PANIC_REPORT_INTERVAL) {
+        let Some(job) = self.jobs.get_mut(&key) else {
+            return;
+        };
+        if job
+            .panic_reported_at
+            .is_none_or(|at| now >= at + PANIC_REPORT_INTERVAL)
+        {
             job.panic_reported_at = Some(now);
-            self.shared.report(WorkerReportKind::JobPanicked { key, message: message.to_owned() });
+            self.shared.report(WorkerReportKind::JobPanicked {
+                key,
+                message: message.to_owned(),
+            });
         }
     }
 
     /// Stops waiting for the task of a job.
     fn handle_returned(&mut self, key: Key) {
         self.set_deadline(key, None);
-        let Some(job) = self.jobs.get_mut(&key) else { return };
+        let Some(job) = self.jobs.get_mut(&key) else {
+            return;
+        };
         if let Some(task) = job.task.take() {
             self.keys.remove(&task.id());
         }
@@ -208,11 +248,14 @@ impl Jobs {
     }
 
     fn set_deadline(&mut self, key: Key, deadline: Option<Instant>) {
-        let Some(job) = self.jobs.get_mut(&key) else { return };
+        let Some(job) = self.jobs.get_mut(&key) else {
+            return;
+        };
         if let Some(before) = std::mem::replace(&mut job.deadline, deadline) {
             self.deadlines.remove(&(before, key));
         }
-        self.deadlines.extend(deadline.map(|deadline| (deadline, key)));
+        self.deadlines
+            .extend(deadline.map(|deadline| (deadline, key)));
     }
 
     /// Tells the handover that the job has stopped. Its last state is the one that it has saved.

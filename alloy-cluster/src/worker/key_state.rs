@@ -53,12 +53,14 @@ impl KeyState {
     /// Reports that the key costs `amount` in each `interval`, such as the rows of a poll. If the costs overload a member, a
     /// few of its keys move to others; see [`Handover::set_cost`](crate::Handover::set_cost).
     pub fn set_cost(&self, amount: f64, interval: Duration) {
-        self.shared.with_handover(|handover| handover.set_cost(self.key, amount, interval));
+        self.shared
+            .with_handover(|handover| handover.set_cost(self.key, amount, interval));
     }
 
     /// Counts work without an interval, such as the bytes of a stream, in place of [`set_cost`](KeyState::set_cost).
     pub fn add_cost(&self, amount: f64) {
-        self.shared.with_handover(|handover| handover.add_cost(self.key, amount));
+        self.shared
+            .with_handover(|handover| handover.add_cost(self.key, amount));
     }
 
     /// Saves a new state. It does nothing once the key has moved on.
@@ -69,7 +71,12 @@ impl KeyState {
         let state = state.into();
         if state.len() > STATE_BYTES_MAX {
             let (field, bytes) = ("the state of a key", state.len());
-            return Err(Error::Length { field, bytes, min: 0, max: STATE_BYTES_MAX });
+            return Err(Error::Length {
+                field,
+                bytes,
+                min: 0,
+                max: STATE_BYTES_MAX,
+            });
         }
         self.shared.change_quietly(|handover, now| {
             // Looked at while the handover is locked, as the worker ends functions.
@@ -92,7 +99,10 @@ impl StopSignal {
     pub async fn requested(&self) {
         let mut receiver = self.receiver.clone();
         // An error means that the worker is gone.
-        let _requested_or_gone = receiver.wait_for(|is_requested| *is_requested).await.is_ok();
+        let _requested_or_gone = receiver
+            .wait_for(|is_requested| *is_requested)
+            .await
+            .is_ok();
     }
 
     /// Waits for `pause`, but no longer than until the function has to stop. Returns true if it has

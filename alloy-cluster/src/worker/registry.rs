@@ -56,7 +56,10 @@ pub(super) struct Registration {
 impl Workers {
     /// Returns the members whose workers distribute keys by other rules.
     pub(crate) fn problems(&self) -> Vec<PeerProblem> {
-        self.groups().iter().flat_map(|shared| shared.with_handover(|handover| handover.problems())).collect()
+        self.groups()
+            .iter()
+            .flat_map(|shared| shared.with_handover(|handover| handover.problems()))
+            .collect()
     }
 
     pub(super) fn wake_driver(&self) {
@@ -64,11 +67,17 @@ impl Workers {
     }
 
     fn groups(&self) -> Vec<Arc<Shared>> {
-        lock(&self.inner).by_name.values().map(|entry| entry.shared.clone()).collect()
+        lock(&self.inner)
+            .by_name
+            .values()
+            .map(|entry| entry.shared.clone())
+            .collect()
     }
 
     fn poll_incoming(&self, context: &mut Context<'_>) -> Poll<Option<Incoming>> {
-        let Inner { by_name, incoming, .. } = &mut *lock(&self.inner);
+        let Inner {
+            by_name, incoming, ..
+        } = &mut *lock(&self.inner);
         for (name, entry) in by_name {
             while let Some(queue) = &mut entry.incoming
                 && let Poll::Ready(Some(message)) = queue.poll_recv(context)
@@ -94,21 +103,38 @@ impl Registration {
     ) -> Result<Self, Error> {
         let cluster = &shared.cluster;
         let mut inner = lock(&cluster.workers.inner);
-        if inner.by_name.get(&shared.name).is_some_and(|entry| entry.stage != Stage::Ended) {
-            return Err(Error::WorkerExists { name: shared.name.clone() });
+        if inner
+            .by_name
+            .get(&shared.name)
+            .is_some_and(|entry| entry.stage != Stage::Ended)
+        {
+            return Err(Error::WorkerExists {
+                name: shared.name.clone(),
+            });
         }
         if incoming.is_none() && inner.incoming.is_none() {
             inner.incoming = Some(cluster.incoming().ok_or(Error::IncomingTaken)?);
         }
         // The new worker makes the member active, even if the others have begun to leave.
-        for entry in inner.by_name.values().filter(|entry| entry.stage == Stage::Departing) {
+        for entry in inner
+            .by_name
+            .values()
+            .filter(|entry| entry.stage == Stage::Departing)
+        {
             entry.shared.change(Handover::retire);
         }
         shared.change(|handover, now| handover.set_view(now, cluster.view()));
-        let entry = Entry { shared: shared.clone(), stage: Stage::Running, incoming };
+        let entry = Entry {
+            shared: shared.clone(),
+            stage: Stage::Running,
+            incoming,
+        };
         inner.by_name.insert(shared.name.clone(), entry);
         drop(inner);
-        Ok(Registration { shared, has_ended: false })
+        Ok(Registration {
+            shared,
+            has_ended: false,
+        })
     }
 
     /// Runs the driver for all workers of the member, as soon as no other worker does.
@@ -119,7 +145,9 @@ impl Registration {
         let mut driver = HandoverDriver::new(cluster, Some(cluster), self);
         loop {
             // Nobody reads other channels while the workers have the queue.
-            let _other = driver.turn(poll_fn(|context| cluster.workers.poll_incoming(context))).await;
+            let _other = driver
+                .turn(poll_fn(|context| cluster.workers.poll_incoming(context)))
+                .await;
         }
     }
 
@@ -130,7 +158,10 @@ impl Registration {
 
     /// Returns true if a worker of the member runs that has not begun to depart.
     pub(super) fn does_any_stay(&self) -> bool {
-        lock(&self.workers().inner).by_name.values().any(|entry| entry.stage == Stage::Running)
+        lock(&self.workers().inner)
+            .by_name
+            .values()
+            .any(|entry| entry.stage == Stage::Running)
     }
 
     /// Ends the worker. Returns true if it was the last one of its member.
@@ -140,7 +171,10 @@ impl Registration {
         }
         let mut inner = lock(&self.workers().inner);
         self.set_stage(&mut inner, Stage::Ended);
-        let is_last = inner.by_name.values().all(|entry| entry.stage == Stage::Ended);
+        let is_last = inner
+            .by_name
+            .values()
+            .all(|entry| entry.stage == Stage::Ended);
         if is_last {
             // A queue that nobody reads would block the peers, and the entries would keep the cluster alive.
             inner.incoming = None;
@@ -152,7 +186,11 @@ impl Registration {
     }
 
     fn set_stage(&self, inner: &mut Inner, stage: Stage) {
-        inner.by_name.get_mut(&self.shared.name).expect("an entry stays until its worker ends").stage = stage;
+        inner
+            .by_name
+            .get_mut(&self.shared.name)
+            .expect("an entry stays until its worker ends")
+            .stage = stage;
     }
 
     fn workers(&self) -> &Workers {
@@ -177,7 +215,10 @@ impl Groups for Registration {
     }
 
     fn find(&self, name: &str) -> Option<Arc<Shared>> {
-        lock(&self.workers().inner).by_name.get(name).map(|entry| entry.shared.clone())
+        lock(&self.workers().inner)
+            .by_name
+            .get(name)
+            .map(|entry| entry.shared.clone())
     }
 
     fn changed(&self) -> impl Future<Output = ()> + Send {

@@ -42,7 +42,15 @@ impl<'a> Saver<'a> {
             handover.restore(now, states);
         });
         let (unsaved, remove_at) = (BTreeSet::new(), Instant::now() + REMOVE_INTERVAL);
-        Ok(Saver { shared, store, members, stored, unsaved, remove_at, is_failing: false })
+        Ok(Saver {
+            shared,
+            store,
+            members,
+            stored,
+            unsaved,
+            remove_at,
+            is_failing: false,
+        })
     }
 
     /// Saves states and members until `end` is notified. Returns the result of the last save, which follows that.
@@ -71,13 +79,17 @@ impl<'a> Saver<'a> {
             return Ok(());
         }
         self.stored.extend(changed.iter().map(|(key, ..)| *key));
-        let saved =
-            call(self.store.clone(), move |store| store.save(&changed, &removed).map(|()| removed)).await;
+        let saved = call(self.store.clone(), move |store| {
+            store.save(&changed, &removed).map(|()| removed)
+        })
+        .await;
         let was_failing = std::mem::replace(&mut self.is_failing, saved.is_err());
         let removed = saved.inspect_err(|error| {
             lock(&self.shared.stats).saves_failed += 1;
             if !was_failing {
-                self.shared.report(WorkerReportKind::StoreFails { reason: error.to_string() });
+                self.shared.report(WorkerReportKind::StoreFails {
+                    reason: error.to_string(),
+                });
             }
         })?;
         removed.iter().for_each(|key| _ = self.stored.remove(key));
@@ -91,16 +103,23 @@ impl<'a> Saver<'a> {
     /// Returns the states to save and the keys to remove.
     fn collect(&mut self, now: Instant) -> (Vec<SavedState>, Vec<Key>) {
         self.shared.with_handover(|handover| {
-            self.unsaved.extend(std::iter::from_fn(|| handover.poll_changed_state()));
+            self.unsaved
+                .extend(std::iter::from_fn(|| handover.poll_changed_state()));
             if now >= self.remove_at {
                 self.remove_at = now + REMOVE_INTERVAL;
-                self.unsaved.extend(self.stored.iter().filter(|key| handover.status(**key).is_none()));
+                self.unsaved.extend(
+                    self.stored
+                        .iter()
+                        .filter(|key| handover.status(**key).is_none()),
+                );
             }
             let (mut changed, mut removed) = (Vec::new(), Vec::new());
             for &key in &self.unsaved {
                 match handover.state(key) {
                     Some((version, state)) => changed.push((key, version, state)),
-                    None if self.stored.contains(&key) && handover.status(key).is_none() => removed.push(key),
+                    None if self.stored.contains(&key) && handover.status(key).is_none() => {
+                        removed.push(key)
+                    }
                     None => {}
                 }
             }
@@ -113,9 +132,13 @@ async fn follow_members(shared: &Shared, store: Store, saved: Hint) -> Infallibl
     let save = |members: Hint| {
         let saving = call(store.clone(), move |store| store.save_members(&members));
         async {
-            let Err(error) = saving.await else { return true };
+            let Err(error) = saving.await else {
+                return true;
+            };
             lock(&shared.stats).saves_failed += 1;
-            shared.report(WorkerReportKind::MembersNotSaved { reason: error.to_string() });
+            shared.report(WorkerReportKind::MembersNotSaved {
+                reason: error.to_string(),
+            });
             false
         }
     };
@@ -128,5 +151,7 @@ async fn call<T: Send + 'static>(
     store: Store,
     call: impl FnOnce(&mut dyn StateStore) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    spawn_blocking(move || call(&mut *lock(&store))).await.map_err(io::Error::other)?
+    spawn_blocking(move || call(&mut *lock(&store)))
+        .await
+        .map_err(io::Error::other)?
 }

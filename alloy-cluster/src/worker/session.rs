@@ -10,7 +10,9 @@ use super::Departure;
 use super::jobs::Jobs;
 use super::registry::Registration;
 use super::shared::{Shared, lock};
-use crate::{Event, Group, Handover, KeyProblemKind, Membership, NodeName, Phase, WorkerReportKind};
+use crate::{
+    Event, Group, Handover, KeyProblemKind, Membership, NodeName, Phase, WorkerReportKind,
+};
 
 /// Interval at which the keys are checked for problems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,11 +90,23 @@ impl<'a> Session<'a> {
             if !has_heirs || now >= halfway {
                 self.jobs.stop_all();
             }
-            let is_done = if has_heirs { is_drained } else { self.jobs.running() == 0 };
+            let is_done = if has_heirs {
+                is_drained
+            } else {
+                self.jobs.running() == 0
+            };
             if is_done || now >= deadline {
-                break (has_heirs, if has_heirs { keys_left } else { self.jobs.running() });
+                break (
+                    has_heirs,
+                    if has_heirs {
+                        keys_left
+                    } else {
+                        self.jobs.running()
+                    },
+                );
             }
-            self.turn_until(if now < halfway { halfway } else { deadline }).await;
+            self.turn_until(if now < halfway { halfway } else { deadline })
+                .await;
         };
         let keys = keys_left + (lock(&self.shared.stats).aborted - aborted_before) as usize;
         self.has_job_deadlines = true;
@@ -169,10 +183,12 @@ impl<'a> Session<'a> {
 
     /// Reports once that the keys wait for members from before a restart.
     fn report_wait(&mut self) {
-        let names: Vec<NodeName> =
-            self.shared.with_handover(|handover| handover.awaited().cloned().collect());
+        let names: Vec<NodeName> = self
+            .shared
+            .with_handover(|handover| handover.awaited().cloned().collect());
         if !names.is_empty() && !std::mem::replace(&mut self.is_wait_reported, true) {
-            self.shared.report(WorkerReportKind::WaitsForMembers { names });
+            self.shared
+                .report(WorkerReportKind::WaitsForMembers { names });
         }
     }
 }

@@ -7,7 +7,9 @@ use std::time::Instant;
 use tokio::sync::Notify;
 
 use super::JobStats;
-use crate::{Activity, Cluster, ClusterEvent, Event, Group, Handover, WorkerReport, WorkerReportKind};
+use crate::{
+    Activity, Cluster, ClusterEvent, Event, Group, Handover, WorkerReport, WorkerReportKind,
+};
 
 pub(crate) struct Shared {
     pub(super) name: String,
@@ -40,7 +42,10 @@ impl Shared {
     }
 
     pub(super) fn report(&self, kind: WorkerReportKind) {
-        self.cluster.tell(ClusterEvent::Worker(WorkerReport { worker: self.name.clone(), kind }));
+        self.cluster.tell(ClusterEvent::Worker(WorkerReport {
+            worker: self.name.clone(),
+            kind,
+        }));
     }
 
     /// Lets the handover continue without jobs: it gives each key that is still here to the member that claims it.
@@ -48,7 +53,9 @@ impl Shared {
         self.has_ended.store(true, Ordering::Relaxed);
         self.change(|handover, now| {
             handover.retire(now);
-            let stopping = handover.statuses().filter(|status| status.activity == Activity::Stopping);
+            let stopping = handover
+                .statuses()
+                .filter(|status| status.activity == Activity::Stopping);
             for key in stopping.map(|status| status.key).collect::<Vec<_>>() {
                 handover.handle_stopped(now, key, None);
             }

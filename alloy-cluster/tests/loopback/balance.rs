@@ -13,12 +13,16 @@ async fn a_key_runs_in_its_zone() {
     let first = Member::in_zone("first", &[], "a").await;
     let second = Member::in_zone("second", &[&first], "b").await;
     let run = |member: &Member| {
-        let worker =
-            member.worker("zoned").with_zones(keys().map(|key| (key, if key < 2 { "a" } else { "b" })));
+        let worker = member
+            .worker("zoned")
+            .with_zones(keys().map(|key| (key, if key < 2 { "a" } else { "b" })));
         Running::start(worker, |_, _, stop| async move { stop.requested().await })
     };
     let (first, second) = (run(&first), run(&second));
-    wait_until("the keys are in their zones", || (first.jobs(), second.jobs()) == (2, KEYS - 2)).await;
+    wait_until("the keys are in their zones", || {
+        (first.jobs(), second.jobs()) == (2, KEYS - 2)
+    })
+    .await;
     assert_eq!(second.handle.placement(0).zone.as_deref(), Some("a"));
 }
 
@@ -43,7 +47,9 @@ async fn the_costs_of_all_workers_are_balanced_together() {
     let is_even = || {
         let loads = a.handle.loads();
         let total: f64 = loads.iter().map(|load| load.per_second).sum();
-        (total - 880.0).abs() < 1.0 && loads.len() == 2 && loads.iter().all(|load| load.relative <= 1.10)
+        (total - 880.0).abs() < 1.0
+            && loads.len() == 2
+            && loads.iter().all(|load| load.relative <= 1.10)
     };
     wait_until("the load is even", is_even).await;
     wait_until_shared(&[&c, &d]).await;

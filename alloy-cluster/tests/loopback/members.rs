@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Departure, Error, Key, KeyState, LinkListen, Node, StopSignal,
-    Timing, Worker, WorkerHandle, WorkerReportKind, bind,
+    Cluster, ClusterConfig, ClusterEvent, Departure, Error, Key, KeyState, LinkListen, Node,
+    StopSignal, Timing, Worker, WorkerHandle, WorkerReportKind, bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -55,18 +55,27 @@ impl Member {
 
     async fn with_config(name: &str, join: &[&Member], timing: Timing, zone: &str) -> Member {
         let anywhere: SocketAddr = ([127, 0, 0, 1], 0).into();
-        let join = join.iter().map(|other| other.cluster.node().address.to_string()).collect();
+        let join = join
+            .iter()
+            .map(|other| other.cluster.node().address.to_string())
+            .collect();
         let config = ClusterConfig {
             join,
             timing,
             zone: zone.into(),
             ..ClusterConfig::new("workers", Node::new(name, anywhere))
         };
-        let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await.expect("free ports");
+        let (cluster, driver) = bind(config, anywhere, LinkListen::Own)
+            .await
+            .expect("free ports");
         let events = Arc::new(Mutex::new(Vec::new()));
         let seen = events.clone();
         tokio::spawn(cluster.for_each_event(move |event| lock(&seen).push(event)));
-        Member { cluster, driver: tokio::spawn(driver.run()), events }
+        Member {
+            cluster,
+            driver: tokio::spawn(driver.run()),
+            events,
+        }
     }
 
     pub(crate) fn worker(&self, name: &str) -> Worker {
@@ -75,8 +84,7 @@ impl Member {
 
     /// Returns the number of reports of the member's workers that match.
     pub(crate) fn reports(&self, matches: impl Fn(&WorkerReportKind) -> bool) -> usize {
-        let is_match =
-            |event: &&ClusterEvent| matches!(event, ClusterEvent::Worker(report) if matches(&report.kind));
+        let is_match = |event: &&ClusterEvent| matches!(event, ClusterEvent::Worker(report) if matches(&report.kind));
         lock(&self.events).iter().filter(is_match).count()
     }
 }
@@ -93,7 +101,11 @@ impl<T: Clone + Send + 'static> Running<T> {
         work: impl Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
     ) -> Self {
         let (stop, until) = oneshot::channel();
-        Running { handle: worker.handle(), task: tokio::spawn(worker.run(work, until)), stop }
+        Running {
+            handle: worker.handle(),
+            task: tokio::spawn(worker.run(work, until)),
+            stop,
+        }
     }
 
     pub(crate) fn jobs(&self) -> usize {
@@ -103,7 +115,10 @@ impl<T: Clone + Send + 'static> Running<T> {
     /// Tells the worker to stop, and waits for its result.
     pub(crate) async fn end(self) -> Result<Departure, Error> {
         drop(self.stop);
-        timeout(PATIENCE, self.task).await.expect("it ends").expect("no panic")
+        timeout(PATIENCE, self.task)
+            .await
+            .expect("it ends")
+            .expect("no panic")
     }
 }
 
@@ -116,7 +131,10 @@ pub(crate) async fn wait_until_shared(workers: &[&Running]) {
             && stats.misplaced + stats.claiming + stats.stopping == 0
     };
     let jobs = || workers.iter().map(|worker| worker.jobs()).sum::<usize>();
-    wait_until("the workers share the keys", || workers.iter().all(is_settled) && jobs() == KEYS).await;
+    wait_until("the workers share the keys", || {
+        workers.iter().all(is_settled) && jobs() == KEYS
+    })
+    .await;
 }
 
 /// Jobs that count their starts and stops in their states, and note each start that is not exact.

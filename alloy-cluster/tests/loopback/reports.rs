@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alloy_cluster::{
-    ClusterEvent, Error, Handover, HandoverOptions, KeyProblemKind, Membership, ProblemKind, Ring, Worker,
-    WorkerReportKind,
+    ClusterEvent, Error, Handover, HandoverOptions, KeyProblemKind, Membership, ProblemKind, Ring,
+    Worker, WorkerReportKind,
 };
 
 use crate::members::{Counts, KEYS, Member, keys, lock, wait_until, wait_until_shared};
@@ -14,14 +14,27 @@ use crate::members::{Counts, KEYS, Member, keys, lock, wait_until, wait_until_sh
 async fn another_sharder_is_an_event_and_a_problem_on_both_members() {
     let a = Member::start("a", &[]).await;
     let b = Member::start("b", &[&a]).await;
-    let handover = Handover::new(b.cluster.me().clone(), HandoverOptions::default(), Arc::new(Ring::new()));
+    let handover = Handover::new(
+        b.cluster.me().clone(),
+        HandoverOptions::default(),
+        Arc::new(Ring::new()),
+    );
     let ring = Worker::with_handover(b.cluster.clone(), "w", handover);
     ring.handle().set_keys(keys());
     let _running = [a.worker("w"), ring].map(|worker| Counts::default().run(worker));
     let is_sharder = |event: &ClusterEvent| matches!(event, ClusterEvent::Problem(problem) if problem.kind == ProblemKind::OtherSharder);
     for member in [&a, &b] {
-        wait_until("there is an event", || lock(&member.events).iter().any(is_sharder)).await;
-        assert!(member.cluster.problems().iter().any(|problem| problem.kind == ProblemKind::OtherSharder));
+        wait_until("there is an event", || {
+            lock(&member.events).iter().any(is_sharder)
+        })
+        .await;
+        assert!(
+            member
+                .cluster
+                .problems()
+                .iter()
+                .any(|problem| problem.kind == ProblemKind::OtherSharder)
+        );
     }
 }
 
@@ -33,7 +46,9 @@ async fn a_worker_whose_member_loses_its_name_ends_with_an_error() {
     wait_until_shared(&[&stays, &loses]).await;
     let new = Member::start("b", &[&a]).await;
     wait_until("the worker has ended", || loses.task.is_finished()).await;
-    let Err(Error::NameTaken { other, .. }) = loses.end().await else { panic!("another result") };
+    let Err(Error::NameTaken { other, .. }) = loses.end().await else {
+        panic!("another result")
+    };
     assert_eq!(other.address, new.cluster.node().address);
 }
 
@@ -56,15 +71,22 @@ async fn keys_that_their_owner_lacks_are_taken_over_and_keys_that_most_have_drop
     tokio::time::sleep(Duration::from_secs(5)).await;
     let dropped = b.jobs() + c.jobs();
     knows_all.handle.set_keys(0..2 * KEYS as u64);
-    [&b, &c].iter().for_each(|worker| worker.handle.set_keys([u64::MAX]));
+    [&b, &c]
+        .iter()
+        .for_each(|worker| worker.handle.set_keys([u64::MAX]));
 
     let has_report = |wanted| {
         a.reports(|kind| matches!(kind, WorkerReportKind::Keys { kind, count: 1.., .. } if *kind == wanted))
             > 0
     };
-    wait_until("dropped keys are counted", || knows_all.handle.job_stats().keys_without_owner == dropped)
-        .await;
-    wait_until("all new keys run", || knows_all.jobs() == 2 * KEYS - dropped).await;
+    wait_until("dropped keys are counted", || {
+        knows_all.handle.job_stats().keys_without_owner == dropped
+    })
+    .await;
+    wait_until("all new keys run", || {
+        knows_all.jobs() == 2 * KEYS - dropped
+    })
+    .await;
     wait_until("both are reported", || {
         has_report(KeyProblemKind::NoOwner) && has_report(KeyProblemKind::UnknownToOwner)
     })

@@ -40,11 +40,17 @@ async fn a_member_leaves_only_after_its_slowest_worker_has_handed_over() {
         let (fast, slow) = (Counts::default(), Counts::default());
         let ([fast_a, slow_a], [fast_b, slow_b]) = (workers(&a), workers(&b));
         let (fast_a, slow_a) = (fast.run(fast_a), slow.run(slow_a));
-        let (fast_b, slow_b) = (fast.run(fast_b), slow.run_slowly(slow_b, Duration::from_secs(1)));
+        let (fast_b, slow_b) = (
+            fast.run(fast_b),
+            slow.run_slowly(slow_b, Duration::from_secs(1)),
+        );
         wait_until_shared(&[&fast_a, &fast_b]).await;
         wait_until_shared(&[&slow_a, &slow_b]).await;
         let (first, second) = tokio::join!(fast_b.end(), slow_b.end());
-        assert_eq!([first.unwrap(), second.unwrap()], [Departure::HandedOver; 2]);
+        assert_eq!(
+            [first.unwrap(), second.unwrap()],
+            [Departure::HandedOver; 2]
+        );
         wait_until("b has left", || a.cluster.view().members().len() == 1).await;
         wait_until_shared(&[&fast_a]).await;
         wait_until_shared(&[&slow_a]).await;
@@ -58,8 +64,14 @@ async fn one_worker_ends_starts_again_and_is_dropped_while_the_other_keeps_its_k
     let a = Member::start("a", &[]).await;
     let b = Member::start("b", &[&a]).await;
     let (moving, steady) = (Counts::default(), Counts::default());
-    let (moving_a, moving_b) = (moving.run(a.worker("moving")), moving.run(b.worker("moving")));
-    let (steady_a, steady_b) = (steady.run(a.worker("steady")), steady.run(b.worker("steady")));
+    let (moving_a, moving_b) = (
+        moving.run(a.worker("moving")),
+        moving.run(b.worker("moving")),
+    );
+    let (steady_a, steady_b) = (
+        steady.run(a.worker("steady")),
+        steady.run(b.worker("steady")),
+    );
     wait_until_shared(&[&moving_a, &moving_b]).await;
     wait_until_shared(&[&steady_a, &steady_b]).await;
     let steady_stats = || [&steady_a, &steady_b].map(|worker| worker.handle.stats());
@@ -71,7 +83,11 @@ async fn one_worker_ends_starts_again_and_is_dropped_while_the_other_keeps_its_k
     wait_until_shared(&[&moving_a, &moving_b]).await;
     moving_a.task.abort();
     wait_until_shared(&[&moving_b]).await;
-    assert_eq!(moving_b.end().await.unwrap(), Departure::Alone, "a has no such worker any more");
+    assert_eq!(
+        moving_b.end().await.unwrap(),
+        Departure::Alone,
+        "a has no such worker any more"
+    );
     moving.assert_exact();
     assert_eq!(steady_stats(), before);
     assert_eq!(steady_b.end().await.unwrap(), Departure::HandedOver);
@@ -94,7 +110,10 @@ async fn a_second_worker_of_the_same_name_is_refused() {
     let first = counts.run(a.worker("w"));
     wait_until_shared(&[&first]).await;
     let second = counts.run(a.worker("w")).end().await;
-    assert!(matches!(second, Err(Error::WorkerExists { .. })), "{second:?}");
+    assert!(
+        matches!(second, Err(Error::WorkerExists { .. })),
+        "{second:?}"
+    );
     assert_eq!(first.end().await.unwrap(), Departure::Alone);
     counts.assert_exact();
 }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, Departure, Error, Key, KeyState, LinkListen, Node, Origin, StopSignal, Worker,
-    bind,
+    Cluster, ClusterConfig, Departure, Error, Key, KeyState, LinkListen, Node, Origin, StopSignal,
+    Worker, bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -19,10 +19,19 @@ const KEYS: u64 = 60;
 async fn join(name: &str, others: &[&Cluster]) -> Cluster {
     let anywhere: SocketAddr = ([127, 0, 0, 1], 0).into();
     let started_ms = UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64;
-    let node = Node { name: name.into(), address: anywhere, incarnation: started_ms };
+    let node = Node {
+        name: name.into(),
+        address: anywhere,
+        incarnation: started_ms,
+    };
     let mut config = ClusterConfig::new("workers", node);
-    config.join = others.iter().map(|other| other.node().address.to_string()).collect();
-    let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await.expect("free ports");
+    config.join = others
+        .iter()
+        .map(|other| other.node().address.to_string())
+        .collect();
+    let (cluster, driver) = bind(config, anywhere, LinkListen::Own)
+        .await
+        .expect("free ports");
     tokio::spawn(driver.run());
     cluster
 }
@@ -37,11 +46,27 @@ struct Book {
 
 /// Counts, and compares what it was given with what the last owner has saved.
 async fn count(key: Key, state: KeyState, stop: StopSignal, book: Book) {
-    let mut number = state.bytes().map_or(0, |bytes| u64::from_le_bytes(bytes[..].try_into().expect("8")));
-    let last = book.numbers.lock().expect("no panic").get(&key).copied().unwrap_or(0);
-    *book.running.lock().expect("no panic").entry(key).or_default() += 1;
+    let mut number = state.bytes().map_or(0, |bytes| {
+        u64::from_le_bytes(bytes[..].try_into().expect("8"))
+    });
+    let last = book
+        .numbers
+        .lock()
+        .expect("no panic")
+        .get(&key)
+        .copied()
+        .unwrap_or(0);
+    *book
+        .running
+        .lock()
+        .expect("no panic")
+        .entry(key)
+        .or_default() += 1;
     if book.running.lock().expect("no panic")[&key] != 1 || number != last {
-        let fault = format!("key {key} starts at {number}, not {last}: {:?}", state.origin());
+        let fault = format!(
+            "key {key} starts at {number}, not {last}: {:?}",
+            state.origin()
+        );
         book.faults.lock().expect("no panic").push(fault);
     }
     while !stop.is_requested_within(Duration::from_millis(20)).await {
@@ -49,7 +74,12 @@ async fn count(key: Key, state: KeyState, stop: StopSignal, book: Book) {
         book.numbers.lock().expect("no panic").insert(key, number);
         state.save(number.to_le_bytes().to_vec()).expect("short");
     }
-    *book.running.lock().expect("no panic").entry(key).or_default() -= 1;
+    *book
+        .running
+        .lock()
+        .expect("no panic")
+        .entry(key)
+        .or_default() -= 1;
 }
 
 struct Running {
@@ -62,12 +92,18 @@ impl Running {
         let (leave, until) = oneshot::channel();
         let book = book.clone();
         let work = move |key, state, stop| count(key, state, stop, book.clone());
-        Running { leave, task: tokio::spawn(Worker::new(cluster, "count", 0..KEYS).run(work, until)) }
+        Running {
+            leave,
+            task: tokio::spawn(Worker::new(cluster, "count", 0..KEYS).run(work, until)),
+        }
     }
 
     async fn leave(self) -> Departure {
         self.leave.send(()).expect("it runs");
-        self.task.await.expect("no panic").expect("its options are valid")
+        self.task
+            .await
+            .expect("no panic")
+            .expect("its options are valid")
     }
 }
 
@@ -88,9 +124,19 @@ async fn keys_move_with_their_last_state_when_workers_come_and_leave() {
     // The last two leave together: nobody takes their keys, and neither waits for the other.
     let started = Instant::now();
     let (a, c) = tokio::join!(a.leave(), c.leave());
-    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    assert!(
+        started.elapsed() < Duration::from_secs(5),
+        "{:?}",
+        started.elapsed()
+    );
     assert!([a, c].contains(&Departure::Alone), "{a:?} {c:?}");
-    assert!(book.running.lock().expect("no panic").values().all(|count| *count == 0));
+    assert!(
+        book.running
+            .lock()
+            .expect("no panic")
+            .values()
+            .all(|count| *count == 0)
+    );
     assert_eq!(*book.faults.lock().expect("no panic"), [""; 0]);
 }
 
@@ -128,20 +174,37 @@ async fn a_function_that_panics_starts_again_and_one_that_returns_does_not() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(20), restarted).await.expect("it starts again");
+    timeout(Duration::from_secs(20), restarted)
+        .await
+        .expect("it starts again");
     assert_eq!(STARTS[1].load(Ordering::Relaxed), 1);
-    assert_eq!(handle.stats().acting, 2, "a function that has returned keeps its key here");
+    assert_eq!(
+        handle.stats().acting,
+        2,
+        "a function that has returned keeps its key here"
+    );
 
     handle.set_keys([0]);
     while handle.stats().acting > 1 {
         sleep(Duration::from_millis(10)).await;
     }
-    let (state, stop) = late.lock().expect("no panic").take().expect("it has returned");
+    let (state, stop) = late
+        .lock()
+        .expect("no panic")
+        .take()
+        .expect("it has returned");
     state.save(&b"too late"[..]).expect("short");
-    timeout(Duration::from_secs(20), stop.requested()).await.expect("it is told to stop");
+    timeout(Duration::from_secs(20), stop.requested())
+        .await
+        .expect("it is told to stop");
     drop(leave);
-    assert_eq!(running.await.expect("no panic").expect("valid"), Departure::Alone);
+    assert_eq!(
+        running.await.expect("no panic").expect("valid"),
+        Departure::Alone
+    );
 
-    let again = Worker::new(cluster, "w", 0..2).run(|_, _, _| async {}, async {}).await;
+    let again = Worker::new(cluster, "w", 0..2)
+        .run(|_, _, _| async {}, async {})
+        .await;
     assert!(matches!(again, Err(Error::IncomingTaken)), "{again:?}");
 }

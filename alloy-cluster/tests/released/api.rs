@@ -10,10 +10,10 @@ use std::time::Duration;
 use alloy_cluster::testing::{check_membership, check_sharder, check_transport};
 use alloy_cluster::{
     Activity, Assignment, Cluster, ClusterConfig, ClusterEvent, Driver, Error, Event, Handover,
-    HandoverOptions, HandoverStats, Hint, Incoming, Key, KeyRing, KeyStatus, LINK_MAGIC, LinkListen, Listen,
-    Member, Membership, Move, Node, NodeName, Origin, Phase, Rank, Rendezvous, Ring, STATE_BYTES_MAX,
-    Sharder, Solo, Stats, Swim, SwimConfig, SwimStats, Timing, Transport, Trust, Udp, Version, View, bind,
-    bind_with,
+    HandoverOptions, HandoverStats, Hint, Incoming, Key, KeyRing, KeyStatus, LINK_MAGIC,
+    LinkListen, Listen, Member, Membership, Move, Node, NodeName, Origin, Phase, Rank, Rendezvous,
+    Ring, STATE_BYTES_MAX, Sharder, Solo, Stats, Swim, SwimConfig, SwimStats, Timing, Transport,
+    Trust, Udp, Version, View, bind, bind_with,
 };
 use async_trait::async_trait;
 
@@ -22,7 +22,11 @@ fn swim() -> SwimConfig {
     SwimConfig {
         cluster: "c".to_owned(),
         me: Member {
-            node: Node { name: "n".into(), address, incarnation: 1 },
+            node: Node {
+                name: "n".into(),
+                address,
+                incarnation: 1,
+            },
             phase: Phase::Joining,
             zone: "z".into(),
             weight: 100,
@@ -59,10 +63,17 @@ fn options() -> HandoverOptions {
 
 fn word(event: Event) -> &'static str {
     match event {
-        Event::Start { key: _, state: _, origin } => match origin {
+        Event::Start {
+            key: _,
+            state: _,
+            origin,
+        } => match origin {
             Origin::Fresh => "fresh",
             Origin::Handed { from: _ } => "handed",
-            Origin::Replica { of: _, last_heard: _ } => "replica",
+            Origin::Replica {
+                of: _,
+                last_heard: _,
+            } => "replica",
             Origin::Restored => "restored",
         },
         Event::Stop { key: _ } => "stop",

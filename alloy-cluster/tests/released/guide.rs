@@ -1,11 +1,17 @@
 //! The program in the guide of 0.1.0.
 
-use alloy_cluster::{ClusterConfig, LinkListen, Membership, Node, Phase, Rendezvous, Sharder, bind};
+use alloy_cluster::{
+    ClusterConfig, LinkListen, Membership, Node, Phase, Rendezvous, Sharder, bind,
+};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), alloy_cluster::Error> {
     // A name is unique, and the same after a restart; the larger incarnation of a name wins.
-    let node = Node { name: "worker-0".into(), address: ([127, 0, 0, 1], 0).into(), incarnation: 1 };
+    let node = Node {
+        name: "worker-0".into(),
+        address: ([127, 0, 0, 1], 0).into(),
+        incarnation: 1,
+    };
     let mut config = ClusterConfig::new("my-service", node);
     config.join = vec![]; // addresses or names of others
     let listen: std::net::SocketAddr = ([127, 0, 0, 1], 0).into();
@@ -16,7 +22,9 @@ async fn main() -> Result<(), alloy_cluster::Error> {
     cluster.set_phase(Phase::Active).await;
     let view = cluster.view();
     let mine = |key: u64| {
-        Rendezvous.owner(key, &view).is_some_and(|index| view.members()[index].node.name == *cluster.me())
+        Rendezvous
+            .owner(key, &view)
+            .is_some_and(|index| view.members()[index].node.name == *cluster.me())
     };
     assert!((0..100).all(mine)); // nobody else is there
 

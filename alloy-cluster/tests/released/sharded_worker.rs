@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, Event, Handover, HandoverOptions, KeyRing, LinkListen, Membership, Node, Phase,
-    Rendezvous, bind,
+    Cluster, ClusterConfig, Event, Handover, HandoverOptions, KeyRing, LinkListen, Membership,
+    Node, Phase, Rendezvous, bind,
 };
 use bytes::Bytes;
 use tokio::task::JoinHandle;
@@ -25,7 +25,9 @@ const STEP: Duration = Duration::from_millis(200);
 type Running = Arc<Mutex<HashMap<u64, u64>>>;
 
 fn count(state: Option<Bytes>) -> u64 {
-    state.and_then(|state| state.as_ref().try_into().ok()).map_or(0, u64::from_le_bytes)
+    state
+        .and_then(|state| state.as_ref().try_into().ok())
+        .map_or(0, u64::from_le_bytes)
 }
 
 fn state(count: u64) -> Bytes {
@@ -34,14 +36,20 @@ fn state(count: u64) -> Bytes {
 
 /// Runs the jobs that this worker owns.
 async fn work(cluster: Cluster, running: Running) {
-    let mut handover = Handover::new(cluster.me().clone(), HandoverOptions::default(), Arc::new(Rendezvous));
+    let mut handover = Handover::new(
+        cluster.me().clone(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    );
     let mut incoming = cluster.incoming().expect("nobody has taken it before");
     let mut step = interval(STEP);
     let mut view = cluster.view();
     handover.set_keys(Instant::now(), 0..JOBS);
     handover.set_view(Instant::now(), view.clone());
     loop {
-        let due = handover.poll_deadline().unwrap_or(Instant::now() + Duration::from_secs(60));
+        let due = handover
+            .poll_deadline()
+            .unwrap_or(Instant::now() + Duration::from_secs(60));
         tokio::select! {
             next = cluster.changed(view.epoch()) => {
                 view = next;
@@ -82,17 +90,29 @@ struct Worker {
 async fn start(name: &str, join: Vec<String>) -> Result<Worker, alloy_cluster::Error> {
     let anywhere: SocketAddr = ([127, 0, 0, 1], 0).into();
     let node = Node::new(name, anywhere);
-    let mut config = ClusterConfig { join, ..ClusterConfig::new("jobs", node) };
+    let mut config = ClusterConfig {
+        join,
+        ..ClusterConfig::new("jobs", node)
+    };
     // A real key is 32 random bytes that all workers are given.
     config.keys = Some(KeyRing::new(
         std::num::NonZeroU8::MIN,
-        *b"an example's key, known to anyone"[..32].first_chunk().expect("32 bytes"),
+        *b"an example's key, known to anyone"[..32]
+            .first_chunk()
+            .expect("32 bytes"),
     ));
     let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await?;
     let running = Running::default();
-    let tasks = [tokio::spawn(driver.run()), tokio::spawn(work(cluster.clone(), running.clone()))];
+    let tasks = [
+        tokio::spawn(driver.run()),
+        tokio::spawn(work(cluster.clone(), running.clone())),
+    ];
     cluster.set_phase(Phase::Active).await;
-    Ok(Worker { cluster, running, tasks })
+    Ok(Worker {
+        cluster,
+        running,
+        tasks,
+    })
 }
 
 /// Prints how many jobs each has, and that none runs twice.
@@ -102,7 +122,9 @@ fn report(what: &str, workers: &[&Worker]) {
     let mut steps = 0;
     for worker in workers {
         let running = worker.running.lock().expect("nobody panics");
-        running.keys().for_each(|job| *all.entry(*job).or_default() += 1);
+        running
+            .keys()
+            .for_each(|job| *all.entry(*job).or_default() += 1);
         steps += running.values().sum::<u64>();
         shares.push(format!("{} {}", worker.cluster.me(), running.len()));
     }
@@ -118,7 +140,10 @@ fn report(what: &str, workers: &[&Worker]) {
 async fn main() -> Result<(), alloy_cluster::Error> {
     let a = start("a", vec![]).await?;
     let seed = vec![a.cluster.node().address.to_string()];
-    let (b, c) = (start("b", seed.clone()).await?, start("c", seed.clone()).await?);
+    let (b, c) = (
+        start("b", seed.clone()).await?,
+        start("c", seed.clone()).await?,
+    );
     sleep(Duration::from_secs(2)).await;
     report("three workers", &[&a, &b, &c]);
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{ATTACHMENT_BYTES_MAX, Event, Handover, HandoverOptions, Phase, Rendezvous, View};
+use alloy_cluster::{
+    ATTACHMENT_BYTES_MAX, Event, Handover, HandoverOptions, Phase, Rendezvous, View,
+};
 use bytes::Bytes;
 
 const MIB: usize = 1024 * 1024;
@@ -28,12 +30,21 @@ fn views(highest: u8) -> [Arc<View>; 2] {
 /// that were sent at once.
 fn moved(keys: u64, bytes: usize, highest: u8) -> (Vec<usize>, usize) {
     let (now, names, attachment) = (Instant::now(), ["old", "new"], Bytes::from(vec![7; bytes]));
-    let mut nodes =
-        names.map(|name| Handover::new(name.into(), HandoverOptions::default(), Arc::new(Rendezvous)));
+    let mut nodes = names.map(|name| {
+        Handover::new(
+            name.into(),
+            HandoverOptions::default(),
+            Arc::new(Rendezvous),
+        )
+    });
     let (mut lengths, mut burst_max) = (Vec::new(), 0);
-    nodes.iter_mut().for_each(|node| node.set_keys(now, 0..keys));
+    nodes
+        .iter_mut()
+        .for_each(|node| node.set_keys(now, 0..keys));
     for view in views(highest) {
-        nodes.iter_mut().for_each(|node| node.set_view(now, view.clone()));
+        nodes
+            .iter_mut()
+            .for_each(|node| node.set_view(now, view.clone()));
         for from in [0, 1].repeat(20) {
             while let Some(event) = nodes[from].poll_event() {
                 match event {

@@ -81,7 +81,10 @@ impl World {
         self.disk(name).records.insert((time, key));
         self.step();
         let name = NodeName::from(name);
-        self.running.get_mut(&name).expect("it runs").announce(self.network.now());
+        self.running
+            .get_mut(&name)
+            .expect("it runs")
+            .announce(self.network.now());
         for _ in 0..2000 {
             if self.running[&name].is_announced() {
                 return;
@@ -107,14 +110,23 @@ impl World {
             let is_delivering = !self.failing.contains(name);
             backlogs.set_delivering(now, is_delivering);
             if is_delivering {
-                for record in disk.records.extract_if(.., |(time, key)| backlogs.may_send(*key, *time)) {
+                for record in disk
+                    .records
+                    .extract_if(.., |(time, key)| backlogs.may_send(*key, *time))
+                {
                     self.arrived.push(record);
                     disk.delivered += 1;
                 }
             }
             let oldest = disk.records.iter().map(|(time, key)| (*key, *time));
-            backlogs.set_own(now, Backlog::new(oldest, disk.records.len() as u64, disk.delivered));
-            if backlogs.poll_deadline().is_some_and(|deadline| deadline <= now) {
+            backlogs.set_own(
+                now,
+                Backlog::new(oldest, disk.records.len() as u64, disk.delivered),
+            );
+            if backlogs
+                .poll_deadline()
+                .is_some_and(|deadline| deadline <= now)
+            {
                 backlogs.handle_timeout(now);
             }
             while let Some((to, message)) = backlogs.poll_message() {
@@ -151,7 +163,10 @@ fn keys_stay_in_order_whatever_happens_during_an_outage() {
         world.loss = 0.15;
         world.failing = NAMES.map(NodeName::from).into();
         for time in 0..40 {
-            let (name, key) = (NAMES[world.rng.random_range(0..4)], world.rng.random_range(0..5));
+            let (name, key) = (
+                NAMES[world.rng.random_range(0..4)],
+                world.rng.random_range(0..5),
+            );
             world.accept_and_announce(name, time, key);
             if world.rng.random_bool(0.1) {
                 world.crash(name);
@@ -173,8 +188,16 @@ fn keys_stay_in_order_whatever_happens_during_an_outage() {
         world.run(20);
         assert_eq!(world.arrived.len(), 40, "seed {seed}");
         for key in 0..5 {
-            let times = world.arrived.iter().filter(|record| record.1 == key).map(|record| record.0);
-            assert!(times.is_sorted(), "seed {seed}, key {key}: {:?}", world.arrived);
+            let times = world
+                .arrived
+                .iter()
+                .filter(|record| record.1 == key)
+                .map(|record| record.0);
+            assert!(
+                times.is_sorted(),
+                "seed {seed}, key {key}: {:?}",
+                world.arrived
+            );
         }
     }
 }
@@ -205,12 +228,19 @@ fn a_dead_member_is_awaited_for_its_keys_only_and_for_a_bounded_time() {
     world.run(6);
     assert_eq!(world.arrived, [(20, 2), (20, 1), (30, 1)]);
     for backlogs in world.running.values() {
-        let left: Vec<_> =
-            backlogs.statuses().map(|a| (a.name, a.records, a.is_gone, a.is_overdue)).collect();
+        let left: Vec<_> = backlogs
+            .statuses()
+            .map(|a| (a.name, a.records, a.is_gone, a.is_overdue))
+            .collect();
         assert_eq!(left, [("a".into(), 1, true, true)]);
     }
     world.run(3600);
-    assert!(world.running.values().all(|backlogs| backlogs.statuses().next().is_none()));
+    assert!(
+        world
+            .running
+            .values()
+            .all(|backlogs| backlogs.statuses().next().is_none())
+    );
 }
 
 #[test]
@@ -246,7 +276,10 @@ fn members_of_version_2_get_no_reports_and_are_not_awaited() {
     world.run(5);
     world.failing.insert("a".into());
     world.accept_and_announce("a", 10, 1);
-    assert_eq!((world.network.view("a").members().len(), world.bytes_sent), (2, 0));
+    assert_eq!(
+        (world.network.view("a").members().len(), world.bytes_sent),
+        (2, 0)
+    );
 }
 
 #[test]
@@ -284,7 +317,11 @@ fn a_node_that_starts_before_a_death_is_noticed_waits_for_the_backlog_of_the_dea
 #[test]
 fn a_node_that_is_cut_off_with_a_backlog_does_not_overtake_the_records_that_wait_for_it() {
     // The shorter time ends before the node has declared the others down.
-    for (names, seconds) in [(&["a", "b"][..], 25), (&["a", "b", "c"], 8), (&["a", "b", "c"], 25)] {
+    for (names, seconds) in [
+        (&["a", "b"][..], 25),
+        (&["a", "b", "c"], 8),
+        (&["a", "b", "c"], 25),
+    ] {
         let mut world = World::new(1, names);
         world.failing.insert("a".into());
         world.accept_and_announce("a", 10, 1);
@@ -302,7 +339,11 @@ fn a_node_that_is_cut_off_with_a_backlog_does_not_overtake_the_records_that_wait
         world.loss = 0.0;
         world.network.rejoin(&"a".into());
         world.run(5);
-        assert_eq!(world.arrived[2..], [(20, 1), (30, 1)], "{names:?}, {seconds} s");
+        assert_eq!(
+            world.arrived[2..],
+            [(20, 1), (30, 1)],
+            "{names:?}, {seconds} s"
+        );
     }
 }
 

@@ -19,7 +19,13 @@ pub(crate) const IN_TIME: Duration = Duration::from_secs(90);
 
 /// Five keys of 100 cost 50 times as much as the others. The seed chooses them.
 fn skewed(seed: u64) -> impl Fn(Key) -> f64 + Copy + Send + Sync {
-    move |key| if (key + 100 - seed * 5 % 100) % 100 < 5 { 50.0 } else { 1.0 }
+    move |key| {
+        if (key + 100 - seed * 5 % 100) % 100 < 5 {
+            50.0
+        } else {
+            1.0
+        }
+    }
 }
 
 fn network(seed: u64, keys: Key, cost: impl FnMut(Key) -> f64 + Send + Sync + 'static) -> Network {
@@ -32,7 +38,11 @@ fn network(seed: u64, keys: Key, cost: impl FnMut(Key) -> f64 + Send + Sync + 's
 fn start(network: &mut Network, members: usize) {
     (0..members).for_each(|index| network.start(&format!("node-{index}")));
     network.run_for(5 * SECOND, |_| {});
-    assert!(network.agrees() && network.is_settled(), "{}", network.describe());
+    assert!(
+        network.agrees() && network.is_settled(),
+        "{}",
+        network.describe()
+    );
 }
 
 /// Returns the load of the busiest member for its weight, divided by the mean.
@@ -45,7 +55,10 @@ pub(crate) fn busiest(network: &Network, cost: impl Fn(Key) -> f64) -> f64 {
     let view = network.view(network.names()[0].as_str());
     let weight = |name: &NodeName| f64::from(view.member(name).expect("the views agree").weight);
     let mean = loads.values().sum::<f64>() / network.names().iter().map(weight).sum::<f64>();
-    loads.iter().map(|(name, load)| load / weight(name) / mean).fold(0.0, f64::max)
+    loads
+        .iter()
+        .map(|(name, load)| load / weight(name) / mean)
+        .fold(0.0, f64::max)
 }
 
 /// Runs the network, and checks that no key has two members and that each start continues where the key stopped. Returns
@@ -55,7 +68,10 @@ pub(crate) fn run_exactly(network: &mut Network, duration: Duration) -> usize {
     let mut checked = first;
     network.run_for(duration, |network| {
         for started in &network.started()[checked..] {
-            assert!(matches!(started.origin, Origin::Handed { .. }), "{started:?}");
+            assert!(
+                matches!(started.origin, Origin::Handed { .. }),
+                "{started:?}"
+            );
             assert_eq!(started.count, network.newest(started.key), "{started:?}");
             assert_eq!(network.actors()[&started.key].len(), 1, "{started:?}");
         }
@@ -65,14 +81,26 @@ pub(crate) fn run_exactly(network: &mut Network, duration: Duration) -> usize {
 }
 
 fn pinned(network: &Network) -> usize {
-    network.names().iter().map(|name| network.handover(name.as_str()).pinned()).sum()
+    network
+        .names()
+        .iter()
+        .map(|name| network.handover(name.as_str()).pinned())
+        .sum()
 }
 
 fn assert_all_know_the_owners(network: &Network) {
     for (key, actors) in network.actors() {
         for name in network.names() {
-            let owner = network.handover(name.as_str()).status(key).and_then(|status| status.owner);
-            assert_eq!(Vec::from_iter(owner), actors, "key {key} on {name}: {}", network.describe());
+            let owner = network
+                .handover(name.as_str())
+                .status(key)
+                .and_then(|status| status.owner);
+            assert_eq!(
+                Vec::from_iter(owner),
+                actors,
+                "key {key} on {name}: {}",
+                network.describe()
+            );
         }
     }
 }
@@ -91,7 +119,10 @@ fn five_large_keys_among_100_are_spread_by_exact_moves() {
         assert_all_know_the_owners(&network);
     }
     assert!(worst_before > 2.0, "{worst_before}");
-    assert!(all_moves.iter().sum::<usize>() <= 15 * all_moves.len(), "{all_moves:?}");
+    assert!(
+        all_moves.iter().sum::<usize>() <= 15 * all_moves.len(),
+        "{all_moves:?}"
+    );
 }
 
 #[test]
@@ -99,11 +130,15 @@ fn nothing_moves_for_an_hour_under_steady_or_noisy_load() {
     for seed in seeds(4) {
         let (noise, interval) = [(0.0, 2), (0.2, 4), (0.2, 15), (0.2, 30)][seed as usize % 4];
         let mut random = StdRng::seed_from_u64(seed);
-        let mut network =
-            network(seed, 100, move |key| skewed(seed)(key) * random.random_range(1.0 - noise..=1.0 + noise));
+        let mut network = network(seed, 100, move |key| {
+            skewed(seed)(key) * random.random_range(1.0 - noise..=1.0 + noise)
+        });
         network.work_every(interval * SECOND);
         start(&mut network, 5);
-        run_exactly(&mut network, IN_TIME.max(20 * interval * SECOND) - 5 * SECOND);
+        run_exactly(
+            &mut network,
+            IN_TIME.max(20 * interval * SECOND) - 5 * SECOND,
+        );
         let after = busiest(&network, skewed(seed));
         assert!(after <= 1.10, "seed {seed}: {after}");
         assert_eq!(run_exactly(&mut network, 3600 * SECOND), 0, "seed {seed}");
@@ -114,10 +149,21 @@ fn nothing_moves_for_an_hour_under_steady_or_noisy_load() {
 fn a_cost_that_changes_is_followed_in_time() {
     for seed in seeds(6) {
         let has_grown = Arc::new(AtomicBool::new(false));
-        let grown = move |key| if key == seed % 100 { [8.0, 12.0, 20.0][seed as usize % 3] } else { 1.0 };
+        let grown = move |key| {
+            if key == seed % 100 {
+                [8.0, 12.0, 20.0][seed as usize % 3]
+            } else {
+                1.0
+            }
+        };
         let seen = has_grown.clone();
-        let mut network =
-            network(seed, 100, move |key| if seen.load(Ordering::Relaxed) { grown(key) } else { 1.0 });
+        let mut network = network(seed, 100, move |key| {
+            if seen.load(Ordering::Relaxed) {
+                grown(key)
+            } else {
+                1.0
+            }
+        });
         start(&mut network, 4);
         run_exactly(&mut network, 120 * SECOND);
         has_grown.store(true, Ordering::Relaxed);
@@ -158,7 +204,11 @@ fn keys_are_exchanged_if_no_single_move_helps() {
         let mut network = network(seed, 4, cost);
         start(&mut network, 2);
         run_exactly(&mut network, IN_TIME);
-        assert!(busiest(&network, cost) <= 1.051, "{costs:?}: {}", busiest(&network, cost));
+        assert!(
+            busiest(&network, cost) <= 1.051,
+            "{costs:?}: {}",
+            busiest(&network, cost)
+        );
     }
 }
 
@@ -180,14 +230,26 @@ fn a_crash_moves_only_the_keys_of_its_member_and_as_fast_as_ever() {
         run_exactly(&mut network, IN_TIME);
         assert!(pinned(&network) > 0);
         let dead = NodeName::from(format!("node-{}", seed % 5));
-        let (before, first, crashed_at) = (network.actors(), network.started().len(), network.now());
+        let (before, first, crashed_at) =
+            (network.actors(), network.started().len(), network.now());
         network.crash(dead.as_str());
         network.run_for(20 * SECOND, |_| {});
         let started = &network.started()[first..];
-        assert_eq!(started.len(), before.values().filter(|actors| actors[0] == dead).count(), "seed {seed}");
+        assert_eq!(
+            started.len(),
+            before.values().filter(|actors| actors[0] == dead).count(),
+            "seed {seed}"
+        );
         for started in started {
-            assert!(matches!(&started.origin, Origin::Replica { of, .. } if *of == dead), "{started:?}");
-            assert!(started.at < crashed_at + 3 * SECOND, "seed {seed}: {:?}", started.at - crashed_at);
+            assert!(
+                matches!(&started.origin, Origin::Replica { of, .. } if *of == dead),
+                "{started:?}"
+            );
+            assert!(
+                started.at < crashed_at + 3 * SECOND,
+                "seed {seed}: {:?}",
+                started.at - crashed_at
+            );
         }
         assert_all_know_the_owners(&network);
     }
@@ -211,15 +273,22 @@ fn after_faults_during_the_moves_each_key_has_one_owner_and_the_load_is_even() {
         chaos.network.run_for(150 * SECOND, |_| {});
         assert_eq!(chaos.network.actors().len(), KEYS as usize);
         assert_all_know_the_owners(&chaos.network);
-        assert!(busiest(&chaos.network, cost) <= 1.10, "{}", chaos.describe());
+        assert!(
+            busiest(&chaos.network, cost) <= 1.10,
+            "{}",
+            chaos.describe()
+        );
     }
 }
 
 #[test]
 fn late_and_repeated_messages_never_give_a_key_two_members() {
     for seed in seeds(6) {
-        let options =
-            NetworkOptions { lost_packets: 0, disturbed_messages: 300, ..NetworkOptions::bad(seed) };
+        let options = NetworkOptions {
+            lost_packets: 0,
+            disturbed_messages: 300,
+            ..NetworkOptions::bad(seed)
+        };
         let mut network = Network::new(options, 100);
         network.work_every(SECOND);
         network.set_costs(skewed(seed));
@@ -228,8 +297,16 @@ fn late_and_repeated_messages_never_give_a_key_two_members() {
         let mut checked = network.started().len();
         network.run_for(IN_TIME, |network| {
             for started in &network.started()[checked..] {
-                assert_eq!(network.actors()[&started.key].len(), 1, "seed {seed}: {started:?}");
-                assert_eq!(started.count, network.newest(started.key), "seed {seed}: {started:?}");
+                assert_eq!(
+                    network.actors()[&started.key].len(),
+                    1,
+                    "seed {seed}: {started:?}"
+                );
+                assert_eq!(
+                    started.count,
+                    network.newest(started.key),
+                    "seed {seed}: {started:?}"
+                );
             }
             checked = network.started().len();
         });
@@ -263,9 +340,17 @@ fn a_paused_member_neither_gives_nor_takes_keys() {
         let paused = NodeName::from(format!("node-{paused}"));
         let mut network = network(1, 100, skewed(1));
         start(&mut network, 5);
-        network.balancer(paused.as_str()).expect("the keys have costs").set_paused(true);
+        network
+            .balancer(paused.as_str())
+            .expect("the keys have costs")
+            .set_paused(true);
         let keys = |network: &Network| {
-            Vec::from_iter(network.actors().into_values().map(|actors| actors[0] == paused))
+            Vec::from_iter(
+                network
+                    .actors()
+                    .into_values()
+                    .map(|actors| actors[0] == paused),
+            )
         };
         let before = keys(&network);
         run_exactly(&mut network, IN_TIME);

@@ -18,7 +18,9 @@ fn seconds(seconds: u64) -> Duration {
 fn cluster(options: NetworkOptions) -> Network {
     let mut network = Network::new(options, KEYS);
     NAMES.into_iter().for_each(|name| network.start(name));
-    network.run_until("settled", seconds(30), |network| network.agrees() && network.is_settled());
+    network.run_until("settled", seconds(30), |network| {
+        network.agrees() && network.is_settled()
+    });
     network.run_for(seconds(15), |_| {});
     network
 }
@@ -36,21 +38,30 @@ fn keys_of(network: &Network, name: &str) -> BTreeSet<Key> {
 }
 
 fn count_problems(network: &Network, kind: KeyProblemKind) -> usize {
-    let problems =
-        network.names().into_iter().flat_map(|name| network.handover(name.as_str()).key_problems());
+    let problems = network
+        .names()
+        .into_iter()
+        .flat_map(|name| network.handover(name.as_str()).key_problems());
     problems.filter(|problem| problem.kind == kind).count()
 }
 
 fn check_single(network: &Network) {
-    assert!(network.actors().values().all(|actors| actors.len() <= 1), "{}", network.describe());
+    assert!(
+        network.actors().values().all(|actors| actors.len() <= 1),
+        "{}",
+        network.describe()
+    );
 }
 
 /// Runs for some seconds. Once a second, the nodes in `failing` report a failure and the others success.
 fn report(network: &mut Network, failing: &[&str], duration: u64) {
     for _ in 0..duration {
         for name in NAMES {
-            let report =
-                if failing.contains(&name) { Handover::report_failure } else { Handover::report_success };
+            let report = if failing.contains(&name) {
+                Handover::report_failure
+            } else {
+                Handover::report_success
+            };
             network.with_handover(name, report);
             network.run_for(seconds(1) / 3, check_single);
         }
@@ -59,7 +70,8 @@ fn report(network: &mut Network, failing: &[&str], duration: u64) {
 
 #[test]
 fn new_keys_that_the_owner_does_not_know_go_to_the_next_member_and_come_back() {
-    for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)]) {
+    for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)])
+    {
         let mut network = cluster(options);
         set_keys(&mut network, "node-0", 0..2 * KEYS);
         set_keys(&mut network, "node-2", 0..2 * KEYS);
@@ -72,14 +84,22 @@ fn new_keys_that_the_owner_does_not_know_go_to_the_next_member_and_come_back() {
             "{}",
             network.describe()
         );
-        assert_eq!(count_problems(&network, KeyProblemKind::UnknownToOwner), missing);
+        assert_eq!(
+            count_problems(&network, KeyProblemKind::UnknownToOwner),
+            missing
+        );
 
         let since = network.started().len();
         set_keys(&mut network, "node-1", 0..2 * KEYS);
         network.run_for(seconds(8), check_single);
         let starts = &network.started()[since..];
         assert_eq!(starts.len(), missing);
-        assert!(starts.iter().all(|start| start.node.as_str() == "node-1" && start.count > 0), "{starts:?}");
+        assert!(
+            starts
+                .iter()
+                .all(|start| start.node.as_str() == "node-1" && start.count > 0),
+            "{starts:?}"
+        );
         assert_eq!(count_problems(&network, KeyProblemKind::UnknownToOwner), 0);
     }
 }
@@ -91,7 +111,11 @@ fn keys_that_one_member_drops_are_taken_over_after_the_skew() {
         let since = network.started().len();
         set_keys(&mut network, "node-1", kept);
         network.run_for(seconds(65), |_| {});
-        assert_eq!(network.started().len(), since, "the others may be about to drop them, too");
+        assert_eq!(
+            network.started().len(),
+            since,
+            "the others may be about to drop them, too"
+        );
         network.run_for(seconds(15), check_single);
         assert!(network.is_settled(), "{}", network.describe());
         network.run_for(seconds(700), |_| {});
@@ -141,9 +165,15 @@ fn a_leaving_member_hands_its_keys_to_one_that_knows_them() {
         assert!(network.is_settled(), "{}", network.describe());
         let since = network.started().len();
         network.set_phase("node-1", Phase::Leaving);
-        network.run_until("drained", seconds(2), |network| network.handover("node-1").is_drained());
+        network.run_until("drained", seconds(2), |network| {
+            network.handover("node-1").is_drained()
+        });
         assert_eq!(keys_of(&network, "node-2").len(), KEYS as usize);
-        assert!(network.started()[since..].iter().all(|start| matches!(start.origin, Origin::Handed { .. })));
+        assert!(
+            network.started()[since..]
+                .iter()
+                .all(|start| matches!(start.origin, Origin::Handed { .. }))
+        );
     }
 }
 
@@ -166,8 +196,15 @@ fn the_keys_of_a_member_that_cannot_work_move_and_return_ever_later() {
         let (since, own) = (network.started().len(), keys_of(&network, "node-1"));
         for recovery in [10, 20, 40] {
             report(&mut network, &["node-1"], 6);
-            assert!(network.is_settled() && keys_of(&network, "node-1").is_empty(), "{}", network.describe());
-            assert_eq!(count_problems(&network, KeyProblemKind::OwnerCannotWork), own.len());
+            assert!(
+                network.is_settled() && keys_of(&network, "node-1").is_empty(),
+                "{}",
+                network.describe()
+            );
+            assert_eq!(
+                count_problems(&network, KeyProblemKind::OwnerCannotWork),
+                own.len()
+            );
             report(&mut network, &[], recovery - 1);
             assert!(keys_of(&network, "node-1").is_empty());
             report(&mut network, &[], 4);
@@ -175,7 +212,11 @@ fn the_keys_of_a_member_that_cannot_work_move_and_return_ever_later() {
         }
         let starts = &network.started()[since..];
         assert_eq!(starts.len(), 6 * own.len());
-        assert!(starts.iter().all(|start| matches!(start.origin, Origin::Handed { .. })));
+        assert!(
+            starts
+                .iter()
+                .all(|start| matches!(start.origin, Origin::Handed { .. }))
+        );
     }
 }
 
@@ -196,16 +237,24 @@ fn a_short_fault_and_a_fault_of_all_members_move_nothing() {
 
 #[test]
 fn a_retired_member_hands_over_exactly_and_takes_no_keys_even_from_members_that_cannot_work() {
-    for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)]) {
+    for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)])
+    {
         let mut network = cluster(options);
         let handed = |network: &Network| -> u64 {
             let now = std::time::Instant::now();
-            NAMES.iter().map(|name| network.handover(name).stats(now).started_handed).sum()
+            NAMES
+                .iter()
+                .map(|name| network.handover(name).stats(now).started_handed)
+                .sum()
         };
         let (had, handed_before) = (keys_of(&network, "node-0").len(), handed(&network));
         network.with_handover("node-0", Handover::retire);
         network.run_for(seconds(10), check_single);
-        assert!(network.handover("node-0").is_drained(), "{}", network.describe());
+        assert!(
+            network.handover("node-0").is_drained(),
+            "{}",
+            network.describe()
+        );
         assert_eq!(handed(&network) - handed_before, had as u64);
         report(&mut network, &["node-1"], 10);
         assert_eq!(keys_of(&network, "node-2").len(), KEYS as usize);

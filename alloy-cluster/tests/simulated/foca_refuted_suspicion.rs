@@ -4,8 +4,8 @@
 
 use bytes::{Buf, BufMut};
 use foca::{
-    AccumulatingRuntime, Codec, Config, Foca, Header, Identity, Member, Message, OwnedNotification, State,
-    Timer,
+    AccumulatingRuntime, Codec, Config, Foca, Header, Identity, Member, Message, OwnedNotification,
+    State, Timer,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -67,7 +67,8 @@ fn foca_tells_a_member_that_has_objected_in_time_that_it_is_down() {
     let mut foca = Foca::new(Node(1), config, StdRng::seed_from_u64(1), Kinds);
     let mut runtime = AccumulatingRuntime::new();
     let member = |incarnation, state| std::iter::once(Member::new(Node(2), incarnation, state));
-    foca.apply_many(member(0, State::Alive), true, &mut runtime).expect("it is new");
+    foca.apply_many(member(0, State::Alive), true, &mut runtime)
+        .expect("it is new");
 
     // After two rounds of probes without an answer, the member is suspected, and a timer for
     // declaring it down is set.
@@ -86,15 +87,18 @@ fn foca_tells_a_member_that_has_objected_in_time_that_it_is_down() {
     let death = death.expect("it has not answered");
 
     // The member objects in time, with a higher incarnation.
-    foca.apply_many(member(1, State::Alive), true, &mut runtime).expect("it is newer");
+    foca.apply_many(member(1, State::Alive), true, &mut runtime)
+        .expect("it is newer");
     while runtime.to_send().is_some() {}
     while runtime.to_notify().is_some() {}
 
-    foca.handle_timer(death, &mut runtime).expect("the timer is valid");
+    foca.handle_timer(death, &mut runtime)
+        .expect("the timer is valid");
     assert_eq!(foca.num_members(), 1, "it is rightly kept");
     let down = std::iter::from_fn(|| runtime.to_notify())
         .any(|notification| matches!(notification, OwnedNotification::MemberDown(_)));
     assert!(!down, "and rightly not reported down");
-    let told = std::iter::from_fn(|| runtime.to_send()).any(|(to, data)| to == Node(2) && data[2] == 1);
+    let told =
+        std::iter::from_fn(|| runtime.to_send()).any(|(to, data)| to == Node(2) && data[2] == 1);
     assert!(told, "and yet it is told that it is down (TurnUndead)");
 }

@@ -37,7 +37,11 @@ fn cluster(options: NetworkOptions, count: usize) -> Network {
 /// Checks that no key has two acting nodes.
 fn check_single(network: &Network) {
     for (key, actors) in network.actors() {
-        assert!(actors.len() <= 1, "key {key} has {actors:?}\n{}", network.describe());
+        assert!(
+            actors.len() <= 1,
+            "key {key} has {actors:?}\n{}",
+            network.describe()
+        );
     }
 }
 
@@ -47,7 +51,10 @@ fn check_exact(network: &Network, since: usize, counts: &BTreeMap<Key, u64>) {
     for start in &network.started()[since..] {
         let least = counts[&start.key];
         let handed = matches!(start.origin, Origin::Handed { .. });
-        assert!(handed && start.count >= least, "{start:?}, at least {least}");
+        assert!(
+            handed && start.count >= least,
+            "{start:?}, at least {least}"
+        );
     }
 }
 
@@ -84,7 +91,12 @@ fn a_join_takes_exact_states() {
         let since = network.started().len();
         network.start("late");
         run_exactly(&mut network, "a join");
-        assert!(network.started()[since..].iter().all(|start| start.node.as_str() == "late"), "seed {seed}");
+        assert!(
+            network.started()[since..]
+                .iter()
+                .all(|start| start.node.as_str() == "late"),
+            "seed {seed}"
+        );
         assert!(network.handover("late").acting() > 0, "seed {seed}");
     }
 }
@@ -99,7 +111,11 @@ fn a_leave_gives_exact_states() {
         let since = network.started().len();
         network.leave("node-1");
         network.run_for(ms(3000), check_single);
-        assert_eq!(network.started().len(), since, "seed {seed}: a goodbye after that moves nothing");
+        assert_eq!(
+            network.started().len(),
+            since,
+            "seed {seed}: a goodbye after that moves nothing"
+        );
     }
 }
 
@@ -110,9 +126,13 @@ fn members_that_leave_together_are_drained() {
         for count in 1..=3 {
             let mut network = cluster(NetworkOptions::healthy(seed), count);
             let names = network.names();
-            names.iter().for_each(|name| network.set_phase(name.as_str(), Phase::Leaving));
+            names
+                .iter()
+                .for_each(|name| network.set_phase(name.as_str(), Phase::Leaving));
             network.run_until("all are drained", ms(5000), |network| {
-                names.iter().all(|name| network.handover(name.as_str()).is_drained())
+                names
+                    .iter()
+                    .all(|name| network.handover(name.as_str()).is_drained())
             });
         }
     }
@@ -127,10 +147,18 @@ fn a_joining_member_gets_the_states_of_the_last_one() {
     network.run_until("they see each other", ms(5000), Network::agrees);
     network.set_phase("node-0", Phase::Leaving);
     network.run_for(ms(3000), |_| {});
-    assert!(!network.handover("node-0").is_drained(), "{}", network.describe());
+    assert!(
+        !network.handover("node-0").is_drained(),
+        "{}",
+        network.describe()
+    );
     network.set_phase("late", Phase::Active);
     run_exactly(&mut network, "a replacement");
-    assert!(network.handover("node-0").is_drained(), "{}", network.describe());
+    assert!(
+        network.handover("node-0").is_drained(),
+        "{}",
+        network.describe()
+    );
 }
 
 #[test]
@@ -172,7 +200,11 @@ fn a_crash_costs_at_most_a_replicate_interval() {
         for seed in SEEDS {
             let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
             for index in 0..4 {
-                let zone = if zones == 0 { String::new() } else { format!("zone-{}", index % zones) };
+                let zone = if zones == 0 {
+                    String::new()
+                } else {
+                    format!("zone-{}", index % zones)
+                };
                 network.start_in(&format!("node-{index}"), &zone);
             }
             network.run_until("settled", ms(30_000), Network::is_settled);
@@ -185,8 +217,14 @@ fn a_crash_costs_at_most_a_replicate_interval() {
             assert!(network.started().len() > since);
             for start in &network.started()[since..] {
                 let lost = before[&start.key] - start.count;
-                assert!(lost <= REPLICA_AGE_MAX, "seed {seed}: {lost} steps lost: {start:?}");
-                assert!(matches!(start.origin, Origin::Replica { .. }), "seed {seed}: {start:?}");
+                assert!(
+                    lost <= REPLICA_AGE_MAX,
+                    "seed {seed}: {lost} steps lost: {start:?}"
+                );
+                assert!(
+                    matches!(start.origin, Origin::Replica { .. }),
+                    "seed {seed}: {start:?}"
+                );
             }
         }
     }
@@ -203,7 +241,10 @@ fn a_killed_node_that_is_back_before_anybody_noticed_gets_its_states_back() {
         network.run_until("settled again", ms(5000), Network::is_settled);
         for start in &network.started()[since..] {
             let lost = before[&start.key].saturating_sub(start.count);
-            assert!(lost <= REPLICA_AGE_MAX, "seed {seed}: {lost} steps lost: {start:?}");
+            assert!(
+                lost <= REPLICA_AGE_MAX,
+                "seed {seed}: {lost} steps lost: {start:?}"
+            );
         }
     }
 }
@@ -217,7 +258,9 @@ fn after_a_partition_one_owner_remains_with_the_newest_term() {
         network.partition(&["node-0", "node-1"]);
         network.run_for(ms(20_000), |_| {});
         network.heal();
-        network.run_until("settled again", ms(20_000), |network| network.agrees() && network.is_settled());
+        network.run_until("settled again", ms(20_000), |network| {
+            network.agrees() && network.is_settled()
+        });
         network.run_for(ms(10_000), check_single);
         assert!(network.is_settled(), "seed {seed}: {}", network.describe());
         for (key, count) in counts(&network) {
@@ -240,7 +283,10 @@ fn after_any_chaos_every_key_has_one_owner() {
         for _ in 0..12 {
             let name = &names[random.random_range(0..names.len())];
             let other = &names[random.random_range(0..names.len())];
-            let runs = network.names().iter().any(|running| running.as_str() == name);
+            let runs = network
+                .names()
+                .iter()
+                .any(|running| running.as_str() == name);
             match random.random_range(0..8) {
                 0 => network.crash(name),
                 1 if runs => network.leave(name),
@@ -254,15 +300,24 @@ fn after_any_chaos_every_key_has_one_owner() {
         }
         network.heal();
         for name in &names {
-            if network.names().iter().any(|running| running.as_str() == name) {
+            if network
+                .names()
+                .iter()
+                .any(|running| running.as_str() == name)
+            {
                 network.set_phase(name, Phase::Active);
             } else {
                 network.start(name);
             }
         }
-        let took =
-            network.run_until("all in order", ms(40_000), |network| network.agrees() && network.is_settled());
-        assert!(took < ms(20_000), "seed {seed}: {took:?}\n{}", network.describe());
+        let took = network.run_until("all in order", ms(40_000), |network| {
+            network.agrees() && network.is_settled()
+        });
+        assert!(
+            took < ms(20_000),
+            "seed {seed}: {took:?}\n{}",
+            network.describe()
+        );
         network.run_for(ms(15_000), |network| {
             check_single(network);
             assert!(network.is_settled(), "seed {seed}: {}", network.describe());
@@ -282,8 +337,16 @@ fn members_with_different_sharders_are_told_on_both_sides() {
         for (name, others) in [("node-0", 1), ("node-1", 1), ("node-2", 2)] {
             let problems = network.handover(name).problems();
             assert_eq!(problems.len(), others, "seed {seed}: {name}");
-            assert!(problems.iter().all(|problem| problem.kind == ProblemKind::OtherSharder), "{problems:?}");
-            let told = network.events(name).iter().filter(|event| matches!(event, ClusterEvent::Problem(_)));
+            assert!(
+                problems
+                    .iter()
+                    .all(|problem| problem.kind == ProblemKind::OtherSharder),
+                "{problems:?}"
+            );
+            let told = network
+                .events(name)
+                .iter()
+                .filter(|event| matches!(event, ClusterEvent::Problem(_)));
             assert_eq!(told.count(), others, "seed {seed}: {name}");
         }
         for name in ["node-0", "node-1"] {

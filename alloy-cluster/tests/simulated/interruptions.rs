@@ -17,7 +17,9 @@ fn ms(ms: u64) -> Duration {
 fn cluster(seed: u64, count: usize) -> Network {
     let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
     (0..count).for_each(|index| network.start(&format!("node-{index}")));
-    network.run_until("settled", ms(30_000), |network| network.agrees() && network.is_settled());
+    network.run_until("settled", ms(30_000), |network| {
+        network.agrees() && network.is_settled()
+    });
     network.run_for(ms(3000 + seed * 37), |_| {});
     network
 }
@@ -25,13 +27,23 @@ fn cluster(seed: u64, count: usize) -> Network {
 /// Returns the keys on which a node may work at this moment.
 fn allowed(network: &Network, name: &str) -> Vec<Key> {
     let lease = network.swim(name).lease();
-    (0..KEYS).filter(|key| network.handover(name).may_act(network.now(), *key, &lease)).collect()
+    (0..KEYS)
+        .filter(|key| network.handover(name).may_act(network.now(), *key, &lease))
+        .collect()
 }
 
 fn check_one_may_act(network: &Network) {
-    let mut all: Vec<Key> = network.names().iter().flat_map(|name| allowed(network, name.as_str())).collect();
+    let mut all: Vec<Key> = network
+        .names()
+        .iter()
+        .flat_map(|name| allowed(network, name.as_str()))
+        .collect();
     all.sort_unstable();
-    assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "{all:?}\n{}", network.describe());
+    assert!(
+        all.windows(2).all(|pair| pair[0] != pair[1]),
+        "{all:?}\n{}",
+        network.describe()
+    );
 }
 
 #[test]
@@ -47,9 +59,16 @@ fn a_stalled_node_never_works_beside_its_replacement() {
             let since = network.started().len();
             network.resume("node-1");
             network.run_for(ms(4000), check_one_may_act);
-            assert_eq!(allowed(&network, "node-1"), own, "seed {seed}, {count} nodes, {stall} ms");
+            assert_eq!(
+                allowed(&network, "node-1"),
+                own,
+                "seed {seed}, {count} nodes, {stall} ms"
+            );
             for start in network.started()[since..].iter().filter(|_| stall > 3000) {
-                assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
+                assert!(
+                    matches!(start.origin, Origin::Handed { .. }),
+                    "seed {seed}: {start:?}"
+                );
             }
         }
     }
@@ -59,10 +78,20 @@ fn a_stalled_node_never_works_beside_its_replacement() {
 fn a_short_stall_is_noticed_and_stops_nothing() {
     let mut network = cluster(1, 3);
     let (since, begin) = (network.started().len(), network.now());
-    assert!(!network.swim("node-1").lease().was_stalled(begin - ms(2000), begin));
+    assert!(
+        !network
+            .swim("node-1")
+            .lease()
+            .was_stalled(begin - ms(2000), begin)
+    );
     network.pause("node-1");
     network.run_for(ms(1000), |_| {});
-    assert!(network.swim("node-1").lease().was_stalled(begin, network.now()));
+    assert!(
+        network
+            .swim("node-1")
+            .lease()
+            .was_stalled(begin, network.now())
+    );
     network.resume("node-1");
     network.run_for(ms(5000), |_| {});
     let (lease, now) = (network.swim("node-1").lease(), network.now());
@@ -87,17 +116,34 @@ fn a_node_knows_that_it_is_cut_off_before_it_is_replaced_and_until_it_is_back() 
         network.run_for(ms(40_000), |network| {
             let lease = network.swim("node-1").lease();
             let is_replaced = network.view("node-0").members().len() < 3;
-            assert!(!is_replaced || lease.cut_off_since(network.now()).is_some(), "seed {seed}");
-            assert!(!lease.has_contact_after(cut + ms(10)) || network.view("node-1").members().len() == 1);
-            assert_eq!(network.swim("node-0").lease().cut_off_since(network.now()), None);
+            assert!(
+                !is_replaced || lease.cut_off_since(network.now()).is_some(),
+                "seed {seed}"
+            );
+            assert!(
+                !lease.has_contact_after(cut + ms(10))
+                    || network.view("node-1").members().len() == 1
+            );
+            assert_eq!(
+                network.swim("node-0").lease().cut_off_since(network.now()),
+                None
+            );
         });
         let since = network.started().len();
         network.heal();
         network.run_for(ms(10_000), |_| {});
-        assert_eq!(network.swim("node-1").lease().cut_off_since(network.now()), None);
+        assert_eq!(
+            network.swim("node-1").lease().cut_off_since(network.now()),
+            None
+        );
         assert_eq!(allowed(&network, "node-1"), own);
-        let restarted = network.started()[since..].iter().filter(|start| start.node.as_str() == "node-1");
-        assert!(restarted.count() >= own.len(), "seed {seed}: it has claimed its keys again");
+        let restarted = network.started()[since..]
+            .iter()
+            .filter(|start| start.node.as_str() == "node-1");
+        assert!(
+            restarted.count() >= own.len(),
+            "seed {seed}: it has claimed its keys again"
+        );
     }
 }
 
@@ -123,15 +169,26 @@ fn a_node_that_returns_asks_for_the_keys_of_a_member_that_died_meanwhile() {
         network.run_for(ms(25_000), |_| {});
         network.resume("node-1");
         network.run_for(ms(10_000), check_one_may_act);
-        assert!(network.is_settled() && !allowed(&network, "node-1").is_empty(), "{}", network.describe());
+        assert!(
+            network.is_settled() && !allowed(&network, "node-1").is_empty(),
+            "{}",
+            network.describe()
+        );
     }
 }
 
 fn view_of(names: &[&str]) -> Arc<View> {
     let mut members = Vec::new();
     for (port, name) in (1..).zip(names) {
-        let node = Node { name: (*name).into(), address: ([192, 0, 2, 1], port).into(), incarnation: 1 };
-        members.push(Member { phase: Phase::Active, ..Member::new(node) });
+        let node = Node {
+            name: (*name).into(),
+            address: ([192, 0, 2, 1], port).into(),
+            incarnation: 1,
+        };
+        members.push(Member {
+            phase: Phase::Active,
+            ..Member::new(node)
+        });
     }
     Arc::new(View::new(names.len() as u64, members))
 }
@@ -140,9 +197,16 @@ fn view_of(names: &[&str]) -> Arc<View> {
 fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
     for (is_preferred, expected) in [(false, "old"), (true, "handed")] {
         let (now, both) = (Instant::now(), view_of(&["a", "b"]));
-        let key = (0..).find(|key| Rendezvous.owner(*key, &both) == Some(1)).unwrap();
-        let [mut a, mut b] = ["a", "b"]
-            .map(|name| Handover::new(name.into(), HandoverOptions::default(), Arc::new(Rendezvous)));
+        let key = (0..)
+            .find(|key| Rendezvous.owner(*key, &both) == Some(1))
+            .unwrap();
+        let [mut a, mut b] = ["a", "b"].map(|name| {
+            Handover::new(
+                name.into(),
+                HandoverOptions::default(),
+                Arc::new(Rendezvous),
+            )
+        });
         a.set_view(now, view_of(&["a"]));
         a.set_keys(now, [key]);
         a.set_view(now, both.clone());
@@ -151,7 +215,15 @@ fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
             b.prefer_handed_states();
         }
         b.set_view(now, both);
-        b.offer_state(now, key, "old".into(), Version { term: 50, sequence: 0 });
+        b.offer_state(
+            now,
+            key,
+            "old".into(),
+            Version {
+                term: 50,
+                sequence: 0,
+            },
+        );
         b.set_keys(now, [key]);
         while let Some((_, message)) = b.poll_message() {
             a.handle_message(now, &"b".into(), &message);
@@ -160,7 +232,16 @@ fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
         while let Some((_, message)) = a.poll_message() {
             b.handle_message(now, &"a".into(), &message);
         }
-        assert_eq!(b.state(key), Some((Version { term: 51, sequence: 0 }, expected.into())));
+        assert_eq!(
+            b.state(key),
+            Some((
+                Version {
+                    term: 51,
+                    sequence: 0
+                },
+                expected.into()
+            ))
+        );
     }
 }
 
@@ -170,7 +251,9 @@ fn members_do_not_believe_a_node_that_has_declared_them_down_while_it_was_cut_of
         let mut network = cluster(seed, 5);
         network.partition(&["node-1"]);
         // The node has just begun to declare the others down.
-        network.run_until("it gives up", ms(30_000), |network| network.view("node-1").members().len() < 5);
+        network.run_until("it gives up", ms(30_000), |network| {
+            network.view("node-1").members().len() < 5
+        });
         network.heal();
         network.run_for(ms(20_000), |network| {
             for name in ["node-0", "node-2", "node-3", "node-4"] {
@@ -182,7 +265,11 @@ fn members_do_not_believe_a_node_that_has_declared_them_down_while_it_was_cut_of
                 assert_eq!(others.count(), 4, "seed {seed}\n{}", network.describe());
             }
         });
-        assert!(network.agrees() && network.is_settled(), "seed {seed}\n{}", network.describe());
+        assert!(
+            network.agrees() && network.is_settled(),
+            "seed {seed}\n{}",
+            network.describe()
+        );
     }
 }
 
@@ -195,17 +282,28 @@ fn a_key_whose_next_owner_dies_before_it_claims_it_is_handed_to_the_one_after() 
         network.set_phase("node-1", Phase::Leaving);
         network.run_for(ms(10_000), check_one_may_act);
         assert_eq!(allowed(&network, "node-1"), []);
-        for start in network.started()[since..].iter().filter(|start| own.contains(&start.key)) {
-            assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
+        for start in network.started()[since..]
+            .iter()
+            .filter(|start| own.contains(&start.key))
+        {
+            assert!(
+                matches!(start.origin, Origin::Handed { .. }),
+                "seed {seed}: {start:?}"
+            );
         }
     }
 }
 
 #[test]
 fn a_node_that_has_no_copy_of_a_dead_owner_asks_all_members() {
-    let (now, stale, current) = (Instant::now(), view_of(&["a", "b", "dead"]), view_of(&["a", "b"]));
-    let is_dead_then_b =
-        |key: &Key| Rendezvous.owner(*key, &stale) == Some(2) && Rendezvous.owner(*key, &current) == Some(1);
+    let (now, stale, current) = (
+        Instant::now(),
+        view_of(&["a", "b", "dead"]),
+        view_of(&["a", "b"]),
+    );
+    let is_dead_then_b = |key: &Key| {
+        Rendezvous.owner(*key, &stale) == Some(2) && Rendezvous.owner(*key, &current) == Some(1)
+    };
     let key = (0..).find(is_dead_then_b).unwrap();
     // The node has just started, and has heard of a member whose keys `a` has taken over long ago.
     let mut b = Handover::new("b".into(), HandoverOptions::default(), Arc::new(Rendezvous));

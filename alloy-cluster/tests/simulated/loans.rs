@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Activity, Event, Handover, HandoverOptions, Key, Member, Node, NodeName, Phase, Rank, Rendezvous,
-    Sharder, View,
+    Activity, Event, Handover, HandoverOptions, Key, Member, Node, NodeName, Phase, Rank,
+    Rendezvous, Sharder, View,
 };
 use bytes::Bytes;
 
@@ -34,13 +34,22 @@ impl World {
             now: Instant::now(),
             acting: BTreeMap::new(),
         };
-        let names: Vec<NodeName> = (0..count).map(|index| format!("node-{index}").as_str().into()).collect();
+        let names: Vec<NodeName> = (0..count)
+            .map(|index| format!("node-{index}").as_str().into())
+            .collect();
         let view = world.view(&names);
         let mut rank = Rank::new();
         Rendezvous.rank(KEY, &view, count, &mut rank);
-        world.names = rank.into_iter().map(|index| view.members()[index].node.name.clone()).collect();
+        world.names = rank
+            .into_iter()
+            .map(|index| view.members()[index].node.name.clone())
+            .collect();
         for name in names {
-            let mut node = Handover::new(name.clone(), HandoverOptions::default(), Arc::new(Rendezvous));
+            let mut node = Handover::new(
+                name.clone(),
+                HandoverOptions::default(),
+                Arc::new(Rendezvous),
+            );
             node.set_keys(world.now, [KEY]);
             world.nodes.insert(name, node);
         }
@@ -53,20 +62,32 @@ impl World {
     fn view(&mut self, names: &[NodeName]) -> Arc<View> {
         self.epoch += 1;
         let member = |name: &NodeName| {
-            let node = Node { name: name.clone(), address: ([10, 0, 0, 1], 1).into(), incarnation: 1 };
-            Member { phase: Phase::Active, ..Member::new(node) }
+            let node = Node {
+                name: name.clone(),
+                address: ([10, 0, 0, 1], 1).into(),
+                incarnation: 1,
+            };
+            Member {
+                phase: Phase::Active,
+                ..Member::new(node)
+            }
         };
         Arc::new(View::new(self.epoch, names.iter().map(member).collect()))
     }
 
     /// Sets the living nodes. All others are dead from now on.
     fn see(&mut self, places: &[usize]) {
-        let names: Vec<NodeName> = places.iter().map(|place| self.names[*place].clone()).collect();
+        let names: Vec<NodeName> = places
+            .iter()
+            .map(|place| self.names[*place].clone())
+            .collect();
         let view = self.view(&names);
         self.nodes.retain(|name, _| names.contains(name));
         self.acting.retain(|name, _| names.contains(name));
         let now = self.now;
-        self.nodes.values_mut().for_each(|node| node.set_view(now, view.clone()));
+        self.nodes
+            .values_mut()
+            .for_each(|node| node.set_view(now, view.clone()));
         self.settle();
     }
 
@@ -78,7 +99,12 @@ impl World {
         let now = self.now;
         let to = self.node(place).cannot(now, KEY, attempt);
         self.settle();
-        to.map(|to| self.names.iter().position(|name| *name == to).expect("it is a member"))
+        to.map(|to| {
+            self.names
+                .iter()
+                .position(|name| *name == to)
+                .expect("it is a member")
+        })
     }
 
     fn can(&mut self, place: usize) -> bool {
@@ -103,7 +129,9 @@ impl World {
         for _ in 0..50 {
             self.now += Duration::from_millis(100);
             let now = self.now;
-            self.nodes.values_mut().for_each(|node| node.handle_timeout(now));
+            self.nodes
+                .values_mut()
+                .for_each(|node| node.handle_timeout(now));
             while self.step() {
                 assert!(self.acting.len() <= 1, "two act: {:?}", self.acting);
             }
@@ -147,13 +175,20 @@ impl World {
 fn a_key_is_lent_with_its_state_and_taken_back_with_it() {
     let mut world = World::new(3);
     assert_eq!(world.cannot(0, 0), Some(1));
-    assert_eq!(world.actor(), Some((0, 1)), "nothing moves before the other has tried");
+    assert_eq!(
+        world.actor(),
+        Some((0, 1)),
+        "nothing moves before the other has tried"
+    );
     assert!(world.is_asked(1) && !world.is_asked(2));
     assert!(world.can(1));
     assert_eq!(world.actor(), Some((1, 2)));
     assert_eq!(world.node(0).lent().collect::<Vec<_>>(), [KEY]);
     let status = world.node(1).status(KEY).expect("it is known");
-    assert_eq!((status.activity, status.stands_in_for), (Activity::Acting, Some(world.names[0].clone())));
+    assert_eq!(
+        (status.activity, status.stands_in_for),
+        (Activity::Acting, Some(world.names[0].clone()))
+    );
     let (now, stats) = (world.now, world.nodes.values());
     assert_eq!(
         stats
@@ -198,13 +233,21 @@ fn a_loan_ends_with_either_of_the_two() {
     world.cannot(0, 0);
     world.can(1);
     world.see(&[0, 2]);
-    assert_eq!(world.actor(), Some((0, 3)), "the owner has the copy of who stood in");
+    assert_eq!(
+        world.actor(),
+        Some((0, 3)),
+        "the owner has the copy of who stood in"
+    );
 
     let mut world = World::new(3);
     world.cannot(0, 0);
     world.can(1);
     world.see(&[1, 2]);
-    assert_eq!(world.actor(), Some((1, 2)), "the next in rank owns it now, and goes on");
+    assert_eq!(
+        world.actor(),
+        Some((1, 2)),
+        "the next in rank owns it now, and goes on"
+    );
     let status = world.node(1).status(KEY).expect("it is known");
     assert_eq!(status.stands_in_for, None);
 }

@@ -11,10 +11,22 @@ fn address(port: u16) -> SocketAddr {
 }
 
 fn swim(now: Instant, cluster: &str, name: &str, incarnation: u64, port: u16) -> Swim {
-    let node = Node { name: name.into(), address: address(port), incarnation };
-    let me = Member { phase: Phase::Active, ..Member::new(node) };
-    let config =
-        SwimConfig { cluster: cluster.into(), me, timing: Timing::lan(), seed: u64::from(port), keys: None };
+    let node = Node {
+        name: name.into(),
+        address: address(port),
+        incarnation,
+    };
+    let me = Member {
+        phase: Phase::Active,
+        ..Member::new(node)
+    };
+    let config = SwimConfig {
+        cluster: cluster.into(),
+        me,
+        timing: Timing::lan(),
+        seed: u64::from(port),
+        keys: None,
+    };
     Swim::new(now, config).expect("the names are short")
 }
 
@@ -41,8 +53,13 @@ fn run(now: &mut Instant, swims: &mut [Swim], duration: Duration) {
                         .members()
                         .iter()
                         .find(|m| m.node.address == address(sender as u16));
-                    let Some(from) = from.map(|member| member.node.name.clone()) else { continue };
-                    let port = swims[sender].view().address(&to).map(|address| usize::from(address.port()));
+                    let Some(from) = from.map(|member| member.node.name.clone()) else {
+                        continue;
+                    };
+                    let port = swims[sender]
+                        .view()
+                        .address(&to)
+                        .map(|address| usize::from(address.port()));
                     if let Some(receiver) = port.and_then(|port| swims.get_mut(port)) {
                         receiver.handle_message(*now, &from, &bytes);
                     }
@@ -67,13 +84,23 @@ fn packets_of_another_cluster_are_refused_and_told_once() {
     }
     assert_eq!(*swims[0].view(), before);
     assert_eq!(swims[0].stats().foreign, 5);
-    assert_eq!(events(&mut swims[0]), [ClusterEvent::InTheClear, ClusterEvent::ForeignCluster(address(1))]);
+    assert_eq!(
+        events(&mut swims[0]),
+        [
+            ClusterEvent::InTheClear,
+            ClusterEvent::ForeignCluster(address(1))
+        ]
+    );
 }
 
 #[test]
 fn a_newer_process_takes_the_name_and_the_older_withdraws() {
     let mut now = Instant::now();
-    let mut swims = [swim(now, "c", "a", 1, 0), swim(now, "c", "b", 1, 1), swim(now, "c", "x", 1, 2)];
+    let mut swims = [
+        swim(now, "c", "a", 1, 0),
+        swim(now, "c", "b", 1, 1),
+        swim(now, "c", "x", 1, 2),
+    ];
     swims[1].handle_join(now, &[address(0)]);
     swims[2].handle_join(now, &[address(0)]);
     run(&mut now, &mut swims, Duration::from_secs(3));
@@ -81,18 +108,34 @@ fn a_newer_process_takes_the_name_and_the_older_withdraws() {
 
     // A new process with the same name starts at another address while the older process is still
     // running.
-    let mut swims: Vec<Swim> = swims.into_iter().chain([swim(now, "c", "x", 2, 3)]).collect();
+    let mut swims: Vec<Swim> = swims
+        .into_iter()
+        .chain([swim(now, "c", "x", 2, 3)])
+        .collect();
     swims[3].handle_join(now, &[address(0)]);
     run(&mut now, &mut swims, Duration::from_secs(10));
     for index in [0, 1, 3] {
-        assert_eq!(swims[index].view().address(&"x".into()), Some(address(3)), "{:?}", swims[index].view());
+        assert_eq!(
+            swims[index].view().address(&"x".into()),
+            Some(address(3)),
+            "{:?}",
+            swims[index].view()
+        );
         assert_eq!(swims[index].view().digest(), swims[0].view().digest());
     }
-    let taken = Node { name: "x".into(), address: address(3), incarnation: 2 };
+    let taken = Node {
+        name: "x".into(),
+        address: address(3),
+        incarnation: 2,
+    };
     assert!(events(&mut swims[2]).contains(&ClusterEvent::NameTaken(taken)));
     let alone = swims[2].view().members();
     assert_eq!((alone.len(), alone[0].phase), (1, Phase::Joining));
-    assert_eq!(swims[3].stats().rejoins, 0, "the newer has not had to change");
+    assert_eq!(
+        swims[3].stats().rejoins,
+        0,
+        "the newer has not had to change"
+    );
 }
 
 #[test]
@@ -104,7 +147,10 @@ fn a_restart_with_a_clock_behind_gets_its_name_back() {
     swims[1] = swim(now, "c", "x", 50, 1);
     swims[1].handle_join(now, &[address(0)]);
     run(&mut now, &mut swims, Duration::from_secs(5));
-    let seen = swims[0].view().member(&"x".into()).map(|member| member.node.incarnation);
+    let seen = swims[0]
+        .view()
+        .member(&"x".into())
+        .map(|member| member.node.incarnation);
     assert_eq!(seen, Some(101), "{:?}", swims[0].view());
     assert_eq!(swims[0].view().digest(), swims[1].view().digest());
 }
@@ -114,7 +160,11 @@ fn a_restart_with_a_clock_behind_gets_its_name_back() {
 fn a_restart_with_the_same_incarnation_is_seen_as_it_is() {
     for is_orderly in [true, false] {
         let mut now = Instant::now();
-        let mut swims = vec![swim(now, "c", "a", 1, 0), swim(now, "c", "b", 1, 1), swim(now, "c", "x", 1, 2)];
+        let mut swims = vec![
+            swim(now, "c", "a", 1, 0),
+            swim(now, "c", "b", 1, 1),
+            swim(now, "c", "x", 1, 2),
+        ];
         for index in [1, 2] {
             swims[index].handle_join(now, &[address(0)]);
         }
@@ -131,8 +181,16 @@ fn a_restart_with_the_same_incarnation_is_seen_as_it_is() {
         run(&mut now, &mut swims, Duration::from_secs(5));
         for other in &swims {
             let seen = other.view().member(&"x".into()).expect("it is back");
-            assert_eq!((seen.phase, seen.metadata.len()), (Phase::Active, 0), "orderly: {is_orderly}");
-            assert_eq!(other.view().digest(), swims[2].view().digest(), "orderly: {is_orderly}");
+            assert_eq!(
+                (seen.phase, seen.metadata.len()),
+                (Phase::Active, 0),
+                "orderly: {is_orderly}"
+            );
+            assert_eq!(
+                other.view().digest(),
+                swims[2].view().digest(),
+                "orderly: {is_orderly}"
+            );
         }
     }
 }

@@ -24,10 +24,18 @@ struct Disk {
 /// Saves the states of the keys on which a node acts.
 fn save(network: &Network, name: &str) -> Disk {
     let handover = network.handover(name);
-    let acting = handover.statuses().filter(|status| status.activity == Activity::Acting);
-    let states = acting
-        .filter_map(|status| handover.state(status.key).map(|(version, state)| (status.key, version, state)));
-    Disk { hint: Hint::of(network.view(name), &name.into()), states: states.collect() }
+    let acting = handover
+        .statuses()
+        .filter(|status| status.activity == Activity::Acting);
+    let states = acting.filter_map(|status| {
+        handover
+            .state(status.key)
+            .map(|(version, state)| (status.key, version, state))
+    });
+    Disk {
+        hint: Hint::of(network.view(name), &name.into()),
+        states: states.collect(),
+    }
 }
 
 fn start(network: &mut Network, name: &str, disk: &Disk) {
@@ -40,8 +48,12 @@ fn start(network: &mut Network, name: &str, disk: &Disk) {
 /// Starts a cluster for the first time, which waits for nobody.
 fn cluster(options: NetworkOptions) -> Network {
     let mut network = Network::new(options, KEYS);
-    NAMES.into_iter().for_each(|name| start(&mut network, name, &Disk::default()));
-    network.run_until("settled", seconds(10), |network| network.agrees() && network.is_settled());
+    NAMES
+        .into_iter()
+        .for_each(|name| start(&mut network, name, &Disk::default()));
+    network.run_until("settled", seconds(10), |network| {
+        network.agrees() && network.is_settled()
+    });
     network.run_for(seconds(20), |_| {});
     network
 }
@@ -50,20 +62,34 @@ fn cluster(options: NetworkOptions) -> Network {
 fn stop_all(network: &mut Network) -> ([Disk; 3], BTreeMap<Key, u64>) {
     let disks = NAMES.map(|name| save(network, name));
     NAMES.into_iter().for_each(|name| network.crash(name));
-    (disks, (0..KEYS).map(|key| (key, network.newest(key))).collect())
+    (
+        disks,
+        (0..KEYS).map(|key| (key, network.newest(key))).collect(),
+    )
 }
 
 /// Checks that all keys have started since then, and none before its saved count.
 fn check_continued(network: &Network, since: usize, counts: &BTreeMap<Key, u64>) {
     assert!(network.is_settled(), "{}", network.describe());
     for start in &network.started()[since..] {
-        assert!(start.count >= counts[&start.key], "{start:?}, saved {}", counts[&start.key]);
+        assert!(
+            start.count >= counts[&start.key],
+            "{start:?}, saved {}",
+            counts[&start.key]
+        );
     }
 }
 
 #[test]
 fn all_members_restart_in_any_order() {
-    for (seed, order) in (0..).zip([[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]) {
+    for (seed, order) in (0..).zip([
+        [0, 1, 2],
+        [0, 2, 1],
+        [1, 0, 2],
+        [1, 2, 0],
+        [2, 0, 1],
+        [2, 1, 0],
+    ]) {
         for (options, pause) in [
             (NetworkOptions::healthy(seed), 0),
             (NetworkOptions::healthy(seed), 25),
@@ -115,8 +141,10 @@ fn a_saved_state_replaces_a_fresh_start() {
             network.run_for(seconds(4), |_| {});
         }
         assert!(network.is_settled(), "{}", network.describe());
-        let last: BTreeMap<Key, u64> =
-            network.started()[since..].iter().map(|start| (start.key, start.count)).collect();
+        let last: BTreeMap<Key, u64> = network.started()[since..]
+            .iter()
+            .map(|start| (start.key, start.count))
+            .collect();
         assert_eq!(last, counts, "seed {seed}");
     }
 }
@@ -130,11 +158,16 @@ fn the_wait_for_a_member_that_never_returns_ends() {
     start(&mut network, "node-1", &disks[1]);
     network.run_for(seconds(39), |_| {});
     assert_eq!(network.started().len(), since);
-    assert_eq!(network.handover("node-1").awaited().collect::<Vec<_>>(), [&"node-2".into()]);
+    assert_eq!(
+        network.handover("node-1").awaited().collect::<Vec<_>>(),
+        [&"node-2".into()]
+    );
     network.run_until("they continue", seconds(4), Network::is_settled);
     for (key, ..) in disks[..2].iter().flat_map(|disk| &disk.states) {
         assert!(
-            network.started()[since..].iter().any(|start| start.key == *key && start.count == counts[key])
+            network.started()[since..]
+                .iter()
+                .any(|start| start.key == *key && start.count == counts[key])
         );
     }
 }
@@ -164,9 +197,13 @@ fn a_member_that_is_still_loading_lets_the_others_wait() {
     let ((disks, counts), since) = (stop_all(&mut network), network.started().len());
     start(&mut network, "node-0", &disks[0]);
     start(&mut network, "node-1", &disks[1]);
-    network.start_with("node-2", |handover, now| handover.expect_saved_states(now, &disks[2].hint));
+    network.start_with("node-2", |handover, now| {
+        handover.expect_saved_states(now, &disks[2].hint)
+    });
     network.run_for(seconds(15), |_| {});
-    network.with_handover("node-2", |handover, now| handover.restore(now, disks[2].states.clone()));
+    network.with_handover("node-2", |handover, now| {
+        handover.restore(now, disks[2].states.clone())
+    });
     network.run_for(seconds(2), |_| {});
     check_continued(&network, since, &counts);
 }
@@ -174,7 +211,9 @@ fn a_member_that_is_still_loading_lets_the_others_wait() {
 #[test]
 fn three_of_four_members_learn_that_they_have_to_save_a_state() {
     let mut network = cluster(NetworkOptions::healthy(1));
-    network.start_with("node-3", |handover, now| handover.expect_saved_states(now, &Hint::default()));
+    network.start_with("node-3", |handover, now| {
+        handover.expect_saved_states(now, &Hint::default())
+    });
     network.with_handover("node-3", |handover, now| handover.restore(now, []));
     network.run_for(seconds(10), |_| {});
     let mut poll_changes = |wait| {
@@ -189,10 +228,15 @@ fn three_of_four_members_learn_that_they_have_to_save_a_state() {
     poll_changes(seconds(1));
     let changes = poll_changes(seconds(1));
     for status in network.handover("node-0").statuses() {
-        let savers = changes.iter().filter(|(_, changed)| changed.contains(&status.key));
+        let savers = changes
+            .iter()
+            .filter(|(_, changed)| changed.contains(&status.key));
         let savers: Vec<_> = savers.map(|(name, _)| Some((*name).into())).collect();
         assert_eq!(savers.len(), 3, "key {}: {savers:?}", status.key);
-        assert!(savers.contains(&status.owner) && savers.contains(&status.successor), "{savers:?}");
+        assert!(
+            savers.contains(&status.owner) && savers.contains(&status.successor),
+            "{savers:?}"
+        );
     }
 }
 
@@ -201,21 +245,31 @@ fn a_copy_that_a_successor_has_saved_does_not_rewind_the_owner() {
     for seed in 0..4 {
         let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
         for name in NAMES {
-            network.start_with(name, |handover, now| handover.expect_saved_states(now, &Hint::default()));
+            network.start_with(name, |handover, now| {
+                handover.expect_saved_states(now, &Hint::default())
+            });
         }
         // All keys start on their owners, in the first term.
         network.run_for(seconds(5), |_| {});
-        NAMES
-            .into_iter()
-            .for_each(|name| network.with_handover(name, |handover, now| handover.restore(now, [])));
+        NAMES.into_iter().for_each(|name| {
+            network.with_handover(name, |handover, now| handover.restore(now, []))
+        });
         network.run_for(seconds(5), |_| {});
         let handover = network.handover("node-0");
-        let states =
-            (0..KEYS).filter_map(|key| handover.state(key).map(|(version, state)| (key, version, state)));
-        let disk = Disk { states: states.collect(), ..save(&network, "node-0") };
+        let states = (0..KEYS).filter_map(|key| {
+            handover
+                .state(key)
+                .map(|(version, state)| (key, version, state))
+        });
+        let disk = Disk {
+            states: states.collect(),
+            ..save(&network, "node-0")
+        };
         network.run_for(seconds(10), |_| {});
         // A crash loses the last replicate interval.
-        let counts = (0..KEYS).map(|key| (key, network.newest(key) - 10)).collect();
+        let counts = (0..KEYS)
+            .map(|key| (key, network.newest(key) - 10))
+            .collect();
         let since = network.started().len();
         start(&mut network, "node-0", &disk);
         network.run_for(seconds(3), |_| {});
@@ -247,7 +301,9 @@ fn a_state_survives_when_its_owner_and_its_successor_fail_together() {
         start(&mut network, "node-3", &Disk::default());
         network.run_for(seconds(20), |_| {});
         // A copy is at most 250 ms and one message old, and the count grows every 50 ms.
-        let counts = (0..KEYS).map(|key| (key, network.newest(key) - 8)).collect();
+        let counts = (0..KEYS)
+            .map(|key| (key, network.newest(key) - 8))
+            .collect();
         let since = network.started().len();
         network.crash(NAMES[seed as usize % 3]);
         network.crash("node-3");

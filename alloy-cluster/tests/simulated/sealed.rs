@@ -32,11 +32,19 @@ fn new() -> KeyRing {
 }
 
 fn sealed(seed: u64, keys: Option<KeyRing>) -> Network {
-    let mut network = Network::new(NetworkOptions { keys, ..NetworkOptions::bad(seed) }, 20);
+    let mut network = Network::new(
+        NetworkOptions {
+            keys,
+            ..NetworkOptions::bad(seed)
+        },
+        20,
+    );
     for index in 0..5 {
         network.start(&format!("node-{index}"));
     }
-    network.run_until("settled", ms(30_000), |network| network.agrees() && network.is_settled());
+    network.run_until("settled", ms(30_000), |network| {
+        network.agrees() && network.is_settled()
+    });
     network.run_for(ms(3000), |_| {});
     network
 }
@@ -45,7 +53,9 @@ fn sealed(seed: u64, keys: Option<KeyRing>) -> Network {
 fn replace(network: &mut Network, ring: &KeyRing) {
     for index in 0..5 {
         network.set_keys(&format!("node-{index}"), Some(ring.clone()));
-        network.run_for(ms(1500), |network| assert!(network.agrees(), "{}", network.describe()));
+        network.run_for(ms(1500), |network| {
+            assert!(network.agrees(), "{}", network.describe())
+        });
     }
 }
 
@@ -54,7 +64,11 @@ fn keys_change_without_a_break() {
     let (mut unsealed, mut received) = (0, 0);
     for seed in 0..12 {
         let mut network = sealed(seed, Some(old()));
-        for ring in [old().opens(id(2), [2; 32]), new().opens(id(1), [1; 32]), new()] {
+        for ring in [
+            old().opens(id(2), [2; 32]),
+            new().opens(id(1), [1; 32]),
+            new(),
+        ] {
             replace(&mut network, &ring);
         }
         for name in network.names() {
@@ -67,13 +81,19 @@ fn keys_change_without_a_break() {
     // adds up all runs, because one node in one run has too few packets to distinguish 2 % from 4
     // %.
     println!("{unsealed} of {received} refused");
-    assert!((10..30).contains(&(unsealed * 1000 / received)), "{unsealed} of {received}");
+    assert!(
+        (10..30).contains(&(unsealed * 1000 / received)),
+        "{unsealed} of {received}"
+    );
 }
 
 #[test]
 fn a_cluster_in_the_clear_is_sealed_without_a_break() {
     let mut network = sealed(1, None);
-    let in_the_clear = network.events("node-0").iter().filter(|event| **event == ClusterEvent::InTheClear);
+    let in_the_clear = network
+        .events("node-0")
+        .iter()
+        .filter(|event| **event == ClusterEvent::InTheClear);
     assert_eq!(in_the_clear.count(), 1, "it is said once");
     for ring in [old().still_plain(), old().opens_plain(), old()] {
         replace(&mut network, &ring);
@@ -89,7 +109,11 @@ fn without_the_key_nobody_joins_and_a_repeated_packet_does_nothing() {
     for _ in 0..100 {
         network.inject("node-0", &recorded);
     }
-    assert_eq!(network.swim("node-0").stats().unsealed, refused + 100, "each repeat is refused");
+    assert_eq!(
+        network.swim("node-0").stats().unsealed,
+        refused + 100,
+        "each repeat is refused"
+    );
     network.start("stranger");
     network.set_keys("stranger", Some(KeyRing::new(id(1), [9; 32])));
     network.run_for(ms(20_000), |_| {});
@@ -102,9 +126,19 @@ fn any_port() -> SocketAddr {
 }
 
 async fn start(name: &str, join: &[String], keys: Option<KeyRing>) -> (Cluster, JoinHandle<()>) {
-    let node = Node { name: name.into(), address: any_port(), incarnation: 1 };
-    let config = ClusterConfig { join: join.to_vec(), keys, ..ClusterConfig::new("sealed", node) };
-    let (cluster, driver) = bind(config, any_port(), LinkListen::Own).await.expect("loopback binds");
+    let node = Node {
+        name: name.into(),
+        address: any_port(),
+        incarnation: 1,
+    };
+    let config = ClusterConfig {
+        join: join.to_vec(),
+        keys,
+        ..ClusterConfig::new("sealed", node)
+    };
+    let (cluster, driver) = bind(config, any_port(), LinkListen::Own)
+        .await
+        .expect("loopback binds");
     (cluster, tokio::spawn(driver.run()))
 }
 
@@ -113,27 +147,50 @@ async fn sealed_streams_carry_messages_while_the_keys_change() {
     let (a, run_a) = start("a", &[], Some(old())).await;
     let join = [a.node().address.to_string()];
     let (b, run_b) = start("b", &join, Some(old())).await;
-    let (stranger, run_stranger) = start("stranger", &join, Some(KeyRing::new(id(1), [9; 32]))).await;
+    let (stranger, run_stranger) =
+        start("stranger", &join, Some(KeyRing::new(id(1), [9; 32]))).await;
     for cluster in [&a, &b] {
-        cluster.wait_for_size(2, PATIENCE).await.expect("they find each other");
+        cluster
+            .wait_for_size(2, PATIENCE)
+            .await
+            .expect("they find each other");
     }
     let mut incoming = b.incoming().expect("taken once");
     let mut next = 0_u8;
-    for ring in [old(), old().opens(id(2), [2; 32]), new().opens(id(1), [1; 32]), new()] {
+    for ring in [
+        old(),
+        old().opens(id(2), [2; 32]),
+        new().opens(id(1), [1; 32]),
+        new(),
+    ] {
         a.set_keys(Some(ring.clone())).await;
         b.set_keys(Some(ring)).await;
         for _ in 0..20 {
             a.send(b.me(), "numbers", Bytes::from(vec![next; 5000]));
-            let message = timeout(PATIENCE, incoming.recv()).await.expect("in time").expect("open");
+            let message = timeout(PATIENCE, incoming.recv())
+                .await
+                .expect("in time")
+                .expect("open");
             assert_eq!(message.payload, vec![next; 5000]);
             next += 1;
         }
     }
-    let alone = stranger.wait_for_size(2, ms(100)).await.expect_err("without the key it sees nobody");
+    let alone = stranger
+        .wait_for_size(2, ms(100))
+        .await
+        .expect_err("without the key it sees nobody");
     assert_eq!(alone.members().len(), 1);
     let mut events = stranger.events().expect("taken once");
-    let too_small = ClusterEvent::TooSmall { members: 1, wanted: 2 };
-    while timeout(PATIENCE, events.recv()).await.expect("in time").expect("open") != too_small {}
+    let too_small = ClusterEvent::TooSmall {
+        members: 1,
+        wanted: 2,
+    };
+    while timeout(PATIENCE, events.recv())
+        .await
+        .expect("in time")
+        .expect("open")
+        != too_small
+    {}
     for task in [run_a, run_b, run_stranger] {
         task.abort();
     }
@@ -143,32 +200,57 @@ async fn sealed_streams_carry_messages_while_the_keys_change() {
 async fn a_node_that_knew_others_waits_for_them_and_then_says_that_it_is_alone() {
     let (a, run_a) = start("a", &[], None).await;
     let (b, run_b) = start("b", &[a.node().address.to_string()], None).await;
-    let view = b.wait_for_size(2, PATIENCE).await.expect("they find each other");
+    let view = b
+        .wait_for_size(2, PATIENCE)
+        .await
+        .expect("they find each other");
     let hint = Hint::decode(&Hint::of(&view, b.me()).encode());
     run_b.abort();
 
     // The list of addresses is empty, as after a complete failure of DNS. The hint leads the node
     // back to the cluster.
     let again = |incarnation| {
-        let node = Node { name: "b".into(), address: any_port(), incarnation };
-        let mut config = ClusterConfig { hint: hint.clone(), ..ClusterConfig::new("sealed", node) };
+        let node = Node {
+            name: "b".into(),
+            address: any_port(),
+            incarnation,
+        };
+        let mut config = ClusterConfig {
+            hint: hint.clone(),
+            ..ClusterConfig::new("sealed", node)
+        };
         config.timing.isolation_patience = ms(1500);
         config.join_timeout = ms(100);
         config
     };
-    let (b, driver) = bind(again(2), any_port(), LinkListen::Own).await.expect("loopback binds");
+    let (b, driver) = bind(again(2), any_port(), LinkListen::Own)
+        .await
+        .expect("loopback binds");
     let run_b = tokio::spawn(driver.run());
-    b.wait_for_size(2, PATIENCE).await.expect("the hint leads back");
+    b.wait_for_size(2, PATIENCE)
+        .await
+        .expect("the hint leads back");
     run_a.abort();
     run_b.abort();
 
-    let (b, driver) = bind(again(3), any_port(), LinkListen::Own).await.expect("loopback binds");
+    let (b, driver) = bind(again(3), any_port(), LinkListen::Own)
+        .await
+        .expect("loopback binds");
     let mut events = b.events().expect("taken once");
     let run_b = tokio::spawn(driver.run());
     let began = std::time::Instant::now();
     b.set_phase(Phase::Active).await;
-    assert!(began.elapsed() >= ms(1400), "it has waited for those it knew: {:?}", began.elapsed());
+    assert!(
+        began.elapsed() >= ms(1400),
+        "it has waited for those it knew: {:?}",
+        began.elapsed()
+    );
     let alone = ClusterEvent::StartedAlone { known: 1 };
-    while timeout(PATIENCE, events.recv()).await.expect("in time").expect("open") != alone {}
+    while timeout(PATIENCE, events.recv())
+        .await
+        .expect("in time")
+        .expect("open")
+        != alone
+    {}
     run_b.abort();
 }

@@ -9,12 +9,24 @@ use alloy_cluster::{Assignment, Key, Member, Node, Phase, Rank, Rendezvous, Ring
 
 fn member(name: &str, zone: &str, weight: u16) -> Member {
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
-    let node = Node { name: name.into(), address, incarnation: 1 };
-    Member { phase: Phase::Active, zone: zone.into(), weight, ..Member::new(node) }
+    let node = Node {
+        name: name.into(),
+        address,
+        incarnation: 1,
+    };
+    Member {
+        phase: Phase::Active,
+        zone: zone.into(),
+        weight,
+        ..Member::new(node)
+    }
 }
 
 fn view(names: &[&str]) -> Arc<View> {
-    Arc::new(View::new(1, names.iter().map(|name| member(name, "", 100)).collect()))
+    Arc::new(View::new(
+        1,
+        names.iter().map(|name| member(name, "", 100)).collect(),
+    ))
 }
 
 /// Returns the share of each member, in the order of their names.
@@ -23,7 +35,10 @@ fn shares(sharder: &dyn Sharder, view: &View, keys: Key) -> Vec<f64> {
     for key in 0..keys {
         counts[sharder.owner(key, view).expect("somebody is active")] += 1;
     }
-    counts.into_iter().map(|count| count as f64 / keys as f64).collect()
+    counts
+        .into_iter()
+        .map(|count| count as f64 / keys as f64)
+        .collect()
 }
 
 #[test]
@@ -43,7 +58,10 @@ fn rendezvous_spreads_within_two_percent_even_over_counting_keys() {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let fair = 1.0 / count as f64;
         for share in shares(&Rendezvous, &view(&names), 200_000) {
-            assert!((share / fair - 1.0).abs() < 0.02, "{count} nodes: {share} instead of {fair}");
+            assert!(
+                (share / fair - 1.0).abs() < 0.02,
+                "{count} nodes: {share} instead of {fair}"
+            );
         }
         for share in shares(&Ring::new(), &view(&names), 200_000) {
             assert!(
@@ -56,10 +74,17 @@ fn rendezvous_spreads_within_two_percent_even_over_counting_keys() {
 
 #[test]
 fn rendezvous_follows_the_weights() {
-    let members = vec![member("a", "", 50), member("b", "", 100), member("c", "", 250)];
+    let members = vec![
+        member("a", "", 50),
+        member("b", "", 100),
+        member("c", "", 250),
+    ];
     let shares = shares(&Rendezvous, &View::new(1, members), 200_000);
     for (share, fair) in shares.into_iter().zip([0.125, 0.25, 0.625]) {
-        assert!((share / fair - 1.0).abs() < 0.03, "{share} instead of {fair}");
+        assert!(
+            (share / fair - 1.0).abs() < 0.03,
+            "{share} instead of {fair}"
+        );
     }
 }
 
@@ -76,12 +101,18 @@ fn ranks_are_what_they_always_were() {
     ];
     let view = View::new(1, members);
     let mut lines = String::new();
-    for (name, sharder) in [("rendezvous", &Rendezvous as &dyn Sharder), ("ring", &Ring::new())] {
+    for (name, sharder) in [
+        ("rendezvous", &Rendezvous as &dyn Sharder),
+        ("ring", &Ring::new()),
+    ] {
         for step in 0..32_u64 {
             let key = step.wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let mut rank = Rank::new();
             sharder.rank(key, &view, 3, &mut rank);
-            let names: Vec<_> = rank.iter().map(|index| view.members()[*index].node.name.as_str()).collect();
+            let names: Vec<_> = rank
+                .iter()
+                .map(|index| view.members()[*index].node.name.as_str())
+                .collect();
             lines += &format!("{name} {key:016x} {}\n", names.join(" "));
         }
     }
@@ -98,10 +129,17 @@ fn many_joins_and_leaves_end_where_a_new_start_ends() {
     let mut assignment = Assignment::new(Arc::new(Rendezvous));
     assignment.set_keys((0..20_000).map(|key: Key| key.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     for step in 0..60_usize {
-        let here = names.iter().enumerate().filter(|(index, _)| (index * 7 + step * 11) % 13 > 3);
+        let here = names
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| (index * 7 + step * 11) % 13 > 3);
         let members = here.map(|(index, name)| {
             // The members have different weights during some of the steps.
-            let weight = if (20..30).contains(&step) { 100 + 10 * (index % 3) as u16 } else { 100 };
+            let weight = if (20..30).contains(&step) {
+                100 + 10 * (index % 3) as u16
+            } else {
+                100
+            };
             member(name, "", weight)
         });
         let view = Arc::new(View::new(step as u64, members.collect()));
@@ -111,7 +149,9 @@ fn many_joins_and_leaves_end_where_a_new_start_ends() {
             assert_eq!(step.to.as_ref(), assignment.owner(step.key));
         }
         for (key, owner) in assignment.iter().step_by(7) {
-            let expected = Rendezvous.owner(key, &view).map(|index| &view.members()[index].node.name);
+            let expected = Rendezvous
+                .owner(key, &view)
+                .map(|index| &view.members()[index].node.name);
             assert_eq!(owner, expected, "step {step}, key {key:x}");
         }
     }
@@ -125,7 +165,10 @@ fn assignment_follows_the_view_with_the_moves_it_says() {
         view(&["a", "b", "c", "d"]),
         view(&["b", "c", "d"]),
         view(&["b", "e"]),
-        Arc::new(View::new(1, vec![member("b", "", 300), member("e", "", 100)])),
+        Arc::new(View::new(
+            1,
+            vec![member("b", "", 300), member("e", "", 100)],
+        )),
         view(&[]),
         view(&["z", "a"]),
     ];
@@ -138,7 +181,9 @@ fn assignment_follows_the_view_with_the_moves_it_says() {
             let moves = assignment.set_view(view.clone());
             let mut moved = 0;
             for (key, owner) in assignment.iter() {
-                let expected = sharder.owner(key, view).map(|index| &view.members()[index].node.name);
+                let expected = sharder
+                    .owner(key, view)
+                    .map(|index| &view.members()[index].node.name);
                 assert_eq!(owner, expected, "key {key} in {view:?}");
                 moved += usize::from(before[key as usize].as_ref() != owner);
             }

@@ -25,7 +25,12 @@ fn cluster(options: NetworkOptions, count: usize) -> Network {
 
 fn knows_without(name: &str) -> impl Fn(&Network) -> bool {
     let name = NodeName::from(name);
-    move |network| network.names().iter().all(|node| network.view(node.as_str()).member(&name).is_none())
+    move |network| {
+        network
+            .names()
+            .iter()
+            .all(|node| network.view(node.as_str()).member(&name).is_none())
+    }
 }
 
 #[test]
@@ -77,7 +82,11 @@ fn a_goodbye_is_known_to_all_within_600_ms() {
             let took = network.run_until("the goodbye is known", ms(2000), knows_without("node-1"));
             assert!(took < ms(600), "seed {seed}: {took:?}");
             let left = |event: &ClusterEvent| matches!(event, ClusterEvent::MemberLeft(node) if node.name.as_str() == "node-1");
-            assert!(network.events("node-0").iter().any(left), "{:?}", network.events("node-0"));
+            assert!(
+                network.events("node-0").iter().any(left),
+                "{:?}",
+                network.events("node-0")
+            );
         }
     }
 }
@@ -95,11 +104,22 @@ fn a_phase_is_known_to_all_within_600_ms() {
 #[test]
 fn lossy_packets_alone_declare_nobody_down() {
     for seed in SEEDS {
-        let mut network = cluster(NetworkOptions { lost_packets: 100, ..NetworkOptions::healthy(seed) }, 5);
+        let mut network = cluster(
+            NetworkOptions {
+                lost_packets: 100,
+                ..NetworkOptions::healthy(seed)
+            },
+            5,
+        );
         network.run_for(ms(60_000), |_| {});
         for name in network.names() {
             let stats = network.swim(name.as_str()).stats();
-            assert_eq!((stats.declared_down, stats.rejoins), (0, 0), "seed {seed}: {}", network.describe());
+            assert_eq!(
+                (stats.declared_down, stats.rejoins),
+                (0, 0),
+                "seed {seed}: {}",
+                network.describe()
+            );
         }
     }
 }
@@ -112,7 +132,9 @@ fn a_pause_shorter_than_the_suspicion_is_forgiven() {
         network.pause("node-1");
         network.run_for(ms(900), |_| {});
         network.resume("node-1");
-        network.run_for(ms(5000), |network| assert!(network.agrees(), "seed {seed}: {}", network.describe()));
+        network.run_for(ms(5000), |network| {
+            assert!(network.agrees(), "seed {seed}: {}", network.describe())
+        });
     }
 }
 
@@ -126,13 +148,25 @@ fn a_long_pause_ends_with_the_node_back_by_itself() {
         network.resume("node-1");
         let took = network.run_until("all agree again", ms(10_000), Network::agrees);
         assert!(took < ms(5000), "seed {seed}: {took:?}");
-        network
-            .run_for(ms(10_000), |network| assert!(network.agrees(), "seed {seed}: {}", network.describe()));
+        network.run_for(ms(10_000), |network| {
+            assert!(network.agrees(), "seed {seed}: {}", network.describe())
+        });
         let rejoins = network.swim("node-1").stats().rejoins;
-        assert!((1..=2).contains(&rejoins), "seed {seed}: {rejoins} changes of identity");
-        let others = network.names().into_iter().filter(|name| name.as_str() != "node-1");
-        let needless: u64 = others.map(|name| network.swim(name.as_str()).stats().rejoins).sum();
-        assert_eq!(needless, 0, "seed {seed}: a stalled node must not declare the others down");
+        assert!(
+            (1..=2).contains(&rejoins),
+            "seed {seed}: {rejoins} changes of identity"
+        );
+        let others = network
+            .names()
+            .into_iter()
+            .filter(|name| name.as_str() != "node-1");
+        let needless: u64 = others
+            .map(|name| network.swim(name.as_str()).stats().rejoins)
+            .sum();
+        assert_eq!(
+            needless, 0,
+            "seed {seed}: a stalled node must not declare the others down"
+        );
     }
 }
 
@@ -147,8 +181,9 @@ fn a_partition_heals() {
         network.heal();
         let took = network.run_until("all agree again", ms(15_000), Network::agrees);
         assert!(took < ms(8000), "seed {seed}: {took:?}");
-        network
-            .run_for(ms(20_000), |network| assert!(network.agrees(), "seed {seed}: {}", network.describe()));
+        network.run_for(ms(20_000), |network| {
+            assert!(network.agrees(), "seed {seed}: {}", network.describe())
+        });
     }
 }
 
@@ -176,9 +211,13 @@ fn a_restart_of_the_name_at_another_address_is_accepted_at_once() {
         let events = network.events("node-0");
         let replaced = |event: &ClusterEvent| matches!(event, ClusterEvent::MemberReplaced(_));
         let down = |event: &ClusterEvent| matches!(event, ClusterEvent::MemberDown(_));
-        assert!(events.iter().any(replaced) && !events.iter().any(down), "seed {seed}: {events:?}");
-        network
-            .run_for(ms(10_000), |network| assert!(network.agrees(), "seed {seed}: {}", network.describe()));
+        assert!(
+            events.iter().any(replaced) && !events.iter().any(down),
+            "seed {seed}: {events:?}"
+        );
+        network.run_for(ms(10_000), |network| {
+            assert!(network.agrees(), "seed {seed}: {}", network.describe())
+        });
     }
 }
 
@@ -208,24 +247,46 @@ fn metadata_reaches_all_and_moves_nothing() {
         let mut network = Network::new(NetworkOptions::healthy(seed), 30);
         let names: Vec<String> = (0..8).map(|index| format!("node-{index}")).collect();
         names.iter().for_each(|name| network.start(name));
-        network.run_until("settled", ms(60_000), |network| network.agrees() && network.is_settled());
+        network.run_until("settled", ms(60_000), |network| {
+            network.agrees() && network.is_settled()
+        });
         network.run_for(ms(3000), |_| {});
         let starts = network.started().len();
-        let events: Vec<usize> = names.iter().map(|name| network.events(name).len()).collect();
+        let events: Vec<usize> = names
+            .iter()
+            .map(|name| network.events(name).len())
+            .collect();
 
         network.set_lost_packets(200);
-        names.iter().for_each(|name| network.set_metadata(name, b"second"));
+        names
+            .iter()
+            .for_each(|name| network.set_metadata(name, b"second"));
         let told = |network: &Network| {
             let mut views = names.iter().map(|name| network.view(name));
-            views.all(|view| view.members().iter().all(|member| &*member.metadata == b"second"))
+            views.all(|view| {
+                view.members()
+                    .iter()
+                    .all(|member| &*member.metadata == b"second")
+            })
         };
         let took = network.run_until("all know", ms(10_000), told);
         assert!(took < ms(3000), "seed {seed}: {took:?}");
         network.set_lost_packets(0);
-        network.run_for(ms(3000), |network| assert!(network.is_settled(), "seed {seed}"));
-        assert_eq!(network.started().len(), starts, "seed {seed}: no key has moved");
+        network.run_for(ms(3000), |network| {
+            assert!(network.is_settled(), "seed {seed}")
+        });
+        assert_eq!(
+            network.started().len(),
+            starts,
+            "seed {seed}: no key has moved"
+        );
         for (name, events) in names.iter().zip(events) {
-            assert_eq!(network.events(name).len(), events, "seed {seed}: {:?}", network.events(name));
+            assert_eq!(
+                network.events(name).len(),
+                events,
+                "seed {seed}: {:?}",
+                network.events(name)
+            );
             assert_eq!(network.swim(name).stats().rejoins, 0, "seed {seed}");
         }
     }
@@ -242,7 +303,10 @@ fn problems(network: &Network, name: &str) -> Vec<String> {
 
 /// Returns the version of the packet that a node received last.
 fn version_to(network: &Network, name: &str) -> Option<u8> {
-    network.last_packet_to(name).and_then(|packet| packet.get(4)).copied()
+    network
+        .last_packet_to(name)
+        .and_then(|packet| packet.get(4))
+        .copied()
 }
 
 /// A rolling update, and back: all members are always in one cluster, and each pair uses the highest version that both
@@ -267,13 +331,21 @@ fn members_of_two_versions_are_one_cluster() {
                         assert_eq!(version_to(network, names[other]), Some(1), "seed {seed}");
                     }
                     for other in names {
-                        assert_eq!(network.view(other).members().len(), names.len(), "seed {seed}");
+                        assert_eq!(
+                            network.view(other).members().len(),
+                            names.len(),
+                            "seed {seed}"
+                        );
                     }
                 });
             }
             for name in names {
                 assert_eq!(version_to(&network, name), Some(newest), "seed {seed}");
-                assert_eq!(network.swim(name).refused(), Refused::default(), "seed {seed}");
+                assert_eq!(
+                    network.swim(name).refused(),
+                    Refused::default(),
+                    "seed {seed}"
+                );
             }
         }
     }
@@ -303,7 +375,10 @@ fn nodes_without_a_common_version_are_told_on_both_sides() {
     network.speak(5..=6);
     network.start("new");
     network.run_for(ms(20_000), |_| {});
-    for (name, peer, theirs, ours) in [("old", 2, "5 to 6", "1 to 4"), ("new", 1, "1 to 4", "5 to 6")] {
+    for (name, peer, theirs, ours) in [
+        ("old", 2, "5 to 6", "1 to 4"),
+        ("new", 1, "1 to 4", "5 to 6"),
+    ] {
         assert_eq!(network.view(name).members().len(), 1);
         let expected = format!(
             "10.0.0.{peer}:7946 speaks the versions {theirs} of the protocol, this node the versions {ours} of the \
@@ -311,6 +386,9 @@ fn nodes_without_a_common_version_are_told_on_both_sides() {
         );
         assert_eq!(problems(&network, name), [expected]);
         let refused = network.swim(name).refused();
-        assert!(refused.other_version > 0 && refused.damaged == 0, "{name}: {refused:?}");
+        assert!(
+            refused.other_version > 0 && refused.damaged == 0,
+            "{name}: {refused:?}"
+        );
     }
 }

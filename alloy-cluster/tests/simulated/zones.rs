@@ -24,7 +24,9 @@ fn settled(prepare: impl FnOnce(&mut Network)) -> Network {
     network.work_every(SECOND);
     network.set_zones(zones());
     prepare(&mut network);
-    MEMBERS.iter().for_each(|name| network.start_in(name, &name[..1]));
+    MEMBERS
+        .iter()
+        .for_each(|name| network.start_in(name, &name[..1]));
     network.run_for(5 * SECOND, |_| {});
     network
 }
@@ -32,7 +34,11 @@ fn settled(prepare: impl FnOnce(&mut Network)) -> Network {
 /// Returns the number of keys that run outside their zones. Each key has to run on one member.
 fn outside(network: &Network) -> usize {
     assert!(network.is_settled(), "{}", network.describe());
-    network.actors().iter().filter(|(key, actors)| !actors[0].as_str().starts_with(zone(**key))).count()
+    network
+        .actors()
+        .iter()
+        .filter(|(key, actors)| !actors[0].as_str().starts_with(zone(**key)))
+        .count()
 }
 
 #[test]
@@ -40,8 +46,13 @@ fn a_key_leaves_its_zone_only_with_the_last_member_there() {
     let mut network = settled(|_| {});
     assert_eq!(outside(&network), 0);
     for status in network.handover("a-0").statuses() {
-        let [owner, successor] = [status.owner, status.successor].map(|name| name.expect("there are five"));
-        assert_ne!(owner.as_str()[..1], successor.as_str()[..1], "the copy is in another zone");
+        let [owner, successor] =
+            [status.owner, status.successor].map(|name| name.expect("there are five"));
+        assert_ne!(
+            owner.as_str()[..1],
+            successor.as_str()[..1],
+            "the copy is in another zone"
+        );
     }
     for (dead, expected) in [("a-0", 0), ("a-1", 30)] {
         network.crash(dead);
@@ -60,7 +71,10 @@ fn a_member_that_cannot_work_leaves_its_keys_to_its_zone() {
         network.with_handover("a-0", |handover, now| handover.report_failure(now));
         run_exactly(&mut network, SECOND);
     }
-    assert_eq!((network.handover("a-0").acting(), outside(&network)), (0, 0));
+    assert_eq!(
+        (network.handover("a-0").acting(), outside(&network)),
+        (0, 0)
+    );
 }
 
 #[test]

@@ -23,24 +23,47 @@ impl CursorFile {
         // Sync the new file this once, so that it and its space survive a power loss. If the file
         // cannot be created, more records are delivered again after a kill, and the first call that
         // notes cursors tries again.
-        let durable = Place { synced: true, ..NOTES_PLACE };
+        let durable = Place {
+            synced: true,
+            ..NOTES_PLACE
+        };
         let created = CursorFile::create_at(durable, storage, saved.clone()).ok();
-        Ok(created.map(|file| CursorFile { place: NOTES_PLACE, ..file }))
+        Ok(created.map(|file| CursorFile {
+            place: NOTES_PLACE,
+            ..file
+        }))
     }
 
     fn overwrite_notes(contents: Contents, saved: &Saved) -> Option<CursorFile> {
-        let Contents { file, bytes, newest } = contents;
-        let (last, slot_bytes) = newest.filter(|(_, slot_bytes)| bytes == 2 * u64::from(*slot_bytes))?;
-        let mut saved = Saved { generation: last.generation, ..saved.clone() };
+        let Contents {
+            file,
+            bytes,
+            newest,
+        } = contents;
+        let (last, slot_bytes) =
+            newest.filter(|(_, slot_bytes)| bytes == 2 * u64::from(*slot_bytes))?;
+        let mut saved = Saved {
+            generation: last.generation,
+            ..saved.clone()
+        };
         for _ in 0..2 {
             saved.generation += 1;
             let slot = saved.encode(slot_bytes);
             let fits = slot.len() <= slot_bytes as usize;
-            fits.then(|| file.write_at(&slot, offset(saved.generation, slot_bytes)).ok())??;
+            fits.then(|| {
+                file.write_at(&slot, offset(saved.generation, slot_bytes))
+                    .ok()
+            })??;
         }
         file.sync().ok()?;
         let (generation, condition) = (saved.generation, Condition::Sound);
-        Some(CursorFile { place: NOTES_PLACE, file, slot_bytes, generation, condition })
+        Some(CursorFile {
+            place: NOTES_PLACE,
+            file,
+            slot_bytes,
+            generation,
+            condition,
+        })
     }
 }
 
@@ -53,7 +76,9 @@ pub(crate) fn remove_notes(storage: &dyn Storage) -> Result<()> {
         }
         _ => {}
     }
-    storage.sync_directory().map_err(|error| Error::io("sync", storage.location(), error))
+    storage
+        .sync_directory()
+        .map_err(|error| Error::io("sync", storage.location(), error))
 }
 
 impl Saved {
@@ -66,10 +91,18 @@ impl Saved {
         let before = self.clone();
         self.dropped_below = self.dropped_below.max(notes.dropped_below.min(end));
         for state in &mut self.consumers {
-            let Some(noted) = notes.consumers.iter().find(|noted| noted.name == state.name) else { continue };
+            let Some(noted) = notes
+                .consumers
+                .iter()
+                .find(|noted| noted.name == state.name)
+            else {
+                continue;
+            };
             state.dropped = state.dropped.max(noted.dropped);
             let first = (state.acknowledged, noted.acknowledged);
-            for (start, stop) in std::iter::once(first).chain(noted.ahead.iter().map(|(&a, &b)| (a, b))) {
+            for (start, stop) in
+                std::iter::once(first).chain(noted.ahead.iter().map(|(&a, &b)| (a, b)))
+            {
                 state.acknowledge(start..stop.min(end));
             }
             state.saved = state.acknowledged;
@@ -88,18 +121,29 @@ mod tests {
 
     #[test]
     fn notes_move_cursors_forward_and_not_beyond_the_log() {
-        let check =
-            |acknowledged: Position, ahead: Range<Position>, end, expected: (Position, Option<Position>)| {
-                let mut cursors = saved();
-                let mut notes = saved();
-                notes.consumers[0].acknowledge(0..acknowledged);
-                notes.consumers[0].acknowledge(ahead);
-                notes.consumers.push(ConsumerState { name: "removed".into(), ..Default::default() });
-                let added = cursors.add_notes(&notes, end);
-                let first = &cursors.consumers[0];
-                assert_eq!((first.acknowledged, first.ahead.last_key_value().map(|(_, &end)| end)), expected);
-                assert_eq!((added, cursors.consumers.len()), (cursors != saved(), 2));
-            };
+        let check = |acknowledged: Position,
+                     ahead: Range<Position>,
+                     end,
+                     expected: (Position, Option<Position>)| {
+            let mut cursors = saved();
+            let mut notes = saved();
+            notes.consumers[0].acknowledge(0..acknowledged);
+            notes.consumers[0].acknowledge(ahead);
+            notes.consumers.push(ConsumerState {
+                name: "removed".into(),
+                ..Default::default()
+            });
+            let added = cursors.add_notes(&notes, end);
+            let first = &cursors.consumers[0];
+            assert_eq!(
+                (
+                    first.acknowledged,
+                    first.ahead.last_key_value().map(|(_, &end)| end)
+                ),
+                expected
+            );
+            assert_eq!((added, cursors.consumers.len()), (cursors != saved(), 2));
+        };
         check(5, 7..9, 10, (5, Some(9)));
         check(6, 7..9, 10, (6, Some(9)));
         check(7, 7..9, 10, (9, None));
@@ -107,7 +151,10 @@ mod tests {
         check(5, 12..20, 15, (5, Some(15)));
         check(3, 3..3, 10, (5, Some(9)));
         let mut other = saved();
-        let notes = Saved { log_id: 8, ..saved() };
+        let notes = Saved {
+            log_id: 8,
+            ..saved()
+        };
         assert!(!other.add_notes(&notes, 100));
     }
 }

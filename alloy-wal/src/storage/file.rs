@@ -78,9 +78,17 @@ impl FileStorage {
             .map_err(|error| Error::io("create the log directory", &shown, error))?;
         let path = directory.join(LOCK);
         let mut options = OpenOptions::new();
-        options.create(true).write(true).truncate(false).mode(access.file_mode());
+        options
+            .create(true)
+            .write(true)
+            .truncate(false)
+            .mode(access.file_mode());
         let lock = options.open(&path).map_err(|error| {
-            Error::io("open for writing the lock file", path.display().to_string(), error)
+            Error::io(
+                "open for writing the lock file",
+                path.display().to_string(),
+                error,
+            )
         })?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -89,9 +97,14 @@ impl FileStorage {
                 return Err(Error::io("lock", path.display().to_string(), error));
             }
         }
-        let handle =
-            File::open(&directory).map_err(|error| Error::io("open the log directory", &shown, error))?;
-        Ok(FileStorage { directory, access, handle, lock: Some(lock) })
+        let handle = File::open(&directory)
+            .map_err(|error| Error::io("open the log directory", &shown, error))?;
+        Ok(FileStorage {
+            directory,
+            access,
+            handle,
+            lock: Some(lock),
+        })
     }
 
     /// Opens a directory for reading only, whether a log has it open or not. The call takes no lock
@@ -101,9 +114,19 @@ impl FileStorage {
     /// [`Error::Io`] if there is no such directory.
     pub fn open_read_only(directory: impl AsRef<Path>) -> Result<FileStorage> {
         let directory = directory.as_ref().to_path_buf();
-        let handle = File::open(&directory)
-            .map_err(|error| Error::io("open the log directory", directory.display().to_string(), error))?;
-        Ok(FileStorage { directory, access: Access::default(), handle, lock: None })
+        let handle = File::open(&directory).map_err(|error| {
+            Error::io(
+                "open the log directory",
+                directory.display().to_string(),
+                error,
+            )
+        })?;
+        Ok(FileStorage {
+            directory,
+            access: Access::default(),
+            handle,
+            lock: None,
+        })
     }
 
     #[cfg(feature = "mmap")]
@@ -125,11 +148,18 @@ impl FileStorage {
 
     pub(super) fn open_file(&self, name: &str) -> io::Result<OpenFile> {
         let path = self.directory.join(name);
-        OpenOptions::new().read(true).write(self.lock.is_some()).open(path).map(OpenFile::new)
+        OpenOptions::new()
+            .read(true)
+            .write(self.lock.is_some())
+            .open(path)
+            .map(OpenFile::new)
     }
 
     fn check_writable(&self) -> io::Result<()> {
-        self.lock.as_ref().map(drop).ok_or_else(|| io::ErrorKind::ReadOnlyFilesystem.into())
+        self.lock
+            .as_ref()
+            .map(drop)
+            .ok_or_else(|| io::ErrorKind::ReadOnlyFilesystem.into())
     }
 }
 
@@ -178,7 +208,12 @@ impl Storage for FileStorage {
 
 fn create(path: &Path, bytes: u64, fill: Fill, access: Access) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(true).mode(access.file_mode());
+    options
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(access.file_mode());
     let file = options.open(path)?;
     reserve(&file, bytes)?;
     if fill == Fill::Zeros {
@@ -240,7 +275,10 @@ impl SegmentFile for OpenFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self.file.read_at(&mut buffer[filled..], offset + filled as u64) {
+            match self
+                .file
+                .read_at(&mut buffer[filled..], offset + filled as u64)
+            {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -264,7 +302,8 @@ impl SegmentFile for OpenFile {
 
     #[cfg(feature = "mmap")]
     fn window(&self, range: Range<u64>) -> Option<Bytes> {
-        self.windows.map(&self.file, range, super::mmap::Pages::Locked)
+        self.windows
+            .map(&self.file, range, super::mmap::Pages::Locked)
     }
 
     #[cfg(not(feature = "mmap"))]

@@ -65,7 +65,10 @@ impl MappedStorage {
     pub fn new(files: FileStorage) -> Result<MappedStorage> {
         match check_system(files.handle()) {
             Ok(()) => Ok(MappedStorage(files)),
-            Err(reason) => Err(Error::CannotMap { directory: files.location(), reason }),
+            Err(reason) => Err(Error::CannotMap {
+                directory: files.location(),
+                reason,
+            }),
         }
     }
 }
@@ -109,7 +112,10 @@ fn map_segment(name: &str, plain: OpenFile) -> Box<dyn SegmentFile> {
     if name.starts_with(CURSORS) || name.starts_with(NOTES) {
         return Box::new(plain);
     }
-    Box::new(MappedFile { plain, region: Mutex::new(None) })
+    Box::new(MappedFile {
+        plain,
+        region: Mutex::new(None),
+    })
 }
 
 struct MappedFile {
@@ -138,7 +144,11 @@ impl MappedFile {
             None => {
                 let range = offset..end.max(offset + REGION_BYTES).min(file_bytes);
                 let next = Region::map(&self.plain.file, range)?;
-                region.insert(if bytes.len() < SMALL_WRITE_BYTES { next.without_read_ahead()? } else { next })
+                region.insert(if bytes.len() < SMALL_WRITE_BYTES {
+                    next.without_read_ahead()?
+                } else {
+                    next
+                })
             }
         };
         region.store(bytes, offset)
@@ -156,7 +166,8 @@ impl SegmentFile for MappedFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         // A mapping does not tell why it has no page. A write does: the disk is full, read-only or fails.
-        self.store(bytes, offset).or_else(|_| self.plain.write_at(bytes, offset))
+        self.store(bytes, offset)
+            .or_else(|_| self.plain.write_at(bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -172,7 +183,9 @@ impl SegmentFile for MappedFile {
     }
 
     fn window(&self, range: Range<u64>) -> Option<Bytes> {
-        self.plain.windows.map(&self.plain.file, range, Pages::Evictable)
+        self.plain
+            .windows
+            .map(&self.plain.file, range, Pages::Evictable)
     }
 
     fn has_windows(&self) -> bool {
@@ -188,7 +201,11 @@ impl SegmentFile for MappedFile {
 #[cfg(target_os = "linux")]
 fn check_system(directory: &File) -> std::result::Result<(), String> {
     let found = rustix::fs::fstatfs(directory);
-    check_file_system(found.map_err(|error| format!("its file system is unknown: {error}"))?.f_type as u32)?;
+    check_file_system(
+        found
+            .map_err(|error| format!("its file system is unknown: {error}"))?
+            .f_type as u32,
+    )?;
     mmap::check_populating().map_err(|error| {
         format!(
             "the kernel cannot populate pages before they are written, as Linux 5.14 and later do: {error}"
@@ -198,7 +215,8 @@ fn check_system(directory: &File) -> std::result::Result<(), String> {
 
 #[cfg(not(target_os = "linux"))]
 fn check_system(_directory: &File) -> std::result::Result<(), String> {
-    mmap::check_populating().map_err(|_| "only Linux can populate pages before they are written".into())
+    mmap::check_populating()
+        .map_err(|_| "only Linux can populate pages before they are written".into())
 }
 
 /// Accepts the file systems that overwrite preallocated blocks in place. Others need new space for
@@ -230,7 +248,11 @@ mod tests {
     #[test]
     fn file_systems_that_may_copy_on_write_are_refused_by_name() {
         assert_eq!(check_file_system(0xef53), Ok(()));
-        for (magic, name) in [(0x9123_683e, "Btrfs"), (0x794c_7630, "overlayfs"), (0x1234, "type 0x1234")] {
+        for (magic, name) in [
+            (0x9123_683e, "Btrfs"),
+            (0x794c_7630, "overlayfs"),
+            (0x1234, "type 0x1234"),
+        ] {
             assert!(check_file_system(magic).expect_err(name).contains(name));
         }
     }
@@ -239,7 +261,10 @@ mod tests {
     fn writes_go_through_a_bounded_mapping_that_ends_with_a_sync() {
         let plain = OpenFile::new(tempfile::tempfile().expect("a temporary file"));
         plain.truncate(3 * REGION_BYTES).expect("writable");
-        let file = MappedFile { plain, region: Mutex::new(None) };
+        let file = MappedFile {
+            plain,
+            region: Mutex::new(None),
+        };
         for offset in [4099, REGION_BYTES + 4090, 17, 3 * REGION_BYTES - 20] {
             file.write_at(&[7; 20], offset).expect("writable");
             let covers = |range| file.region().as_ref().expect("mapped").covers(range);

@@ -58,13 +58,22 @@ impl Windows {
         // the locks, and overwrite the file (wrong bytes, which no checksum detects once the record was
         // returned) or shorten it (SIGBUS). And the device may fail to read an evicted page again
         // (SIGBUS). `FileStorage` without `Options::map` excludes both.
-        let map = unsafe { MmapOptions::new().offset(range.start).len(length).map(file).ok()? };
+        let map = unsafe {
+            MmapOptions::new()
+                .offset(range.start)
+                .len(length)
+                .map(file)
+                .ok()?
+        };
         #[cfg(target_os = "linux")]
         map.advise(memmap2::Advice::PopulateRead).ok()?;
         if pages == Pages::Locked {
             map.lock().ok()?;
         }
-        Some(Bytes::from_owner(Window { map, _token: self.token.clone() }))
+        Some(Bytes::from_owner(Window {
+            map,
+            _token: self.token.clone(),
+        }))
     }
 
     /// Returns true if a window of the file is alive, also one of a log that had it open earlier.
@@ -89,8 +98,14 @@ impl Region {
     /// Maps `range`, which must lie within the file.
     pub(super) fn map(file: &File, range: Range<u64>) -> io::Result<Region> {
         let length = usize::try_from(range.end - range.start).map_err(io::Error::other)?;
-        let map = MmapOptions::new().offset(range.start).len(length).map_raw(file)?;
-        Ok(Region { map, start: range.start })
+        let map = MmapOptions::new()
+            .offset(range.start)
+            .len(length)
+            .map_raw(file)?;
+        Ok(Region {
+            map,
+            start: range.start,
+        })
     }
 
     /// Makes the kernel load only the pages that are written, each on its own.
@@ -106,14 +121,23 @@ impl Region {
 
     /// Copies the bytes to this offset of the file. After an error no page was touched.
     pub(super) fn store(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        assert!(self.covers(offset..offset + bytes.len() as u64), "the caller has mapped the bytes");
+        assert!(
+            self.covers(offset..offset + bytes.len() as u64),
+            "the caller has mapped the bytes"
+        );
         let at = (offset - self.start) as usize;
         populate_for_writing(&self.map, at, bytes.len())?;
         // SAFETY: the target lies within the mapping, as asserted, and `&mut self` excludes other writers.
         // No reference points to it: the log never writes to the bytes of a window. The pages are present
         // and have their space on disk. If another program shortens the file during the copy, or the file
         // system shuts down, the process gets SIGBUS.
-        unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.map.as_mut_ptr().add(at), bytes.len()) };
+        unsafe {
+            std::ptr::copy_nonoverlapping(
+                bytes.as_ptr(),
+                self.map.as_mut_ptr().add(at),
+                bytes.len(),
+            )
+        };
         Ok(())
     }
 }
@@ -143,7 +167,9 @@ mod tests {
         std::io::Write::write_all(&mut &file, &[7; 10_000]).expect("writable");
         let windows = Windows::default();
         // Without the right to lock memory there is no window, and the log reads copies.
-        let Some(window) = windows.map(&file, 4100..9000, Pages::Locked) else { return };
+        let Some(window) = windows.map(&file, 4100..9000, Pages::Locked) else {
+            return;
+        };
         assert_eq!(window, [7; 4900][..]);
         let slice = window.slice(10..20);
         drop(window);
@@ -156,7 +182,15 @@ mod tests {
     fn there_is_no_window_beyond_the_end_of_the_file() {
         let file = tempfile::tempfile().expect("a temporary file");
         file.set_len(100).expect("writable");
-        assert!(Windows::default().map(&file, 0..101, Pages::Evictable).is_none());
-        assert!(Windows::default().map(&file, 50..50, Pages::Evictable).is_none());
+        assert!(
+            Windows::default()
+                .map(&file, 0..101, Pages::Evictable)
+                .is_none()
+        );
+        assert!(
+            Windows::default()
+                .map(&file, 50..50, Pages::Evictable)
+                .is_none()
+        );
     }
 }

@@ -46,13 +46,21 @@ impl Backend {
     /// files may be on a file system that is refused.
     pub(crate) fn folder(self) -> Folder {
         static COUNT: AtomicU64 = AtomicU64::new(0);
-        let parent = if self == Backend::Mapped { "/dev/shm".into() } else { std::env::temp_dir() };
+        let parent = if self == Backend::Mapped {
+            "/dev/shm".into()
+        } else {
+            std::env::temp_dir()
+        };
         loop {
             let count = COUNT.fetch_add(1, Ordering::Relaxed);
             let path = parent.join(format!("alloy-wal-{}-{count}", std::process::id()));
             match fs::create_dir(&path) {
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-                created => return created.map(|()| Folder(path)).expect("a temporary directory"),
+                created => {
+                    return created
+                        .map(|()| Folder(path))
+                        .expect("a temporary directory");
+                }
             }
         }
     }
@@ -63,7 +71,10 @@ impl Backend {
             return (FaultyStorage::new(seed), None);
         }
         let folder = self.folder();
-        (FaultyStorage::backed_by(self.storage(folder.path()).expect("opens"), seed), Some(folder))
+        (
+            FaultyStorage::backed_by(self.storage(folder.path()).expect("opens"), seed),
+            Some(folder),
+        )
     }
 }
 

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alloy_wal::conformance::{assert_genuine, payload, read_all, small_options};
-use alloy_wal::{ConsumerId, Crash, FaultyStorage, Item, Log, Options, Position, Result, Start, Wal};
+use alloy_wal::{
+    ConsumerId, Crash, FaultyStorage, Item, Log, Options, Position, Result, Start, Wal,
+};
 
 use self::backend::{Backend, Folder};
 
@@ -119,7 +121,9 @@ impl Run {
                 let count = 2 + self.random.below(5);
                 self.append(count)
             }
-            7..=8 => log.write().map(|_| self.promises.written = log.watermarks().written),
+            7..=8 => log
+                .write()
+                .map(|_| self.promises.written = log.watermarks().written),
             9..=10 => log.sync().map(|now| self.promises.durable = now.durable),
             11..=12 => self.acknowledge(),
             13 => self.save(),
@@ -139,7 +143,9 @@ impl Run {
     }
 
     fn acknowledge(&mut self) -> Result<()> {
-        let Some(consumer) = self.consumer else { return Ok(()) };
+        let Some(consumer) = self.consumer else {
+            return Ok(());
+        };
         let log = self.log();
         let cursor = log.cursor(consumer)?;
         let start = cursor.acknowledged + self.random.below(3) * self.random.below(4);
@@ -152,7 +158,9 @@ impl Run {
     }
 
     fn note(&mut self) -> Result<()> {
-        let Some(consumer) = self.consumer else { return Ok(()) };
+        let Some(consumer) = self.consumer else {
+            return Ok(());
+        };
         let log = self.log();
         let before = log.cursor(consumer)?.acknowledged;
         log.note_cursors()?;
@@ -161,7 +169,9 @@ impl Run {
     }
 
     fn save(&mut self) -> Result<()> {
-        let Some(consumer) = self.consumer else { return Ok(()) };
+        let Some(consumer) = self.consumer else {
+            return Ok(());
+        };
         let log = self.log();
         let before = log.cursor(consumer)?.acknowledged;
         log.save_cursors()?;
@@ -178,7 +188,11 @@ impl Run {
             self.promises.saved = self.promises.saved.max(self.promises.noted);
         }
         self.promises.noted = 0;
-        let promised = if crash == Crash::Power { self.promises.durable } else { self.promises.written };
+        let promised = if crash == Crash::Power {
+            self.promises.durable
+        } else {
+            self.promises.written
+        };
         self.check(promised);
     }
 
@@ -190,15 +204,27 @@ impl Run {
         let mut there = BTreeSet::new();
         for item in &items {
             if let Item::Record(record) = item {
-                assert_eq!(record.payload, payload(record.position), "record {}", record.position);
-                assert!(record.position < self.promises.appended, "record {} is invented", record.position);
+                assert_eq!(
+                    record.payload,
+                    payload(record.position),
+                    "record {}",
+                    record.position
+                );
+                assert!(
+                    record.position < self.promises.appended,
+                    "record {} is invented",
+                    record.position
+                );
                 there.insert(record.position);
             }
         }
         let recovery = log.recovery();
         for position in self.promises.released..promised {
             let kept = there.contains(&position) || self.promises.gone.contains(&position);
-            assert!(kept, "record {position} of {promised} is gone: {recovery:?}");
+            assert!(
+                kept,
+                "record {position} of {promised} is gone: {recovery:?}"
+            );
         }
         for &(start, end) in &self.promises.batches {
             if start >= self.promises.durable && end <= self.promises.appended {
@@ -209,8 +235,14 @@ impl Run {
                 );
             }
         }
-        let cursor = log.cursor(self.consumer.expect("a consumer")).expect("it exists");
-        assert!(cursor.acknowledged >= self.promises.saved, "{cursor:?} is behind {}", self.promises.saved);
+        let cursor = log
+            .cursor(self.consumer.expect("a consumer"))
+            .expect("it exists");
+        assert!(
+            cursor.acknowledged >= self.promises.saved,
+            "{cursor:?} is behind {}",
+            self.promises.saved
+        );
         for position in self.promises.released..cursor.acknowledged {
             let gone = self.promises.gone.contains(&position);
             assert!(
@@ -219,18 +251,26 @@ impl Run {
             );
         }
         let now = log.watermarks();
-        assert!(now.staged >= cursor.acknowledged && now.staged >= promised, "{now:?}");
+        assert!(
+            now.staged >= cursor.acknowledged && now.staged >= promised,
+            "{now:?}"
+        );
         // From now on, the existing records must stay, and the positions of the missing ones will
         // be appended again.
         self.promises.written = now.written;
         self.promises.durable = now.durable;
         self.promises.released = now.released;
-        self.promises.gone = (0..now.staged).filter(|position| !there.contains(position)).collect();
+        self.promises.gone = (0..now.staged)
+            .filter(|position| !there.contains(position))
+            .collect();
         self.promises.appended = now.staged;
         self.promises.batches.clear();
         let consumer = self.consumer.expect("a consumer");
         self.promises.acknowledged = (0..now.staged)
-            .filter(|&at| log.next_unacknowledged(consumer, at).is_ok_and(|next| next > at))
+            .filter(|&at| {
+                log.next_unacknowledged(consumer, at)
+                    .is_ok_and(|next| next > at)
+            })
             .filter(|at| *at < cursor.acknowledged || self.promises.acknowledged.contains(at))
             .collect();
         self.promises.saved = cursor.acknowledged;
@@ -241,7 +281,9 @@ impl Run {
 pub(crate) fn assert_records(items: &[Item], positions: std::ops::Range<Position>) {
     let mut expected = positions;
     for item in items {
-        let Item::Record(record) = item else { panic!("{item:?} where records were expected") };
+        let Item::Record(record) = item else {
+            panic!("{item:?} where records were expected")
+        };
         assert_genuine(record);
         assert_eq!(Some(record.position), expected.next());
     }

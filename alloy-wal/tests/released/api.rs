@@ -7,10 +7,10 @@ use std::task::{Context, Poll};
 
 use alloy_wal::conformance::{Subject, Survives};
 use alloy_wal::{
-    Consumer, ConsumerEntry, ConsumerId, Crash, Cursor, CursorsState, Error, FaultyStorage, FileStorage,
-    Fill, Gap, GapReason, Inspection, Item, Limit, Log, MemoryLog, Operation, Options, Policy, Position,
-    Read, Record, Recovery, Result, SegmentEntry, SegmentFile, SegmentReport, SegmentState, Start, Stats,
-    Storage, Wal, Watermarks,
+    Consumer, ConsumerEntry, ConsumerId, Crash, Cursor, CursorsState, Error, FaultyStorage,
+    FileStorage, Fill, Gap, GapReason, Inspection, Item, Limit, Log, MemoryLog, Operation, Options,
+    Policy, Position, Read, Record, Recovery, Result, SegmentEntry, SegmentFile, SegmentReport,
+    SegmentState, Start, Stats, Storage, Wal, Watermarks,
 };
 
 fn options() -> Options {
@@ -32,8 +32,15 @@ fn options() -> Options {
 
 fn lost(item: Item) -> Range<Position> {
     match item {
-        Item::Record(Record { position, stamp_ms: _, payload: _ }) => position..position,
-        Item::Gap(Gap { positions, reason: _ }) => positions,
+        Item::Record(Record {
+            position,
+            stamp_ms: _,
+            payload: _,
+        }) => position..position,
+        Item::Gap(Gap {
+            positions,
+            reason: _,
+        }) => positions,
     }
 }
 
@@ -73,7 +80,12 @@ impl Wal for Empty {
         Ok(self.watermarks())
     }
     fn watermarks(&self) -> Watermarks {
-        Watermarks { released: 0, durable: 0, written: 0, staged: 0 }
+        Watermarks {
+            released: 0,
+            durable: 0,
+            written: 0,
+            staged: 0,
+        }
     }
     fn poll_watermarks(&self, _context: &mut Context<'_>, _seen: &Watermarks) -> Poll<Watermarks> {
         Poll::Pending

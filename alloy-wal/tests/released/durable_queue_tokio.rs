@@ -43,7 +43,9 @@ impl Queue {
         while self.log.watermarks().durable < end {
             let log = self.log.clone();
             // Syncing waits for the disk: on a thread that may.
-            spawn_blocking(move || log.sync()).await.expect("sync does not panic")?;
+            spawn_blocking(move || log.sync())
+                .await
+                .expect("sync does not panic")?;
         }
         Ok(())
     }
@@ -53,8 +55,13 @@ impl Queue {
         loop {
             let seen = self.log.watermarks();
             let log = self.log.clone();
-            let limit = Read { items: IN_FLIGHT, bytes: 1 << 20 };
-            let items = spawn_blocking(move || log.read(from, limit)).await.expect("read does not panic")?;
+            let limit = Read {
+                items: IN_FLIGHT,
+                bytes: 1 << 20,
+            };
+            let items = spawn_blocking(move || log.read(from, limit))
+                .await
+                .expect("read does not panic")?;
             if !items.is_empty() {
                 return Ok(items);
             }
@@ -65,9 +72,15 @@ impl Queue {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let directory = std::env::temp_dir().join(format!("durable_queue_tokio-{}", std::process::id()));
-    let options = Options { policy: Policy::Refuse, ..Options::default() };
-    let queue = Queue { log: Arc::new(Log::open(&directory, options)?) };
+    let directory =
+        std::env::temp_dir().join(format!("durable_queue_tokio-{}", std::process::id()));
+    let options = Options {
+        policy: Policy::Refuse,
+        ..Options::default()
+    };
+    let queue = Queue {
+        log: Arc::new(Log::open(&directory, options)?),
+    };
     let consumer = queue.log.consumer("worker", Start::Oldest)?;
 
     let mut producers = JoinSet::new();
@@ -75,7 +88,9 @@ async fn main() -> Result<()> {
         let queue = queue.clone();
         producers.spawn(async move {
             for number in 0..RECORDS / 4 {
-                queue.push(format!("job {number} of producer {producer}").into_bytes()).await?;
+                queue
+                    .push(format!("job {number} of producer {producer}").into_bytes())
+                    .await?;
             }
             Ok::<_, alloy_wal::Error>(())
         });
@@ -102,7 +117,9 @@ async fn main() -> Result<()> {
     }
 
     let log = queue.log.clone();
-    spawn_blocking(move || log.release(now_ms())).await.expect("release does not panic")?;
+    spawn_blocking(move || log.release(now_ms()))
+        .await
+        .expect("release does not panic")?;
     println!("{} jobs done, {:?}", RECORDS, queue.log.cursor(consumer)?);
     println!("{} syncs made them durable", queue.log.stats().syncs);
     // Only this example's own files are in it. That they could not be removed harms nobody.
@@ -111,7 +128,9 @@ async fn main() -> Result<()> {
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 #[test]

@@ -30,7 +30,10 @@ struct CountingFile {
 
 impl Counting {
     fn file(&self, inner: Box<dyn SegmentFile>) -> Box<dyn SegmentFile> {
-        Box::new(CountingFile { inner, counts: self.counts.clone() })
+        Box::new(CountingFile {
+            inner,
+            counts: self.counts.clone(),
+        })
     }
 }
 
@@ -72,7 +75,9 @@ impl SegmentFile for CountingFile {
     }
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.counts.writes.fetch_add(1, Ordering::Relaxed);
-        self.counts.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        self.counts
+            .bytes
+            .fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.inner.write_at(bytes, offset)
     }
     fn sync(&self) -> io::Result<()> {
@@ -88,7 +93,10 @@ impl SegmentFile for CountingFile {
 fn main() -> Result<()> {
     let directory = std::env::temp_dir().join(format!("own_storage-{}", std::process::id()));
     let counts = Arc::new(Counts::default());
-    let storage = Counting { inner: FileStorage::open(&directory)?, counts: counts.clone() };
+    let storage = Counting {
+        inner: FileStorage::open(&directory)?,
+        counts: counts.clone(),
+    };
     let log = Log::open_on(Arc::new(storage), Options::default())?;
     log.consumer("nobody", Start::Oldest)?;
     for batch in 0..10u64 {

@@ -43,7 +43,10 @@ fn main() -> Result<()> {
     keeper.join().expect("the keeper does not panic")?;
 
     let stats = log.stats();
-    println!("{} records, {bytes} bytes read, {} syncs", stats.appended_records, stats.syncs);
+    println!(
+        "{} records, {bytes} bytes read, {} syncs",
+        stats.appended_records, stats.syncs
+    );
     // Only this example's own files are in it. That they could not be removed harms nobody.
     let _ = std::fs::remove_dir_all(&directory);
     Ok(())
@@ -89,7 +92,10 @@ fn wait_for_news(log: &Log, seen: Watermarks) {
         }
     }
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    while log.poll_watermarks(&mut Context::from_waker(&waker), &seen).is_pending() {
+    while log
+        .poll_watermarks(&mut Context::from_waker(&waker), &seen)
+        .is_pending()
+    {
         thread::park();
     }
 }
@@ -106,7 +112,9 @@ fn keep_house(log: &Log, done: &AtomicBool) -> Result<()> {
 
 /// The library reads no clock: the caller says what time it is.
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 #[test]

@@ -18,7 +18,9 @@ fn main() -> Result<()> {
 
 /// The library reads no clock: the caller says what time it is.
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 fn first_process(directory: &Path) -> Result<()> {
@@ -47,7 +49,11 @@ fn second_process(directory: &Path) -> Result<()> {
     for item in log.read(next, Read::default())? {
         match &item {
             Item::Record(record) => {
-                println!("  {}: {}", record.position, String::from_utf8_lossy(&record.payload));
+                println!(
+                    "  {}: {}",
+                    record.position,
+                    String::from_utf8_lossy(&record.payload)
+                );
             }
             Item::Gap(gap) => println!("  {:?} are gone: {:?}", gap.positions, gap.reason),
         }

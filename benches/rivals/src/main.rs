@@ -22,10 +22,26 @@ fn main() {
         return replay::run(1, &std::env::temp_dir());
     }
     benches::wal::run(&[
-        &Rival { name: "okaywal", syncs: Syncs::Always, open: rivals::okaywal },
-        &Rival { name: "raft-engine", syncs: Syncs::IfAsked, open: rivals::raft_engine },
-        &Rival { name: "nano-wal (no checksum)", syncs: Syncs::IfAsked, open: rivals::nano_wal },
-        &Rival { name: "commitlog", syncs: Syncs::Never, open: rivals::commitlog },
+        &Rival {
+            name: "okaywal",
+            syncs: Syncs::Always,
+            open: rivals::okaywal,
+        },
+        &Rival {
+            name: "raft-engine",
+            syncs: Syncs::IfAsked,
+            open: rivals::raft_engine,
+        },
+        &Rival {
+            name: "nano-wal (no checksum)",
+            syncs: Syncs::IfAsked,
+            open: rivals::nano_wal,
+        },
+        &Rival {
+            name: "commitlog",
+            syncs: Syncs::Never,
+            open: rivals::commitlog,
+        },
     ]);
 }
 
@@ -61,7 +77,11 @@ impl Candidate for Rival {
     fn open(&self, directory: &Path, case: &Case) -> Box<dyn Subject> {
         let writers = case.mode.writers();
         let staged = (0..writers).map(|_| Mutex::new(Vec::new())).collect();
-        Box::new(Staged { put: (self.open)(directory), staged, record_bytes: case.record_bytes })
+        Box::new(Staged {
+            put: (self.open)(directory),
+            staged,
+            record_bytes: case.record_bytes,
+        })
     }
 }
 
@@ -74,7 +94,9 @@ struct Staged {
 
 impl Staged {
     fn hand_over(&self, writer: usize, sync: bool) {
-        let mut staged = self.staged[writer].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut staged = self.staged[writer]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let records: Vec<&[u8]> = staged.chunks_exact(self.record_bytes).collect();
         (self.put)(writer, &records, sync);
         staged.clear();
@@ -83,8 +105,12 @@ impl Staged {
 
 impl Subject for Staged {
     fn append(&self, writer: usize, batch: &[&[u8]]) {
-        let mut staged = self.staged[writer].lock().unwrap_or_else(PoisonError::into_inner);
-        batch.iter().for_each(|record| staged.extend_from_slice(record));
+        let mut staged = self.staged[writer]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        batch
+            .iter()
+            .for_each(|record| staged.extend_from_slice(record));
     }
 
     fn write(&self, writer: usize) {

@@ -25,18 +25,28 @@ pub fn run(gib: usize, directory: &Path) {
     let ours_reopened: Reopened = |path| {
         (
             ours::open(path, 1, false, false),
-            Some(Duration::from_secs_f64(bytes(path) / ours::replay(path, false, false))),
+            Some(Duration::from_secs_f64(
+                bytes(path) / ours::replay(path, false, false),
+            )),
         )
     };
     let logs: [(&str, fn(&Path, usize), Reopened); 4] = [
         ("alloy-wal", ours::fill, ours_reopened),
-        ("okaywal (replays while it opens)", |path, bytes| fill(&rivals::okaywal(path), bytes), okaywal),
+        (
+            "okaywal (replays while it opens)",
+            |path, bytes| fill(&rivals::okaywal(path), bytes),
+            okaywal,
+        ),
         (
             "raft-engine (replays while it opens)",
             |path, bytes| fill(&rivals::raft_engine(path), bytes),
             raft_engine,
         ),
-        ("commitlog", |path, bytes| fill(&rivals::commitlog(path), bytes), commitlog),
+        (
+            "commitlog",
+            |path, bytes| fill(&rivals::commitlog(path), bytes),
+            commitlog,
+        ),
     ];
     for (name, fill, reopen) in logs {
         let own = tempfile::tempdir_in(directory).expect("a writable directory");
@@ -45,7 +55,8 @@ pub fn run(gib: usize, directory: &Path) {
         let median = |times: Vec<Duration>| quantile(times, 0.5);
         let open = median(rounds.iter().map(|(open, _)| *open).collect()).unwrap_or_default();
         let read = median(rounds.iter().filter_map(|(_, read)| *read).collect());
-        let speed = |read: Duration| format!("{:.0} MB/s", (gib << 30) as f64 / read.as_secs_f64() / 1e6);
+        let speed =
+            |read: Duration| format!("{:.0} MB/s", (gib << 30) as f64 / read.as_secs_f64() / 1e6);
         let read = read.map_or_else(|| "–".into(), speed);
         println!("| {name} | {:.1} ms | {read} |", open.as_secs_f64() * 1e3);
     }
@@ -54,7 +65,9 @@ pub fn run(gib: usize, directory: &Path) {
 /// Bytes of the files in a directory.
 fn bytes(directory: &Path) -> f64 {
     let entries = std::fs::read_dir(directory).expect("readable");
-    entries.map(|entry| entry.expect("readable").metadata().expect("there").len() as f64).sum()
+    entries
+        .map(|entry| entry.expect("readable").metadata().expect("there").len() as f64)
+        .sum()
 }
 
 fn fill(put: &crate::Put, bytes: usize) {
@@ -111,8 +124,12 @@ fn commitlog(directory: &Path) -> (Duration, Option<Duration>) {
     let opened = start.elapsed();
     let mut next = 0;
     loop {
-        let messages = log.read(next, commitlog::ReadLimit::max_bytes(1 << 20)).expect("readable");
-        let Some(last) = messages.iter().map(|message| message.offset()).last() else { break };
+        let messages = log
+            .read(next, commitlog::ReadLimit::max_bytes(1 << 20))
+            .expect("readable");
+        let Some(last) = messages.iter().map(|message| message.offset()).last() else {
+            break;
+        };
         next = last + 1;
     }
     assert!(next > 0, "it read nothing");

@@ -61,7 +61,9 @@ pub fn raft_engine(directory: &Path) -> Put {
         for (index, record) in records.iter().enumerate() {
             // It keeps the newest value of a key in memory, so keys come round.
             let key = (index as u64 % 1024).to_be_bytes().to_vec();
-            batch.put(writer as u64 + 1, key, record.to_vec()).expect("a key that it allows");
+            batch
+                .put(writer as u64 + 1, key, record.to_vec())
+                .expect("a key that it allows");
         }
         engine.write(&mut batch, sync).expect("written");
     })
@@ -69,22 +71,33 @@ pub fn raft_engine(directory: &Path) -> Put {
 
 pub fn nano_wal(directory: &Path) -> Put {
     let hour = Duration::from_secs(3600);
-    let options = nano_wal::WalOptions { retention: hour, segment_duration: hour };
+    let options = nano_wal::WalOptions {
+        retention: hour,
+        segment_duration: hour,
+    };
     let log = nano_wal::Wal::new(directory, "bench", options).expect("opens");
     Box::new(move |_, records, sync| {
         let groups = records.len().div_ceil(200);
         for (index, group) in records.chunks(200).enumerate() {
-            let entries: Vec<_> =
-                group.iter().map(|record| nano_wal::WriteEntry { header: None, content: record }).collect();
+            let entries: Vec<_> = group
+                .iter()
+                .map(|record| nano_wal::WriteEntry {
+                    header: None,
+                    content: record,
+                })
+                .collect();
             let last = index + 1 == groups;
-            log.append_batch(&entries, 1_700_000_000_000, sync && last).expect("written");
+            log.append_batch(&entries, 1_700_000_000_000, sync && last)
+                .expect("written");
         }
     })
 }
 
 pub fn open_commitlog(directory: &Path) -> commitlog::CommitLog {
     let mut options = commitlog::LogOptions::new(directory);
-    options.segment_max_bytes(64 << 20).message_max_bytes(4 << 20);
+    options
+        .segment_max_bytes(64 << 20)
+        .message_max_bytes(4 << 20);
     commitlog::CommitLog::new(options).expect("opens")
 }
 
@@ -92,6 +105,9 @@ pub fn commitlog(directory: &Path) -> Put {
     let log = Mutex::new(open_commitlog(directory));
     Box::new(move |_, records, _| {
         let mut messages: commitlog::message::MessageBuf = records.iter().collect();
-        log.lock().unwrap_or_else(PoisonError::into_inner).append(&mut messages).expect("written");
+        log.lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .append(&mut messages)
+            .expect("written");
     })
 }

@@ -19,7 +19,10 @@ impl Candidate for Alloy {
     }
 
     fn open(&self, directory: &Path, _case: &Case) -> Box<dyn Subject> {
-        let options = Options { spares: SPARES, ..Options::default() };
+        let options = Options {
+            spares: SPARES,
+            ..Options::default()
+        };
         let log = Log::open(directory.join("alloy"), options).expect("opens");
         let consumer = log.consumer("bench", Start::Oldest).expect("created");
         log.prepare().expect("space on the disk");
@@ -50,10 +53,14 @@ impl Subject for Opened {
         let mut low = self.log.cursor(self.consumer).expect("known").acknowledged;
         while low < end {
             let step = end.min(low + 60_000);
-            self.log.acknowledge(self.consumer, low..step).expect("in the window");
+            self.log
+                .acknowledge(self.consumer, low..step)
+                .expect("in the window");
             low = step;
         }
-        self.log.release(1_700_000_000_000).expect("a disk that syncs");
+        self.log
+            .release(1_700_000_000_000)
+            .expect("a disk that syncs");
         self.log.prepare().expect("space on the disk");
     }
 }

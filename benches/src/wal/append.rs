@@ -39,14 +39,24 @@ pub fn run(subject: &dyn Subject, case: &Case) -> Round {
     let writers = case.mode.writers();
     match case.mode {
         Mode::NoSync(_) => repeat(subject, NO_SYNC_REPEATS, writers, |writer| {
-            fill(&record, NO_SYNC_BYTES / writers, WRITE_BYTES, subject, writer, |subject, writer| {
-                subject.write(writer)
-            })
+            fill(
+                &record,
+                NO_SYNC_BYTES / writers,
+                WRITE_BYTES,
+                subject,
+                writer,
+                |subject, writer| subject.write(writer),
+            )
         }),
         Mode::SyncPerMebibyte(_) => repeat(subject, PER_MEBIBYTE_REPEATS, writers, |writer| {
-            fill(&record, PER_MEBIBYTE_BYTES / writers, 1 << 20, subject, writer, |subject, writer| {
-                subject.sync(writer)
-            })
+            fill(
+                &record,
+                PER_MEBIBYTE_BYTES / writers,
+                1 << 20,
+                subject,
+                writer,
+                |subject, writer| subject.sync(writer),
+            )
         }),
         Mode::Commit(_) => commit(subject, &record, writers),
     }
@@ -67,8 +77,13 @@ fn repeat(
         } else {
             let fill = &fill;
             round.bytes += std::thread::scope(|scope| {
-                let handles: Vec<_> = (0..writers).map(|writer| scope.spawn(move || fill(writer))).collect();
-                handles.into_iter().map(|handle| handle.join().expect("a writer fails")).sum::<usize>()
+                let handles: Vec<_> = (0..writers)
+                    .map(|writer| scope.spawn(move || fill(writer)))
+                    .collect();
+                handles
+                    .into_iter()
+                    .map(|handle| handle.join().expect("a writer fails"))
+                    .sum::<usize>()
             });
         }
         round.took += start.elapsed();
@@ -122,9 +137,16 @@ fn commit(subject: &dyn Subject, record: &[u8], writers: usize) -> Round {
                 })
             })
             .collect();
-        handles.into_iter().flat_map(|handle| handle.join().expect("a writer fails")).collect()
+        handles
+            .into_iter()
+            .flat_map(|handle| handle.join().expect("a writer fails"))
+            .collect()
     });
     let took = start.elapsed();
     subject.rest();
-    Round { bytes: writers * batches * batch_bytes, took, commits }
+    Round {
+        bytes: writers * batches * batch_bytes,
+        took,
+        commits,
+    }
 }

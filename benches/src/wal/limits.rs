@@ -24,7 +24,12 @@ pub struct Memory {
 
 impl Candidate for Memory {
     fn name(&self) -> String {
-        if self.checksum { "memcpy + CRC into hot pages" } else { "memcpy into hot pages" }.into()
+        if self.checksum {
+            "memcpy + CRC into hot pages"
+        } else {
+            "memcpy into hot pages"
+        }
+        .into()
     }
 
     fn can(&self, case: &Case) -> bool {
@@ -34,7 +39,10 @@ impl Candidate for Memory {
     fn open(&self, _directory: &Path, _case: &Case) -> Box<dyn Subject> {
         let mut area = MmapMut::map_anon(AREA_BYTES).expect("memory");
         area.fill(1);
-        Box::new(MemoryArea { area: Mutex::new((area, 0, 0)), checksum: self.checksum })
+        Box::new(MemoryArea {
+            area: Mutex::new((area, 0, 0)),
+            checksum: self.checksum,
+        })
     }
 }
 
@@ -77,16 +85,28 @@ impl Candidate for RawDisk {
     fn open(&self, directory: &Path, case: &Case) -> Box<dyn Subject> {
         let prepare = |writer: usize| {
             let path = directory.join(format!("raw-{writer}"));
-            let file = File::options().read(true).write(true).create(true).truncate(true).open(path);
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .open(path);
             let file = file.expect("a file");
             let zeros = vec![0; 1 << 20];
             for offset in (0..FILE_BYTES as u64).step_by(zeros.len()) {
-                file.write_all_at(&zeros, offset).expect("space on the disk");
+                file.write_all_at(&zeros, offset)
+                    .expect("space on the disk");
             }
             file.sync_all().expect("a disk that syncs");
-            Mutex::new(RawFile { file, staged: Vec::with_capacity(2 << 20), offset: 0 })
+            Mutex::new(RawFile {
+                file,
+                staged: Vec::with_capacity(2 << 20),
+                offset: 0,
+            })
         };
-        Box::new(RawFiles { writers: (0..case.mode.writers()).map(prepare).collect() })
+        Box::new(RawFiles {
+            writers: (0..case.mode.writers()).map(prepare).collect(),
+        })
     }
 }
 
@@ -102,12 +122,16 @@ struct RawFiles {
 
 impl RawFiles {
     fn put_away(&self, writer: usize, sync: bool) {
-        let mut locked = self.writers[writer].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locked = self.writers[writer]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let raw = &mut *locked;
         if raw.offset + raw.staged.len() as u64 > FILE_BYTES as u64 {
             raw.offset = 0;
         }
-        raw.file.write_all_at(&raw.staged, raw.offset).expect("a disk that writes");
+        raw.file
+            .write_all_at(&raw.staged, raw.offset)
+            .expect("a disk that writes");
         if sync {
             raw.file.sync_data().expect("a disk that syncs");
         }
@@ -118,8 +142,12 @@ impl RawFiles {
 
 impl Subject for RawFiles {
     fn append(&self, writer: usize, batch: &[&[u8]]) {
-        let mut raw = self.writers[writer].lock().unwrap_or_else(PoisonError::into_inner);
-        batch.iter().for_each(|record| raw.staged.extend_from_slice(record));
+        let mut raw = self.writers[writer]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        batch
+            .iter()
+            .for_each(|record| raw.staged.extend_from_slice(record));
     }
 
     fn write(&self, writer: usize) {

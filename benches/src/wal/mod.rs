@@ -86,17 +86,24 @@ pub trait Subject: Send + Sync {
 
 /// The program: what the command line asks for, with these candidates beside the limits and `alloy-wal`.
 pub fn run(rivals: &[&dyn Candidate]) {
-    let arguments: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let arguments: Vec<String> = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench")
+        .collect();
     let value = |flag: &str| {
         let at = arguments.iter().position(|argument| argument == flag)?;
         arguments.get(at + 1).cloned()
     };
     let number = |flag: &str, default: usize| {
-        value(flag).map_or(default, |text| text.parse().expect("a number behind the flag"))
+        value(flag).map_or(default, |text| {
+            text.parse().expect("a number behind the flag")
+        })
     };
     let directory = value("--directory").map_or_else(std::env::temp_dir, Into::into);
     let named = |name: &str| arguments.iter().any(|argument| argument == name);
-    let all = !["append", "replay", "storages", "sustained"].into_iter().any(named);
+    let all = !["append", "replay", "storages", "sustained"]
+        .into_iter()
+        .any(named);
     if all || named("append") {
         let only = value("--only").unwrap_or_default();
         report::append(rivals, number("--rounds", 7), &only, &directory);

@@ -15,7 +15,11 @@ use super::table::quantile;
 const RECORD_BYTES: usize = 1 << 10;
 
 fn options(map: bool) -> Options {
-    Options { max_bytes: 4 << 30, map, ..Options::default() }
+    Options {
+        max_bytes: 4 << 30,
+        map,
+        ..Options::default()
+    }
 }
 
 /// Fills a log with records of 1 KiB and leaves it in an orderly way.
@@ -38,7 +42,8 @@ pub fn open(directory: &Path, times: usize, crash: bool, cold: bool) -> Duration
             let log = Log::open(directory, options(true)).expect("opens");
             log.prepare().expect("space on the disk");
             for _ in 0..1000 {
-                log.append(&[&[1; RECORD_BYTES]], 1_700_000_000_000).expect("room");
+                log.append(&[&[1; RECORD_BYTES]], 1_700_000_000_000)
+                    .expect("room");
             }
             log.write().expect("a disk that writes");
         }
@@ -64,11 +69,21 @@ pub fn replay(directory: &Path, map: bool, cold: bool) -> f64 {
     let mut next = log.watermarks().released;
     let mut bytes = 0;
     loop {
-        let items = log.read(next, Read { items: 4096, bytes: 1 << 20 }).expect("a disk that reads");
+        let items = log
+            .read(
+                next,
+                Read {
+                    items: 4096,
+                    bytes: 1 << 20,
+                },
+            )
+            .expect("a disk that reads");
         let Some(last) = items.last() else { break };
         next = last.next();
         for item in &items {
-            let Item::Record(record) = item else { panic!("{item:?}") };
+            let Item::Record(record) = item else {
+                panic!("{item:?}")
+            };
             bytes += black_box(&record.payload).len();
         }
     }
@@ -87,7 +102,9 @@ pub fn read_and_checksum(directory: &Path, cold: bool) -> f64 {
         let file = File::open(path).expect("readable");
         let mut offset = 0;
         loop {
-            let count = file.read_at(&mut buffer, offset).expect("a disk that reads");
+            let count = file
+                .read_at(&mut buffer, offset)
+                .expect("a disk that reads");
             if count == 0 {
                 break;
             }
@@ -103,8 +120,12 @@ pub fn read_and_checksum(directory: &Path, cold: bool) -> f64 {
 
 /// The segments of a log, oldest first.
 fn segments(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).expect("readable").map(|entry| entry.expect("readable").path());
-    let mut paths: Vec<_> = entries.filter(|path| path.extension().is_some_and(|it| it == "wal")).collect();
+    let entries = fs::read_dir(directory)
+        .expect("readable")
+        .map(|entry| entry.expect("readable").path());
+    let mut paths: Vec<_> = entries
+        .filter(|path| path.extension().is_some_and(|it| it == "wal"))
+        .collect();
     paths.sort();
     paths
 }
@@ -121,8 +142,12 @@ pub(super) fn forget(directory: &Path) {
 /// Bytes of this process in memory that are not pages of files.
 pub fn resident_bytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or(0) << 10
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"));
+    line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok())
+        .unwrap_or(0)
+        << 10
 }
 
 /// Bytes that the device below the directory wrote for each byte acknowledged: batches of 64 records of 1 KiB, one
@@ -146,16 +171,20 @@ pub fn device_bytes(directory: &Path, batches: usize) -> Option<f64> {
 pub fn notes(directory: &Path, times: u64) -> [Duration; 2] {
     let log = Log::open(directory.join("notes"), options(false)).expect("opens");
     let consumer = log.consumer("bench", Start::Oldest).expect("created");
-    log.append(&vec![&b"x"[..]; times as usize + 3000], 1_700_000_000_000).expect("room");
+    log.append(&vec![&b"x"[..]; times as usize + 3000], 1_700_000_000_000)
+        .expect("room");
     log.write().expect("a disk that writes");
     let note = |position: u64| {
-        log.acknowledge(consumer, position..position + 1).expect("in the window");
+        log.acknowledge(consumer, position..position + 1)
+            .expect("in the window");
         let start = Instant::now();
         log.note_cursors().expect("a disk that writes");
         start.elapsed()
     };
     let in_order = (0..times).map(note).collect();
-    (0..1000).for_each(|range| drop(log.acknowledge(consumer, times + 2 * range + 1..times + 2 * range + 2)));
+    (0..1000).for_each(|range| {
+        drop(log.acknowledge(consumer, times + 2 * range + 1..times + 2 * range + 2))
+    });
     let out_of_order = (0..1000).map(|range| note(times + 2 * range + 1)).collect();
     [in_order, out_of_order].map(|took: Vec<Duration>| quantile(took, 0.5).expect("some"))
 }

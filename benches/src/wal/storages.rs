@@ -67,21 +67,32 @@ pub(super) fn compare(rounds: usize, directory: &Path) {
     if let Err(error) = MappedStorage::open(folder(directory).path()) {
         return println!("\nMapped segments are not measured: {error}");
     }
-    println!("\n### System calls / mapped segments: medians, and the ratio of the times (least to most)\n");
-    println!("| | elapsed, ms per GiB | ratio | CPU, ms per GiB | ratio | bytes to the device per byte |");
+    println!(
+        "\n### System calls / mapped segments: medians, and the ratio of the times (least to most)\n"
+    );
+    println!(
+        "| | elapsed, ms per GiB | ratio | CPU, ms per GiB | ratio | bytes to the device per byte |"
+    );
     println!("| --- | --- | --- | --- | --- | --- |");
     for writing in &WRITINGS {
         let folders = [folder(directory), folder(directory)];
         let logs = [0, 1].map(|storage| open(storage, folders[storage].path()));
-        print(writing.name, &alternate(rounds, |storage| write(&logs[storage], writing)));
+        print(
+            writing.name,
+            &alternate(rounds, |storage| write(&logs[storage], writing)),
+        );
     }
     let folder = folder(directory);
     let log = open(0, folder.path());
     for _ in 0..READ_BYTES >> 20 {
-        log.append_written(&[&[0x5a; 1 << 10][..]; 1024], STAMP_MS).expect("room");
+        log.append_written(&[&[0x5a; 1 << 10][..]; 1024], STAMP_MS)
+            .expect("room");
     }
     log.close().expect("a disk that syncs");
-    print("read from the page cache", &alternate(rounds, |storage| read(&open(storage, folder.path()))));
+    print(
+        "read from the page cache",
+        &alternate(rounds, |storage| read(&open(storage, folder.path()))),
+    );
     let cold = alternate(rounds, |storage| {
         let log = open(storage, folder.path());
         forget(folder.path());
@@ -96,10 +107,15 @@ fn folder(directory: &Path) -> TempDir {
 
 /// Opens a log with system calls (storage 0) or with mapped segments (1).
 fn open(storage: usize, directory: &Path) -> Arc<Log> {
-    let options = Options { segment_bytes: SEGMENT_BYTES as u64, spares: 3, ..Options::default() };
+    let options = Options {
+        segment_bytes: SEGMENT_BYTES as u64,
+        spares: 3,
+        ..Options::default()
+    };
     let opened = match storage {
         0 => Log::open(directory, options),
-        _ => MappedStorage::open(directory).and_then(|mapped| Log::open_on(Arc::new(mapped), options)),
+        _ => MappedStorage::open(directory)
+            .and_then(|mapped| Log::open_on(Arc::new(mapped), options)),
     };
     Arc::new(opened.expect("opens"))
 }
@@ -133,18 +149,25 @@ fn write(log: &Log, writing: &Writing) -> Cost {
         }
         writing.round_bytes
     });
-    log.acknowledge(consumer, 0..log.watermarks().written).expect("written");
+    log.acknowledge(consumer, 0..log.watermarks().written)
+        .expect("written");
     log.release(STAMP_MS).expect("a disk that syncs");
     cost
 }
 
 fn read(log: &Arc<Log>) -> Cost {
     let reader = Reader::new(log.clone(), "bench", Start::Oldest).expect("created");
-    let mut reader = reader.with_limit(Read { items: 4096, bytes: 1 << 20 });
+    let mut reader = reader.with_limit(Read {
+        items: 4096,
+        bytes: 1 << 20,
+    });
     measure(|| {
         let mut bytes = 0;
         while let Some(batch) = reader.next_batch().expect("a disk that reads") {
-            bytes += batch.records().map(|record| black_box(&record.payload).len()).sum::<usize>();
+            bytes += batch
+                .records()
+                .map(|record| black_box(&record.payload).len())
+                .sum::<usize>();
         }
         assert_eq!(bytes, READ_BYTES);
         bytes
@@ -156,7 +179,11 @@ fn measure(work: impl FnOnce() -> usize) -> Cost {
     let start = Instant::now();
     let counters = || {
         let cpu = clock_gettime(ClockId::ThreadCPUTime);
-        [start.elapsed().as_secs_f64(), cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9, dirtied_bytes()]
+        [
+            start.elapsed().as_secs_f64(),
+            cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
+            dirtied_bytes(),
+        ]
     };
     let before = counters();
     let bytes = work() as f64;
@@ -167,18 +194,36 @@ fn measure(work: impl FnOnce() -> usize) -> Cost {
 /// Returns the bytes of the page cache that this process has made dirty, or 0 if the system does not count them.
 fn dirtied_bytes() -> f64 {
     let counters = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
-    counters.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()).unwrap_or(0.0)
+    counters
+        .lines()
+        .find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
+        .unwrap_or(0.0)
 }
 
 fn print(name: &str, rounds: &[[Cost; 2]]) {
     let median = |storage: usize, index: usize| {
-        quantile(rounds.iter().map(|costs| costs[storage][index]).collect(), 0.5).unwrap_or_default()
+        quantile(
+            rounds.iter().map(|costs| costs[storage][index]).collect(),
+            0.5,
+        )
+        .unwrap_or_default()
     };
     let time = |index: usize| {
-        let [plain, mapped] = [0, 1].map(|storage| median(storage, index) * 1e3 * f64::from(1 << 30));
-        let ratios: Vec<f64> = rounds.iter().map(|[plain, mapped]| mapped[index] / plain[index]).collect();
-        let [ratio, least, most] = [0.5, 0.0, 1.0].map(|at| quantile(ratios.clone(), at).unwrap_or_default());
+        let [plain, mapped] =
+            [0, 1].map(|storage| median(storage, index) * 1e3 * f64::from(1 << 30));
+        let ratios: Vec<f64> = rounds
+            .iter()
+            .map(|[plain, mapped]| mapped[index] / plain[index])
+            .collect();
+        let [ratio, least, most] =
+            [0.5, 0.0, 1.0].map(|at| quantile(ratios.clone(), at).unwrap_or_default());
         format!("{plain:.0} / {mapped:.0} | {ratio:.2} ({least:.2}–{most:.2})")
     };
-    println!("| {name} | {} | {} | {:.1} / {:.1} |", time(0), time(1), median(0, 2), median(1, 2));
+    println!(
+        "| {name} | {} | {} | {:.1} / {:.1} |",
+        time(0),
+        time(1),
+        median(0, 2),
+        median(1, 2)
+    );
 }

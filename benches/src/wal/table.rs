@@ -25,11 +25,19 @@ pub fn measure(
     rounds: usize,
     directory: &std::path::Path,
 ) -> Vec<Row> {
-    let able: Vec<_> = candidates.iter().filter(|candidate| candidate.can(case)).collect();
-    let directories: Vec<_> =
-        able.iter().map(|_| tempfile::tempdir_in(directory).expect("a writable directory")).collect();
-    let subjects: Vec<_> =
-        able.iter().zip(&directories).map(|(candidate, own)| candidate.open(own.path(), case)).collect();
+    let able: Vec<_> = candidates
+        .iter()
+        .filter(|candidate| candidate.can(case))
+        .collect();
+    let directories: Vec<_> = able
+        .iter()
+        .map(|_| tempfile::tempdir_in(directory).expect("a writable directory"))
+        .collect();
+    let subjects: Vec<_> = able
+        .iter()
+        .zip(&directories)
+        .map(|(candidate, own)| candidate.open(own.path(), case))
+        .collect();
     // One round to warm up. Later rounds begin with another candidate each, so that none is always the first.
     let mut results: Vec<Vec<Round>> = vec![Vec::new(); subjects.len()];
     for round in 0..=rounds {
@@ -44,13 +52,22 @@ pub fn measure(
     let limit: Vec<f64> = results[0].iter().map(Round::speed).collect();
     let row = |(candidate, rounds): (&&&dyn Candidate, &Vec<Round>)| {
         let speeds: Vec<f64> = rounds.iter().map(Round::speed).collect();
-        let ratios: Vec<f64> = speeds.iter().zip(&limit).map(|(speed, limit)| speed / limit).collect();
-        let commits: Vec<Duration> = rounds.iter().flat_map(|round| round.commits.clone()).collect();
+        let ratios: Vec<f64> = speeds
+            .iter()
+            .zip(&limit)
+            .map(|(speed, limit)| speed / limit)
+            .collect();
+        let commits: Vec<Duration> = rounds
+            .iter()
+            .flat_map(|round| round.commits.clone())
+            .collect();
         Row {
             name: candidate.name(),
             speed: quantile(speeds, 0.5).unwrap_or_default(),
             ratio: [0.5, 0.0, 1.0].map(|at| quantile(ratios.clone(), at).unwrap_or_default()),
-            commit: quantile(commits.clone(), 0.5).zip(quantile(commits, 0.99)).map(|(p50, p99)| [p50, p99]),
+            commit: quantile(commits.clone(), 0.5)
+                .zip(quantile(commits, 0.99))
+                .map(|(p50, p99)| [p50, p99]),
         }
     };
     able.iter().zip(&results).map(row).collect()
@@ -75,9 +92,11 @@ pub fn print(title: &str, columns: &[String], cases: &[Vec<Row>], cell: impl Fn(
         }
     }
     for name in names {
-        let cells = cases
-            .iter()
-            .map(|rows| rows.iter().find(|row| row.name == name).map_or_else(|| "–".into(), &cell));
+        let cells = cases.iter().map(|rows| {
+            rows.iter()
+                .find(|row| row.name == name)
+                .map_or_else(|| "–".into(), &cell)
+        });
         println!("| {name} | {} |", cells.collect::<Vec<_>>().join(" | "));
     }
 }

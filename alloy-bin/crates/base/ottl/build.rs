@@ -3,6 +3,9 @@
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let all: Vec<String> = grok::patterns().iter().map(|(name, text)| format!("{name} {text}")).collect();
+    let all: Vec<String> = grok::patterns()
+        .iter()
+        .map(|(name, text)| format!("{name} {text}"))
+        .collect();
     println!("cargo::rustc-env=GROK_PATTERNS={}", all.join("\t"));
 }

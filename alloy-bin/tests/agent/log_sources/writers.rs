@@ -33,23 +33,38 @@ const FILE_CLOCK: (&str, &str) = (
     "Reading goes on, but the timestamps of a file never go back: they stand still until the clock has caught up. Loki refuses \
      them while they are more than 10 minutes ahead.",
 );
-const SENDER_REPEATS: &str = "The sender has to keep its lines while the agent is away, and send them again.";
+const SENDER_REPEATS: &str =
+    "The sender has to keep its lines while the agent is away, and send them again.";
 
 pub(super) const SOURCES: [Source; 7] = [
     Source {
         name: "loki.source.file",
-        writer: |folder, _| Box::new(File { path: folder.join("app.log"), operators: None }),
+        writer: |folder, _| {
+            Box::new(File {
+                path: folder.join("app.log"),
+                operators: None,
+            })
+        },
         keeps_lines: true,
         cannot: &[FILE_CLOCK],
         limits: &[
-            ("writer ends", "A last line without a line end is sent when its file is rotated or deleted."),
-            ("parts", "A line of more than 256 KiB in the file is split before the stages."),
+            (
+                "writer ends",
+                "A last line without a line end is sent when its file is rotated or deleted.",
+            ),
+            (
+                "parts",
+                "A line of more than 256 KiB in the file is split before the stages.",
+            ),
         ],
     },
     Source {
         name: "otelcol.receiver.filelog",
         writer: |folder, stages| {
-            Box::new(File { path: folder.join("app.log"), operators: Some(operators(stages)) })
+            Box::new(File {
+                path: folder.join("app.log"),
+                operators: Some(operators(stages)),
+            })
         },
         keeps_lines: true,
         cannot: &[FILE_CLOCK],
@@ -84,7 +99,10 @@ pub(super) const SOURCES: [Source; 7] = [
         keeps_lines: true,
         cannot: &[],
         limits: &[
-            ("restart", "Lines of a container or pod that is deleted while the agent is away are gone."),
+            (
+                "restart",
+                "Lines of a container or pod that is deleted while the agent is away are gone.",
+            ),
             (
                 "clock set back",
                 "The agent's own clock has to be right, or be set back together with that of the node.",
@@ -101,7 +119,10 @@ pub(super) const SOURCES: [Source; 7] = [
         )],
         limits: &[
             ("restart", SENDER_REPEATS),
-            ("full WAL", "Over TCP. Datagrams are lost when the kernel's buffer is full."),
+            (
+                "full WAL",
+                "Over TCP. Datagrams are lost when the kernel's buffer is full.",
+            ),
         ],
     },
     Source {
@@ -179,7 +200,11 @@ fn operators(stages: &str) -> &'static str {
 
 impl File {
     fn append(&self, bytes: &[u8]) {
-        let mut file = OpenOptions::new().create(true).append(true).open(&self.path).expect("writable");
+        let mut file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.path)
+            .expect("writable");
         file.write_all(bytes).expect("writable");
     }
 }
@@ -189,7 +214,9 @@ impl Writer for File {
         self.append(b"");
         let path = &self.path;
         let Some(operators) = self.operators else {
-            return format!("loki.source.file \"s\" {{\ntargets = [{{__path__ = {path:?}}}]\n{FORWARD}\n}}");
+            return format!(
+                "loki.source.file \"s\" {{\ntargets = [{{__path__ = {path:?}}}]\n{FORWARD}\n}}"
+            );
         };
         format!(
             r#"otelcol.receiver.filelog "s" {{
@@ -222,7 +249,12 @@ impl Writer for File {
     fn write_parts(&mut self, parts: &[&[u8]]) {
         let line = |(index, part): (usize, &&[u8])| {
             let tag = if index + 1 < parts.len() { 'P' } else { 'F' };
-            [format!("{} stdout {tag} ", stamp(now_ns())).as_bytes(), part, b"\n"].concat()
+            [
+                format!("{} stdout {tag} ", stamp(now_ns())).as_bytes(),
+                part,
+                b"\n",
+            ]
+            .concat()
         };
         self.append(&parts.iter().enumerate().flat_map(line).collect::<Vec<u8>>());
     }
@@ -237,7 +269,11 @@ struct Journal {
 
 impl Journal {
     fn new(folder: &Path) -> Self {
-        let mut journal = Journal { folder: folder.join("journal"), boot: 1, entries: 0 };
+        let mut journal = Journal {
+            folder: folder.join("journal"),
+            boot: 1,
+            entries: 0,
+        };
         std::fs::create_dir(&journal.folder).expect("writable");
         journal.write(&[], 0);
         journal
@@ -246,13 +282,23 @@ impl Journal {
 
 impl Writer for Journal {
     fn configuration(&self) -> String {
-        format!("loki.source.journal \"s\" {{\npath = {:?}\nmax_age = \"1000h\"\n{FORWARD}\n}}", self.folder)
+        format!(
+            "loki.source.journal \"s\" {{\npath = {:?}\nmax_age = \"1000h\"\n{FORWARD}\n}}",
+            self.folder
+        )
     }
 
     fn write(&mut self, lines: &[&[u8]], time_ns: i64) {
         let mut writer = Command::new("/lib/systemd/systemd-journal-remote");
-        writer.arg("--output").arg(self.folder.join("test.journal")).arg("-");
-        let mut writer = writer.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it is installed");
+        writer
+            .arg("--output")
+            .arg(self.folder.join("test.journal"))
+            .arg("-");
+        let mut writer = writer
+            .stdin(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("it is installed");
         let mut input = writer.stdin.take().expect("a pipe");
         for line in lines {
             self.entries += 1;
@@ -261,7 +307,15 @@ impl Writer for Journal {
                 "__REALTIME_TIMESTAMP={time_us}\n__MONOTONIC_TIMESTAMP={number}\n_BOOT_ID={boot:032}\nN={number}\nMESSAGE\n"
             );
             input
-                .write_all(&[head.as_bytes(), &(line.len() as u64).to_le_bytes(), line, b"\n\n"].concat())
+                .write_all(
+                    &[
+                        head.as_bytes(),
+                        &(line.len() as u64).to_le_bytes(),
+                        line,
+                        b"\n\n",
+                    ]
+                    .concat(),
+                )
                 .expect("it reads");
         }
         drop(input);
@@ -295,11 +349,15 @@ impl Syslog {
         // Like rsyslog, this looks whether the connection has ended before it sends.
         self.1.take_if(|stream| {
             stream.set_nonblocking(true).expect("a socket");
-            let is_open =
-                stream.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+            let is_open = stream
+                .peek(&mut [0])
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
             stream.set_nonblocking(false).is_err() || !is_open
         });
-        self.1.get_or_insert_with(|| connect(self.0)).write_all(bytes).expect("the agent reads");
+        self.1
+            .get_or_insert_with(|| connect(self.0))
+            .write_all(bytes)
+            .expect("the agent reads");
     }
 }
 
@@ -309,14 +367,19 @@ fn header(time_ns: i64) -> Vec<u8> {
 
 impl Writer for Syslog {
     fn configuration(&self) -> String {
-        let listener =
-            format!("address = \"{}\"\nuse_incoming_timestamp = true\nmax_message_length = 1000000", self.0);
+        let listener = format!(
+            "address = \"{}\"\nuse_incoming_timestamp = true\nmax_message_length = 1000000",
+            self.0
+        );
         format!("loki.source.syslog \"s\" {{\nlistener {{\n{listener}\n}}\n{FORWARD}\n}}")
     }
 
     fn write(&mut self, lines: &[&[u8]], time_ns: i64) {
         self.send(
-            &lines.iter().flat_map(|line| [&header(time_ns), *line, b"\n"].concat()).collect::<Vec<u8>>(),
+            &lines
+                .iter()
+                .flat_map(|line| [&header(time_ns), *line, b"\n"].concat())
+                .collect::<Vec<u8>>(),
         );
     }
 
@@ -345,7 +408,11 @@ struct Push(SocketAddr);
 
 impl Writer for Push {
     fn configuration(&self) -> String {
-        let http = format!("listen_address = \"{}\"\nlisten_port = {}", self.0.ip(), self.0.port());
+        let http = format!(
+            "listen_address = \"{}\"\nlisten_port = {}",
+            self.0.ip(),
+            self.0.port()
+        );
         format!("loki.source.api \"s\" {{\nhttp {{\n{http}\n}}\n{FORWARD}\n}}")
     }
 
@@ -360,7 +427,8 @@ impl Writer for Push {
         until("the push is accepted", [], || {
             let (mut stream, mut answer) = (connect(self.0), String::new());
             let sent = stream.write_all(&[head.as_bytes(), &body].concat());
-            sent.and_then(|()| stream.read_to_string(&mut answer)).is_ok()
+            sent.and_then(|()| stream.read_to_string(&mut answer))
+                .is_ok()
                 && answer.starts_with("HTTP/1.0 204")
         });
     }

@@ -5,7 +5,10 @@ use super::*;
 fn watched(loki: SocketAddr, otlp: SocketAddr, enabled: bool, stage: &str, piped: bool) -> String {
     let (loki_port, otlp_port) = (loki.port(), otlp.port());
     let (pipe, to) = match piped {
-        true => ("pipe \"line\" {\n\tto = [loki.echo.end.receiver]\n}\n", "pipe.line.receiver"),
+        true => (
+            "pipe \"line\" {\n\tto = [loki.echo.end.receiver]\n}\n",
+            "pipe.line.receiver",
+        ),
         false => ("", "loki.echo.end.receiver"),
     };
     format!(
@@ -97,7 +100,10 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
     assert!(world.reload(&configuration(true, "", true)));
 
     let is_item = |name: &str, text: &Value, part: &str| {
-        name == "item" && text["text"].as_str().is_some_and(|text| text.contains(part))
+        name == "item"
+            && text["text"]
+                .as_str()
+                .is_some_and(|text| text.contains(part))
     };
     let push = |line: &str| {
         let body = format!(
@@ -115,7 +121,11 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
     );
 
     // A component with other arguments, or made anew, is watched on.
-    assert!(world.reload(&configuration(true, "stage.static_labels {\n values = { b = \"c\" }\n}", true)));
+    assert!(world.reload(&configuration(
+        true,
+        "stage.static_labels {\n values = { b = \"c\" }\n}",
+        true
+    )));
     push("the second");
     inner.next(|name, data| is_item(name, data, "the second"));
     let mut end = world.watch("loki.echo.end");
@@ -124,28 +134,47 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
     assert_eq!(item["labels"], "{app=\"a\", b=\"c\"}");
 
     let mut samples = world.watch("prometheus.echo.end?sampleProb=1");
-    let up = samples
-        .next(|name, data| name == "item" && data["labels"].to_string().contains("__name__=\\\"up\\\""));
+    let up = samples.next(|name, data| {
+        name == "item" && data["labels"].to_string().contains("__name__=\\\"up\\\"")
+    });
     assert_eq!((&up["kind"], &up["text"]), (&"sample".into(), &"1".into()));
     // A component without a receiver shows what it sends or finds, and rules show their effect.
-    let sent =
-        |name: &str, data: &Value, part: &str| name == "item" && data["labels"].to_string().contains(part);
-    world.watch("prometheus.scrape.own").next(|name, data| sent(name, data, "__name__=\\\"up\\\""));
+    let sent = |name: &str, data: &Value, part: &str| {
+        name == "item" && data["labels"].to_string().contains(part)
+    };
+    world
+        .watch("prometheus.scrape.own")
+        .next(|name, data| sent(name, data, "__name__=\\\"up\\\""));
     let mut relabeled = world.watch("prometheus.relabel.own");
     let kept = relabeled.next(|name, data| sent(name, data, "__name__=\\\"up\\\""));
-    assert!(kept["after"].to_string().contains("new=\\\"label\\\""), "{kept}");
+    assert!(
+        kept["after"].to_string().contains("new=\\\"label\\\""),
+        "{kept}"
+    );
     let dropped = relabeled.next(|name, data| sent(name, data, "scrape_duration_seconds"));
-    assert_eq!((&dropped["is_dropped"], dropped.get("after")), (&true.into(), None));
+    assert_eq!(
+        (&dropped["is_dropped"], dropped.get("after")),
+        (&true.into(), None)
+    );
     drop(relabeled);
-    let target = world.watch("discovery.relabel.own").next(|name, _| name == "item");
+    let target = world
+        .watch("discovery.relabel.own")
+        .next(|name, _| name == "item");
     assert_eq!(target["kind"], "target");
-    assert!(target["after"].to_string().contains("found=\\\"yes\\\""), "{target}");
-    let target = world.watch("prometheus.exporter.self.own").next(|name, _| name == "item");
-    assert_eq!((&target["kind"], target.get("after")), (&"target".into(), None));
+    assert!(
+        target["after"].to_string().contains("found=\\\"yes\\\""),
+        "{target}"
+    );
+    let target = world
+        .watch("prometheus.exporter.self.own")
+        .next(|name, _| name == "item");
+    assert_eq!(
+        (&target["kind"], target.get("after")),
+        (&"target".into(), None)
+    );
 
     let mut spans = world.watch("otelcol.exporter.debug.end");
-    let span =
-        r#"{"name":"a-span","traceId":"5b8efff798038103d269b633813fc60c","spanId":"eee19b7ec3c1b174"}"#;
+    let span = r#"{"name":"a-span","traceId":"5b8efff798038103d269b633813fc60c","spanId":"eee19b7ec3c1b174"}"#;
     let body = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{span}]}}]}}]}}"#);
     assert_eq!(post(otlp, "/v1/traces", &body), "200");
     let item = spans.next(|name, data| is_item(name, data, "name: \"a-span\""));
@@ -161,11 +190,15 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
         assert_eq!(world.watch(path).status, status, "{path}");
     }
     // Four watch already; a share of nothing is a share.
-    let more: Vec<Stream> = (0..4).map(|_| world.watch("loki.echo.end?sampleProb=0")).collect();
+    let more: Vec<Stream> = (0..4)
+        .map(|_| world.watch("loki.echo.end?sampleProb=0"))
+        .collect();
     assert!(more.iter().all(|stream| stream.status == "200"));
     assert_eq!(world.watch("loki.echo.end").status, "503");
     drop(more);
-    world.until("places are free again", || world.watch("loki.echo.end?sampleProb=0").status == "200");
+    world.until("places are free again", || {
+        world.watch("loki.echo.end?sampleProb=0").status == "200"
+    });
 
     // It goes, and the others are watched on.
     assert!(world.reload(&configuration(true, "", false)));
@@ -178,6 +211,9 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
     assert!(world.reload(&configuration(false, "", false)));
     for mut stream in [end, samples, spans] {
         let over = stream.next(|name, _| name == "end");
-        assert!(over["reason"].to_string().contains("live debugging is off"), "{over}");
+        assert!(
+            over["reason"].to_string().contains("live debugging is off"),
+            "{over}"
+        );
     }
 }

@@ -69,11 +69,23 @@ fn arrived(recorded: &Recorded) -> (u64, u64) {
     let counters = recorded.series_with(&[("__name__", "test_scrapes_total"), ("gateway", "g")]);
     let numbers: Vec<BTreeSet<u64>> = counters
         .map(|(_, series)| series.arrivals.iter().map(|sample| sample.value()))
-        .map(|values| values.filter(|value| !value.is_nan()).map(|value| value as u64).collect())
+        .map(|values| {
+            values
+                .filter(|value| !value.is_nan())
+                .map(|value| value as u64)
+                .collect()
+        })
         .collect();
     let last = |numbers: &BTreeSet<u64>| numbers.last().copied().unwrap_or_default();
-    let missing = numbers.iter().map(|numbers| last(numbers) - numbers.len() as u64).sum();
-    let fewest = if numbers.len() < TARGETS { 0 } else { numbers.iter().map(last).min().unwrap_or_default() };
+    let missing = numbers
+        .iter()
+        .map(|numbers| last(numbers) - numbers.len() as u64)
+        .sum();
+    let fewest = if numbers.len() < TARGETS {
+        0
+    } else {
+        numbers.iter().map(last).min().unwrap_or_default()
+    };
     (fewest, missing)
 }
 
@@ -83,8 +95,18 @@ async fn nothing_is_lost_in(message: &str, is_newer: bool) {
     let targets = Targets::start(TARGETS, 5).await.expect("a free port");
     let addresses = free_addresses(3).expect("free ports");
     let port = addresses[2].port();
-    let mut gateway = start(folder.path(), "gateway", gateway(&receiver, port), addresses[0]);
-    let sender = start(folder.path(), "sender", sender(&targets, port, message), addresses[1]);
+    let mut gateway = start(
+        folder.path(),
+        "gateway",
+        gateway(&receiver, port),
+        addresses[0],
+    );
+    let sender = start(
+        folder.path(),
+        "sender",
+        sender(&targets, port, message),
+        addresses[1],
+    );
     let until = async |scrapes: u64| {
         let come = async {
             while receiver.inspect(arrived).0 < scrapes {
@@ -94,12 +116,26 @@ async fn nothing_is_lost_in(message: &str, is_newer: bool) {
         tokio::time::timeout(PATIENCE, come).await.is_ok()
     };
     for kill in 1..=KILLS {
-        assert!(until(kill * SCRAPES).await, "{}\n{}", sender.last_words(9), gateway.last_words(9));
+        assert!(
+            until(kill * SCRAPES).await,
+            "{}\n{}",
+            sender.last_words(9),
+            gateway.last_words(9)
+        );
         gateway.kill().expect("it runs");
         gateway.start_again().expect("it has ended");
     }
-    let last = targets.scrape_counts().into_iter().max().unwrap_or_default() as u64;
-    assert!(until(last).await, "{}\n{}", sender.last_words(9), gateway.last_words(9));
+    let last = targets
+        .scrape_counts()
+        .into_iter()
+        .max()
+        .unwrap_or_default() as u64;
+    assert!(
+        until(last).await,
+        "{}\n{}",
+        sender.last_words(9),
+        gateway.last_words(9)
+    );
     // The lanes of the sender are not equally fast, so a number may arrive before an earlier one of another target only.
     let (scrapes, missing) = receiver.inspect(arrived);
     println!(
@@ -109,7 +145,9 @@ async fn nothing_is_lost_in(message: &str, is_newer: bool) {
     assert_eq!(missing, 0);
     assert_eq!(receiver.counts().conflicting_samples, 0);
     let page = sender.get("/metrics").expect("it answers");
-    let fallback = page.lines().find(|line| line.starts_with("alloy_remote_write_protocol_fallback{"));
+    let fallback = page
+        .lines()
+        .find(|line| line.starts_with("alloy_remote_write_protocol_fallback{"));
     assert_eq!(
         fallback.map(|line| line.ends_with(" 0")),
         is_newer.then_some(true),

@@ -26,13 +26,21 @@ impl Hint {
         let mut saved = self;
         let mut view = membership.view();
         let mut is_delayed = false;
-        while view.member(membership.me()).is_some_and(|me| me.phase != Phase::Leaving) {
+        while view
+            .member(membership.me())
+            .is_some_and(|me| me.phase != Phase::Leaving)
+        {
             let hint = Hint::of(&view, membership.me());
-            let has_only_left =
-                hint != saved && hint.members().iter().all(|member| saved.members().contains(member));
+            let has_only_left = hint != saved
+                && hint
+                    .members()
+                    .iter()
+                    .all(|member| saved.members().contains(member));
             if has_only_left && !std::mem::replace(&mut is_delayed, true) {
                 // A member that joins meanwhile is saved at once.
-                if let Ok(changed) = timeout(DEPARTURE_DELAY, membership.changed(view.epoch())).await {
+                if let Ok(changed) =
+                    timeout(DEPARTURE_DELAY, membership.changed(view.epoch())).await
+                {
                     (view, is_delayed) = (changed, false);
                 }
                 continue;

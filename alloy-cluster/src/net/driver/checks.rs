@@ -124,22 +124,39 @@ impl Driver {
     /// Starts the checks that are due.
     pub(super) fn check_others(&mut self, now: Instant) {
         let is_alone = self.swim.view().members().len() == 1;
-        self.checks.at = now + if is_alone { self.checks.interval / 3 } else { self.checks.interval };
+        self.checks.at = now
+            + if is_alone {
+                self.checks.interval / 3
+            } else {
+                self.checks.interval
+            };
         for event in self.checks.findings.expire(now) {
             self.tell(event);
         }
         self.publish_problems();
-        self.checks.down.retain(|_, (_, at)| now < *at + DOWN_MEMORY);
+        self.checks
+            .down
+            .retain(|_, (_, at)| now < *at + DOWN_MEMORY);
         for node in self.take_due(now, is_alone) {
-            let (hello, keys, counters) = (self.hello.clone(), self.keys.clone(), self.counters.clone());
+            let (hello, keys, counters) =
+                (self.hello.clone(), self.keys.clone(), self.counters.clone());
             let clock_ms = self.checks.clock_ms();
-            let question = Check { hears_no_packets: node.is_silent, ..Check::of(&self.me, clock_ms) };
+            let question = Check {
+                hears_no_packets: node.is_silent,
+                ..Check::of(&self.me, clock_ms)
+            };
             self.checks.running.spawn(async move {
                 let links_to_self = counters.links_to_self.load(Ordering::Relaxed);
                 let started = Instant::now();
                 let result = ask(node.address, &hello, &keys, question).await;
                 let is_self = links_to_self != counters.links_to_self.load(Ordering::Relaxed);
-                Checked { node, result, clock_ms, took: started.elapsed(), is_self }
+                Checked {
+                    node,
+                    result,
+                    clock_ms,
+                    took: started.elapsed(),
+                    is_self,
+                }
             });
         }
     }
@@ -147,41 +164,87 @@ impl Driver {
     /// Returns the nodes to ask: the next member, those with faults, and those that are silent.
     fn take_due(&mut self, now: Instant, is_alone: bool) -> Vec<Asked> {
         let view = self.swim.view().clone();
-        let member =
-            |node: &Node| Asked { name: Some(node.name.clone()), address: node.address, is_silent: false };
-        let others =
-            || view.members().iter().map(|member| &member.node).filter(|node| node.name != self.me.name);
-        let next =
-            others().find(|node| Some(&node.name) > self.checks.last.as_ref()).or_else(|| others().next());
+        let member = |node: &Node| Asked {
+            name: Some(node.name.clone()),
+            address: node.address,
+            is_silent: false,
+        };
+        let others = || {
+            view.members()
+                .iter()
+                .map(|member| &member.node)
+                .filter(|node| node.name != self.me.name)
+        };
+        let next = others()
+            .find(|node| Some(&node.name) > self.checks.last.as_ref())
+            .or_else(|| others().next());
         self.checks.last = next.map(|node| node.name.clone());
         let faulty = others().filter(|node| {
             Some(&node.name) != self.checks.last.as_ref()
-                && self.checks.findings.addresses().any(|address| address == node.address)
+                && self
+                    .checks
+                    .findings
+                    .addresses()
+                    .any(|address| address == node.address)
         });
-        let down = self.checks.down.iter().filter(|(_, (_, at))| now >= *at + DOWN_PATIENCE);
+        let down = self
+            .checks
+            .down
+            .iter()
+            .filter(|(_, (_, at))| now >= *at + DOWN_PATIENCE);
         let down = down.map(|(name, (address, _))| Asked {
             name: Some(name.clone()),
             address: *address,
             is_silent: true,
         });
-        let candidates =
-            self.checks.candidates.iter().filter(|address| is_alone && **address != self.me.address);
-        let candidates = candidates.map(|address| Asked { name: None, address: *address, is_silent: true });
-        next.into_iter().chain(faulty).map(member).chain(down).chain(candidates).take(ASKED_MAX).collect()
+        let candidates = self
+            .checks
+            .candidates
+            .iter()
+            .filter(|address| is_alone && **address != self.me.address);
+        let candidates = candidates.map(|address| Asked {
+            name: None,
+            address: *address,
+            is_silent: true,
+        });
+        next.into_iter()
+            .chain(faulty)
+            .map(member)
+            .chain(down)
+            .chain(candidates)
+            .take(ASKED_MAX)
+            .collect()
     }
 
     pub(super) fn handle_checked(&mut self, checked: Checked) {
-        let Checked { node, result, clock_ms, took, is_self } = checked;
+        let Checked {
+            node,
+            result,
+            clock_ms,
+            took,
+            is_self,
+        } = checked;
         let now = Instant::now();
         let view = self.swim.view();
-        let is_member = view.members().iter().any(|member| member.node.address == node.address);
+        let is_member = view
+            .members()
+            .iter()
+            .any(|member| member.node.address == node.address);
         if is_self || is_member == node.is_silent {
             // Something has changed in the meantime.
             return;
         }
-        let problem = |kind| PeerProblem { name: node.name.clone(), address: node.address, kind };
+        let problem = |kind| PeerProblem {
+            name: node.name.clone(),
+            address: node.address,
+            kind,
+        };
         if node.is_silent {
-            let is_explained = self.swim.problems(now).iter().any(|known| known.address == node.address);
+            let is_explained = self
+                .swim
+                .problems(now)
+                .iter()
+                .any(|known| known.address == node.address);
             if result.is_ok() && !is_explained {
                 self.find(now, problem(ProblemKind::PacketsBlocked));
             }
@@ -193,14 +256,23 @@ impl Driver {
             Ok(answer) => answer,
         };
         if answer.as_ref().is_some_and(|answer| answer.cannot_connect) {
-            self.find(now, problem(blocked("it cannot connect to this node".to_owned())));
+            self.find(
+                now,
+                problem(blocked("it cannot connect to this node".to_owned())),
+            );
         } else {
             self.solve(node.address, &blocked(String::new()));
         }
         if let (Some(answer), Some(name)) = (answer, &node.name) {
             // The other node has read its clock between the question and the answer.
             let middle_ms = clock_ms as i64 + took.as_millis() as i64 / 2;
-            self.compare_clocks(now, name, node.address, answer.clock_ms as i64 - middle_ms, took / 2);
+            self.compare_clocks(
+                now,
+                name,
+                node.address,
+                answer.clock_ms as i64 - middle_ms,
+                took / 2,
+            );
         }
     }
 
@@ -214,12 +286,26 @@ impl Driver {
         error: Duration,
     ) {
         self.checks.offsets_ms.insert(name.clone(), ahead_ms);
-        let largest = self.checks.offsets_ms.values().copied().max_by_key(|offset| offset.unsigned_abs());
-        self.counters.clock_offset_ms.store(largest.unwrap_or(0), Ordering::Relaxed);
+        let largest = self
+            .checks
+            .offsets_ms
+            .values()
+            .copied()
+            .max_by_key(|offset| offset.unsigned_abs());
+        self.counters
+            .clock_offset_ms
+            .store(largest.unwrap_or(0), Ordering::Relaxed);
         let difference = Duration::from_millis(ahead_ms.unsigned_abs());
         let kind = ProblemKind::ClockDiffers { ahead_ms };
         if difference > CLOCK_OFFSET_MAX + error {
-            self.find(now, PeerProblem { name: Some(name.clone()), address, kind });
+            self.find(
+                now,
+                PeerProblem {
+                    name: Some(name.clone()),
+                    address,
+                    kind,
+                },
+            );
         } else if difference + error < CLOCK_OFFSET_MAX {
             self.solve(address, &kind);
         }
@@ -230,13 +316,27 @@ impl Driver {
         let address = question.address;
         if question.hears_no_packets {
             let (name, kind) = (Some(question.name.clone()), ProblemKind::PacketsBlocked);
-            self.find(Instant::now(), PeerProblem { name, address, kind });
+            self.find(
+                Instant::now(),
+                PeerProblem {
+                    name,
+                    address,
+                    kind,
+                },
+            );
         } else {
             self.solve(address, &ProblemKind::PacketsBlocked);
         }
-        let cannot_connect =
-            self.checks.findings.has(address, &ProblemKind::StreamsBlocked { reason: String::new() });
-        let mine = Check { cannot_connect, ..Check::of(&self.me, self.checks.clock_ms()) };
+        let cannot_connect = self.checks.findings.has(
+            address,
+            &ProblemKind::StreamsBlocked {
+                reason: String::new(),
+            },
+        );
+        let mine = Check {
+            cannot_connect,
+            ..Check::of(&self.me, self.checks.clock_ms())
+        };
         // The other node may have stopped waiting.
         let _gone = answer.send(mine);
     }
@@ -260,7 +360,15 @@ impl Driver {
 
     /// Publishes the current problems for [`Cluster::problems`](crate::Cluster::problems).
     pub(super) fn publish_problems(&self) {
-        let problems = self.swim.problems(Instant::now()).into_iter().chain(self.checks.findings.problems());
-        *self.counters.problems.lock().expect("no code panics while holding it") = problems.collect();
+        let problems = self
+            .swim
+            .problems(Instant::now())
+            .into_iter()
+            .chain(self.checks.findings.problems());
+        *self
+            .counters
+            .problems
+            .lock()
+            .expect("no code panics while holding it") = problems.collect();
     }
 }

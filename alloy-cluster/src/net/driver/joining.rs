@@ -30,9 +30,14 @@ impl Driver {
         } else if is_late && !self.is_lonely_told && !self.join.is_empty() {
             self.is_lonely_told = true;
             let problem = self.swim.problems(Instant::now()).into_iter().next();
-            let reason = problem.map_or("nobody has answered yet".to_owned(), |problem| problem.to_string());
+            let reason = problem.map_or("nobody has answered yet".to_owned(), |problem| {
+                problem.to_string()
+            });
             let tried: Vec<&str> = self.join.iter().map(|(text, _)| text.as_str()).collect();
-            self.tell(ClusterEvent::JoinFailed { address: tried.join(", "), reason });
+            self.tell(ClusterEvent::JoinFailed {
+                address: tried.join(", "),
+                reason,
+            });
         }
         if !self.lookups.is_empty() {
             return;
@@ -56,14 +61,19 @@ impl Driver {
             Ok(addresses) => {
                 self.unresolved.remove(&address);
                 let mine = self.swim.view().address(&self.receiver.me);
-                self.counters.has_candidates.fetch_or(found_another(&addresses, mine), Ordering::Relaxed);
+                self.counters
+                    .has_candidates
+                    .fetch_or(found_another(&addresses, mine), Ordering::Relaxed);
                 self.checks.candidates.extend(&addresses);
                 self.swim.handle_join(Instant::now(), &addresses);
             }
             Err(error) => {
                 self.counters.has_candidates.store(true, Ordering::Relaxed);
                 if self.unresolved.insert(address.clone()) {
-                    self.tell(ClusterEvent::JoinFailed { address, reason: error.to_string() });
+                    self.tell(ClusterEvent::JoinFailed {
+                        address,
+                        reason: error.to_string(),
+                    });
                 }
             }
         }
@@ -71,7 +81,11 @@ impl Driver {
 
     /// Returns how long this node waits for other members before it continues without them.
     pub(super) fn patience(&self) -> Duration {
-        if self.hint.is_empty() { self.join_timeout } else { self.join_timeout.max(self.isolation_patience) }
+        if self.hint.is_empty() {
+            self.join_timeout
+        } else {
+            self.join_timeout.max(self.isolation_patience)
+        }
     }
 
     /// Makes this node active if a caller has requested it and there is no reason to wait for other
@@ -80,13 +94,16 @@ impl Driver {
         let is_late = self.started.elapsed() >= self.patience();
         let has_candidates = self.counters.has_candidates.load(Ordering::Relaxed);
         let has_nobody_to_wait_for = self.hint.is_empty()
-            && (self.join.is_empty() || (self.is_looked_up && self.lookups.is_empty() && !has_candidates));
+            && (self.join.is_empty()
+                || (self.is_looked_up && self.lookups.is_empty() && !has_candidates));
         let is_ready = self.swim.is_joined() || is_late || has_nobody_to_wait_for;
         if self.waiting.is_empty() || !is_ready {
             return;
         }
         if !self.swim.is_joined() && !self.hint.is_empty() {
-            self.tell(ClusterEvent::StartedAlone { known: self.hint.len() });
+            self.tell(ClusterEvent::StartedAlone {
+                known: self.hint.len(),
+            });
             self.hint.clear();
         }
         self.swim.set_phase(Instant::now(), Phase::Active);

@@ -27,22 +27,37 @@ impl Driver {
     /// Closes the queues to the other members. This node leaves once they have read the last messages: after the
     /// goodbye, they would drop the rest.
     pub(super) fn leave(&mut self, done: oneshot::Sender<()>) {
-        let links = self.outgoing.drain().map(|(name, (_queue, task))| (name, task)).collect();
-        self.leaving = Some(Leaving { until: Instant::now() + LEAVE_PATIENCE, links, done });
+        let links = self
+            .outgoing
+            .drain()
+            .map(|(name, (_queue, task))| (name, task))
+            .collect();
+        self.leaving = Some(Leaving {
+            until: Instant::now() + LEAVE_PATIENCE,
+            links,
+            done,
+        });
     }
 
     /// Returns true if this node has to leave, and all members have read its messages or the time for that is over.
     pub(super) fn may_leave(&self) -> bool {
-        let Some(leaving) = &self.leaving else { return false };
+        let Some(leaving) = &self.leaving else {
+            return false;
+        };
         let view = self.swim.view();
-        let is_read =
-            |(name, task): &(NodeName, AbortHandle)| task.is_finished() || view.member(name).is_none();
+        let is_read = |(name, task): &(NodeName, AbortHandle)| {
+            task.is_finished() || view.member(name).is_none()
+        };
         leaving.links.iter().all(is_read) || Instant::now() >= leaving.until
     }
 
     /// Tells the other members twice that this node leaves.
     pub(super) async fn say_goodbye(&mut self) {
-        if self.leaving.as_ref().is_some_and(|leaving| !leaving.links.is_empty()) {
+        if self
+            .leaving
+            .as_ref()
+            .is_some_and(|leaving| !leaving.links.is_empty())
+        {
             sleep(GOODBYE_PAUSE).await;
         }
         self.swim.handle_leave(Instant::now());

@@ -19,7 +19,14 @@ const QUIET_PACKETS_A_SECOND_MAX: u64 = 6;
 
 fn packets(network: &Network) -> Vec<(String, u64)> {
     let names = network.names().into_iter();
-    names.map(|name| (name.to_string(), network.swim(name.as_str()).stats().packets_sent)).collect()
+    names
+        .map(|name| {
+            (
+                name.to_string(),
+                network.swim(name.as_str()).stats().packets_sent,
+            )
+        })
+        .collect()
 }
 
 fn busiest(before: &[(String, u64)], after: &[(String, u64)]) -> u64 {
@@ -46,17 +53,30 @@ fn faults_cost_a_bounded_number_of_packets_and_nothing_is_dropped() {
             chaos.run(ms(10_000), |_| {});
             let seconds = (chaos.network.now() - began).as_secs();
             worst = worst.max(busiest(&before, &packets(&chaos.network)) / seconds);
-            assert!(worst <= PACKETS_A_SECOND_MAX, "{worst} {}", chaos.describe());
+            assert!(
+                worst <= PACKETS_A_SECOND_MAX,
+                "{worst} {}",
+                chaos.describe()
+            );
         }
         chaos.heal();
         chaos.run(ms(30_000), |_| {});
         let before = packets(&chaos.network);
         chaos.run(ms(20_000), |_| {});
         quiet = quiet.max(busiest(&before, &packets(&chaos.network)) / 20);
-        assert!(quiet <= QUIET_PACKETS_A_SECOND_MAX, "{quiet} {}", chaos.describe());
+        assert!(
+            quiet <= QUIET_PACKETS_A_SECOND_MAX,
+            "{quiet} {}",
+            chaos.describe()
+        );
         for name in chaos.network.names() {
             let handover = chaos.network.handover(name.as_str());
-            assert_eq!(chaos.network.swim(name.as_str()).stats().dropped, 0, "{}", chaos.describe());
+            assert_eq!(
+                chaos.network.swim(name.as_str()).stats().dropped,
+                0,
+                "{}",
+                chaos.describe()
+            );
             assert_eq!(handover.stats(chaos.network.now()).keys, KEYS as usize);
             assert_eq!(chaos.network.view(name.as_str()).members().len(), NODES);
         }
@@ -69,8 +89,15 @@ fn faults_cost_a_bounded_number_of_packets_and_nothing_is_dropped() {
 #[test]
 fn hostile_bytes_change_nothing_and_are_not_answered() {
     let mut chaos = Chaos::settled(1, NetworkOptions::healthy(1));
-    let (view, sent) = (chaos.network.view("node-0").clone(), packets(&chaos.network));
-    let real = chaos.network.last_packet_to("node-0").expect("it runs").clone();
+    let (view, sent) = (
+        chaos.network.view("node-0").clone(),
+        packets(&chaos.network),
+    );
+    let real = chaos
+        .network
+        .last_packet_to("node-0")
+        .expect("it runs")
+        .clone();
     let before = Instant::now();
     for round in 0..20_000_usize {
         let mut bytes = real.to_vec();
@@ -84,7 +111,14 @@ fn hostile_bytes_change_nothing_and_are_not_answered() {
             chaos.network.inject("node-0", &bytes);
         }
     }
-    println!("{:?} of CPU for each hostile packet", before.elapsed() / 20_000);
+    println!(
+        "{:?} of CPU for each hostile packet",
+        before.elapsed() / 20_000
+    );
     assert_eq!(*chaos.network.view("node-0"), view);
-    assert_eq!(busiest(&sent, &packets(&chaos.network)), 0, "nothing is answered");
+    assert_eq!(
+        busiest(&sent, &packets(&chaos.network)),
+        0,
+        "nothing is answered"
+    );
 }

@@ -26,7 +26,9 @@ pub(crate) fn ms(ms: u64) -> Duration {
 /// --release -p alloy-cluster --test simulated -- --ignored`.
 pub(crate) fn seeds(default: u64) -> std::ops::Range<u64> {
     let wanted = std::env::var("CLUSTER_SEEDS").ok();
-    0..wanted.map_or(default, |text| text.parse().expect("CLUSTER_SEEDS is a number"))
+    0..wanted.map_or(default, |text| {
+        text.parse().expect("CLUSTER_SEEDS is a number")
+    })
 }
 
 /// A cluster with faults. The tests check it every 20 ms of virtual time.
@@ -48,23 +50,43 @@ impl Chaos {
     }
 
     /// Does the same as [`Chaos::settled`], and calls `prepare` before the nodes start.
-    pub(crate) fn prepared(seed: u64, options: NetworkOptions, prepare: impl FnOnce(&mut Network)) -> Self {
+    pub(crate) fn prepared(
+        seed: u64,
+        options: NetworkOptions,
+        prepare: impl FnOnce(&mut Network),
+    ) -> Self {
         let mut network = Network::new(options, KEYS);
         prepare(&mut network);
         let names: Vec<String> = (0..NODES).map(|index| format!("node-{index}")).collect();
         for (index, name) in names.iter().enumerate() {
             // Clusters with an odd seed have two zones.
-            let zone = if seed.is_multiple_of(2) { String::new() } else { format!("zone-{}", index % 2) };
+            let zone = if seed.is_multiple_of(2) {
+                String::new()
+            } else {
+                format!("zone-{}", index % 2)
+            };
             network.start_in(name, &zone);
         }
-        network.run_until("settled", ms(60_000), |network| network.agrees() && network.is_settled());
+        network.run_until("settled", ms(60_000), |network| {
+            network.agrees() && network.is_settled()
+        });
         network.run_for(ms(3000), |_| {});
         let (random, last_fault) = (StdRng::seed_from_u64(seed), network.now());
-        Chaos { network, random, names, last_fault, is_disturbed: false, seed }
+        Chaos {
+            network,
+            random,
+            names,
+            last_fault,
+            is_disturbed: false,
+            seed,
+        }
     }
 
     pub(crate) fn runs(&self, name: &str) -> bool {
-        self.network.names().iter().any(|running| running.as_str() == name)
+        self.network
+            .names()
+            .iter()
+            .any(|running| running.as_str() == name)
     }
 
     pub(crate) fn some(&mut self) -> String {

@@ -32,7 +32,10 @@ impl Orphans {
                 false => drop(self.since.remove(&key)),
             }
         }
-        let longest = self.since.iter().map(|(key, since)| (now - (*since).max(not_before), *key));
+        let longest = self
+            .since
+            .iter()
+            .map(|(key, since)| (now - (*since).max(not_before), *key));
         longest.max().unwrap_or_default()
     }
 }
@@ -49,7 +52,11 @@ fn a_crash_orphans_no_key_for_long() {
         let mut orphans = Orphans::default();
         chaos.run(ms(8000), |network| {
             let (longest, key) = orphans.look(network, crashed);
-            assert!(longest <= AFTER_CRASH, "seed {seed}: key {key}: {longest:?}\n{}", network.describe());
+            assert!(
+                longest <= AFTER_CRASH,
+                "seed {seed}: key {key}: {longest:?}\n{}",
+                network.describe()
+            );
             worst = worst.max(longest);
         });
     }
@@ -69,7 +76,9 @@ fn faults_orphan_no_key_for_long() {
             if !chaos.runs(&staying) {
                 chaos.network.start(&staying);
             }
-            chaos.network.set_phase(&staying, alloy_cluster::Phase::Active);
+            chaos
+                .network
+                .set_phase(&staying, alloy_cluster::Phase::Active);
             chaos.network.resume(&staying);
             let pause = ms(chaos.random.random_range(1000..40_000));
             let not_before = chaos.last_fault;

@@ -14,7 +14,10 @@ const SETTLING: Duration = Duration::from_secs(10);
 
 fn doubled(network: &Network) -> Option<String> {
     let actors = network.actors();
-    actors.into_iter().find(|(_, actors)| actors.len() > 1).map(|(key, actors)| format!("{key}: {actors:?}"))
+    actors
+        .into_iter()
+        .find(|(_, actors)| actors.len() > 1)
+        .map(|(key, actors)| format!("{key}: {actors:?}"))
 }
 
 #[test]
@@ -29,7 +32,9 @@ fn planned_moves_never_have_two_owners() {
                 chaos.network.set_phase(&name, Phase::Leaving);
                 let mut waits = 0;
                 while !chaos.network.handover(&name).is_drained() {
-                    chaos.run(ms(100), |network| assert_eq!(doubled(network), None, "seed {seed}"));
+                    chaos.run(ms(100), |network| {
+                        assert_eq!(doubled(network), None, "seed {seed}")
+                    });
                     waits += 1;
                     assert!(waits < 400, "{}", chaos.describe());
                 }
@@ -38,7 +43,9 @@ fn planned_moves_never_have_two_owners() {
                 chaos.network.start(&name);
             }
             let pause = ms(chaos.random.random_range(100..5000));
-            chaos.run(pause, |network| assert_eq!(doubled(network), None, "seed {seed}"));
+            chaos.run(pause, |network| {
+                assert_eq!(doubled(network), None, "seed {seed}")
+            });
         }
     }
 }
@@ -68,6 +75,10 @@ fn after_faults_two_owners_end_soon_and_stay_away() {
                 assert_eq!(doubled(&chaos.network), None, "{}", chaos.describe());
             }
         }
-        assert!(agreed_since.is_some_and(|since| end > since + SETTLING), "{}", chaos.describe());
+        assert!(
+            agreed_since.is_some_and(|since| end > since + SETTLING),
+            "{}",
+            chaos.describe()
+        );
     }
 }

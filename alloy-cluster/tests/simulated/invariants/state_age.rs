@@ -23,17 +23,28 @@ impl Acknowledged {
     fn look(&mut self, network: &Network) {
         for start in &network.started()[self.checked..] {
             let least = self.counts.get(&start.key).copied().unwrap_or(0);
-            assert!(start.count >= least, "{start:?}, and {least} was acknowledged\n{}", network.describe());
+            assert!(
+                start.count >= least,
+                "{start:?}, and {least} was acknowledged\n{}",
+                network.describe()
+            );
         }
         self.checked = network.started().len();
         for name in network.names() {
             let handover = network.handover(name.as_str());
             for status in handover.statuses() {
-                let Some(replicated) = status.replicated else { continue };
-                let Some((version, state)) = handover.state(status.key) else { continue };
+                let Some(replicated) = status.replicated else {
+                    continue;
+                };
+                let Some((version, state)) = handover.state(status.key) else {
+                    continue;
+                };
                 let count = u64::from_le_bytes(state.as_ref().try_into().expect("a count"));
                 // Each update increases the count by one.
-                assert_eq!(version.term, replicated.term, "seed of an earlier owner: {status:?}");
+                assert_eq!(
+                    version.term, replicated.term,
+                    "seed of an earlier owner: {status:?}"
+                );
                 let count = count - (version.sequence - replicated.sequence);
                 let newest = self.counts.entry(status.key).or_default();
                 *newest = count.max(*newest);
@@ -48,7 +59,10 @@ fn a_start_is_never_older_than_what_was_acknowledged() {
     let mut starts = 0;
     for seed in seeds(200) {
         let mut chaos = Chaos::settled(seed, NetworkOptions::bad(seed));
-        let mut acknowledged = Acknowledged { checked: chaos.network.started().len(), ..Default::default() };
+        let mut acknowledged = Acknowledged {
+            checked: chaos.network.started().len(),
+            ..Default::default()
+        };
         acknowledged.look(&chaos.network);
         for _ in 0..4 {
             let name = chaos.some();
@@ -72,7 +86,10 @@ fn a_start_is_never_older_than_what_was_acknowledged() {
         }
         starts += chaos.network.started().len();
         let alive = acknowledged.counts.len();
-        assert_eq!(alive, KEYS as usize, "seed {seed}: every key was acknowledged some time");
+        assert_eq!(
+            alive, KEYS as usize,
+            "seed {seed}: every key was acknowledged some time"
+        );
     }
     println!("{starts} starts");
 }

@@ -34,7 +34,9 @@ impl Turns {
         let since = now - *self.began.get_or_insert(now);
         for (key, actors) in network.actors() {
             let phase = self.interval / 30 * (key as u32 % 30);
-            let Some(age) = since.checked_sub(phase) else { continue };
+            let Some(age) = since.checked_sub(phase) else {
+                continue;
+            };
             let number = age.as_millis() / self.interval.as_millis();
             let late = age - self.interval * number as u32;
             let last = self.last.entry(key).or_insert((number, true));
@@ -66,7 +68,11 @@ fn leave(chaos: &mut Chaos, name: &str, turns: &mut Turns) {
     let begin = chaos.network.now();
     while !chaos.network.handover(name).is_drained() {
         chaos.run(ms(20), |network| turns.look(network));
-        assert!(chaos.network.now() - begin < ms(40_000), "{}", chaos.describe());
+        assert!(
+            chaos.network.now() - begin < ms(40_000),
+            "{}",
+            chaos.describe()
+        );
     }
     chaos.network.leave(name);
 }
@@ -76,15 +82,26 @@ fn check(what: &str, act: impl Fn(&mut Chaos, &mut Turns)) {
     for seed in seeds(40) {
         let (options, interval) = options(seed);
         let mut chaos = Chaos::settled(seed, options);
-        let mut turns = Turns { interval, ..Turns::default() };
+        let mut turns = Turns {
+            interval,
+            ..Turns::default()
+        };
         chaos.run(ms(2000), |network| turns.look(network));
         act(&mut chaos, &mut turns);
         chaos.run(2 * interval, |network| turns.look(network));
-        assert_eq!((turns.missed, turns.doubled), (0, 0), "{what}: {turns:?}\n{}", chaos.describe());
+        assert_eq!(
+            (turns.missed, turns.doubled),
+            (0, 0),
+            "{what}: {turns:?}\n{}",
+            chaos.describe()
+        );
         sum.taken += turns.taken;
         sum.late_max = sum.late_max.max(turns.late_max);
     }
-    println!("{what}: {} turns taken, 0 missed, 0 doubled, the latest {:?} late", sum.taken, sum.late_max);
+    println!(
+        "{what}: {} turns taken, 0 missed, 0 doubled, the latest {:?} late",
+        sum.taken, sum.late_max
+    );
     assert!(sum.taken > 1000, "{what}: turns were taken at all");
 }
 

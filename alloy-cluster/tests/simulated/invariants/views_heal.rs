@@ -23,16 +23,24 @@ fn after_any_faults_views_are_equal_and_keys_are_owned() {
         chaos.heal();
         let all_active = |network: &Network| {
             let view = network.view("node-0");
-            view.members().iter().all(|member| member.phase == Phase::Active)
+            view.members()
+                .iter()
+                .all(|member| member.phase == Phase::Active)
         };
-        let took = chaos.network.run_until("all in order", ms(60_000), |network| {
-            network.agrees() && all_active(network) && network.is_settled()
-        });
+        let took = chaos
+            .network
+            .run_until("all in order", ms(60_000), |network| {
+                network.agrees() && all_active(network) && network.is_settled()
+            });
         assert!(took < ms(20_000), "{took:?} {}", chaos.describe());
         worst = worst.max(took);
         chaos.network.run_for(ms(2000), |_| {});
         chaos.run(ms(15_000), |network| {
-            assert!(network.agrees() && network.is_settled(), "seed {seed}: {}", network.describe());
+            assert!(
+                network.agrees() && network.is_settled(),
+                "seed {seed}: {}",
+                network.describe()
+            );
         });
     }
     println!("healed after at most {worst:?}");

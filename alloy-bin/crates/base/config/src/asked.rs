@@ -64,7 +64,11 @@ impl Asked {
             Some(told) => told.map_or(Fallback::Untold, Fallback::Text),
         };
         let type_name = type_name(&|value| T::from_value(value).map(drop));
-        Asked { name: name.to_owned(), what: What::Attribute { type_name, default }, is_refused: false }
+        Asked {
+            name: name.to_owned(),
+            what: What::Attribute { type_name, default },
+            is_refused: false,
+        }
     }
 }
 
@@ -76,15 +80,29 @@ impl CapsuleType for Odd {
 }
 
 fn type_name(convert: &dyn Fn(&Value) -> Result<(), ConversionError>) -> String {
-    let Err(error) = convert(&Value::Capsule(Capsule::new(Arc::new(Odd)))) else { return "any".to_owned() };
-    let expected = error.message.strip_prefix("expected ").and_then(|rest| rest.split(", got ").next());
+    let Err(error) = convert(&Value::Capsule(Capsule::new(Arc::new(Odd)))) else {
+        return "any".to_owned();
+    };
+    let expected = error
+        .message
+        .strip_prefix("expected ")
+        .and_then(|rest| rest.split(", got ").next());
     match expected.unwrap_or_default() {
-        "array" => format!("list({})", type_name(&|element| convert(&Value::array([element.clone()])))),
+        "array" => format!(
+            "list({})",
+            type_name(&|element| convert(&Value::array([element.clone()])))
+        ),
         "object" => {
-            format!("map({})", type_name(&|value| convert(&Value::object([("a", value.clone())]))))
+            format!(
+                "map({})",
+                type_name(&|value| convert(&Value::object([("a", value.clone())])))
+            )
         }
         // Examples: `a duration such as "1m"`, `capsule("LogsReceiver")`.
         text if text.starts_with("a ") => text.split(' ').nth(1).unwrap_or_default().to_owned(),
-        text => text.strip_prefix("capsule(\"").map_or(text, |name| name.trim_end_matches("\")")).to_owned(),
+        text => text
+            .strip_prefix("capsule(\"")
+            .map_or(text, |name| name.trim_end_matches("\")"))
+            .to_owned(),
     }
 }

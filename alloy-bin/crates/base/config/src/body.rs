@@ -37,8 +37,16 @@ pub fn decode_statements<T: Decode>(
     header: Span,
     scope: &Scope,
 ) -> Result<T, Diagnostics> {
-    let Reading { decoded, diagnostics, .. } = read(statements, header, scope);
-    if diagnostics.has_errors() { Err(diagnostics) } else { Ok(decoded) }
+    let Reading {
+        decoded,
+        diagnostics,
+        ..
+    } = read(statements, header, scope);
+    if diagnostics.has_errors() {
+        Err(diagnostics)
+    } else {
+        Ok(decoded)
+    }
 }
 
 /// Decodes a block and returns all errors and warnings.
@@ -72,27 +80,52 @@ struct Reading<T> {
 /// interval of zero, Alloy fails; here the attributes that are `null` then count as not set.
 fn read<T: Decode>(statements: &[Statement], header: Span, scope: &Scope) -> Reading<T> {
     let read_with = |null_is| {
-        let mut body = Body { null_is, ..Body::new(statements, header, None, scope) };
+        let mut body = Body {
+            null_is,
+            ..Body::new(statements, header, None, scope)
+        };
         let decoded = T::decode(&mut body);
         let (arguments, has_zeros) = (std::mem::take(&mut body.arguments), body.has_zeros);
-        Reading { decoded, diagnostics: body.finish(), arguments, has_zeros }
+        Reading {
+            decoded,
+            diagnostics: body.finish(),
+            arguments,
+            has_zeros,
+        }
     };
     let errors = |reading: &Reading<T>| {
-        reading.diagnostics.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count()
+        reading
+            .diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.severity == Severity::Error)
+            .count()
     };
     let with_zeros = read_with(NullIs::Zero);
     if !with_zeros.has_zeros || errors(&with_zeros) == 0 {
         return with_zeros;
     }
     let with_defaults = read_with(NullIs::NotSet);
-    if errors(&with_defaults) <= errors(&with_zeros) { with_defaults } else { with_zeros }
+    if errors(&with_defaults) <= errors(&with_zeros) {
+        with_defaults
+    } else {
+        with_zeros
+    }
 }
 
 /// Returns all arguments that the decoding of this type asks for, including nested blocks.
 pub fn asked<T: Decode>() -> AskedBody {
     let source = Sources::default().add("", "");
     let scope = Scope::default();
-    let mut body = Body::new(&[], Span { source, start: 0, end: 0 }, None, &scope);
+    let mut body = Body::new(
+        &[],
+        Span {
+            source,
+            start: 0,
+            end: 0,
+        },
+        None,
+        &scope,
+    );
     body.survey = Some(Survey::default());
     T::decode(&mut body);
     body.surveyed()
@@ -132,7 +165,12 @@ pub struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    fn new(statements: &'a [Statement], header: Span, label: Option<&'a Ident>, scope: &'a Scope) -> Self {
+    fn new(
+        statements: &'a [Statement],
+        header: Span,
+        label: Option<&'a Ident>,
+        scope: &'a Scope,
+    ) -> Self {
         Body {
             statements,
             header,
@@ -159,7 +197,8 @@ impl<'a> Body<'a> {
         let before = self.diagnostics.iter().count();
         self.attribute(name).unwrap_or_else(|| {
             if self.diagnostics.iter().count() == before && !self.is_unknown(name) {
-                self.diagnostics.error(self.header, format!("missing required attribute {name:?}"));
+                self.diagnostics
+                    .error(self.header, format!("missing required attribute {name:?}"));
             }
             T::default()
         })
@@ -181,7 +220,9 @@ impl<'a> Body<'a> {
     pub fn block_or_empty<T>(&mut self, name: &str, decode: impl FnOnce(&mut Body<'a>) -> T) -> T {
         match self.single(name) {
             Some(block) => self.nested(block, decode),
-            None if self.survey.is_some() => self.note_block(name, decode).expect("this is a survey"),
+            None if self.survey.is_some() => {
+                self.note_block(name, decode).expect("this is a survey")
+            }
             None => decode(&mut Body::new(&[], self.header, None, self.scope)),
         }
     }
@@ -191,7 +232,8 @@ impl<'a> Body<'a> {
         if let Some(decoded) = self.block(name) {
             return decoded;
         }
-        self.diagnostics.error(self.header, format!("missing required block {name:?}"));
+        self.diagnostics
+            .error(self.header, format!("missing required block {name:?}"));
         T::decode(&mut Body::new(&[], self.header, None, self.scope))
     }
 
@@ -209,7 +251,8 @@ impl<'a> Body<'a> {
         for name in names {
             self.note_block(name, |body| decode(name, body));
         }
-        self.known_blocks.extend(names.iter().map(|name| (*name).to_owned()));
+        self.known_blocks
+            .extend(names.iter().map(|name| (*name).to_owned()));
         let mut decoded = Vec::new();
         for block in self.statements.iter().filter_map(Statement::as_block) {
             let name = block.full_name();
@@ -230,13 +273,19 @@ impl<'a> Body<'a> {
     /// Reports an error for attributes and blocks that Alloy supports but this agent does not.
     pub fn unsupported(&mut self, names: &[&str]) {
         for name in names {
-            self.note(|_| Asked { name: (*name).to_owned(), what: What::Unsupported, is_refused: true });
+            self.note(|_| Asked {
+                name: (*name).to_owned(),
+                what: What::Unsupported,
+                is_refused: true,
+            });
         }
         for statement in self.statements {
             let (kind, name, span) = match statement {
-                Statement::Attribute(attribute) => {
-                    ("attribute", attribute.name.text.clone(), attribute.name.span)
-                }
+                Statement::Attribute(attribute) => (
+                    "attribute",
+                    attribute.name.text.clone(),
+                    attribute.name.span,
+                ),
                 Statement::Block(block) => ("block", block.full_name(), block.header()),
             };
             if names.contains(&name.as_str()) {
@@ -252,7 +301,11 @@ impl<'a> Body<'a> {
 
     /// Accepts an attribute or a block of Alloy that has no effect here, with a warning.
     pub(super) fn ignored(&mut self, name: &str, why: &str) {
-        self.note(|_| Asked { name: name.to_owned(), what: What::Ignored, is_refused: true });
+        self.note(|_| Asked {
+            name: name.to_owned(),
+            what: What::Ignored,
+            is_refused: true,
+        });
         let warning = |span| Diagnostic::warning(span, format!("{name} has no effect here: {why}"));
         if let Some(Value::Null) | None = self.attribute::<Value>(name) {
         } else if let Some(attribute) = attributes(self.statements, name).next() {
@@ -261,7 +314,8 @@ impl<'a> Body<'a> {
         if let Some(block) = self.single(name) {
             self.diagnostics.push(warning(block.header()));
             // The graph evaluates all expressions of a component, so a wrong one is an error here too.
-            self.diagnostics.extend(evaluate_all(&block.statements, self.scope));
+            self.diagnostics
+                .extend(evaluate_all(&block.statements, self.scope));
         }
     }
 
@@ -273,7 +327,11 @@ impl<'a> Body<'a> {
 
     /// Records that the last requested attribute supports only one value.
     pub fn is_refused(&mut self) {
-        if let Some(last) = self.survey.as_mut().and_then(|survey| survey.asked.last_mut()) {
+        if let Some(last) = self
+            .survey
+            .as_mut()
+            .and_then(|survey| survey.asked.last_mut())
+        {
             last.is_refused = true;
         }
     }
@@ -292,14 +350,18 @@ impl<'a> Body<'a> {
 
     /// Returns true if the body contains this block.
     pub fn has_block(&self, name: &str) -> bool {
-        self.statements.iter().filter_map(Statement::as_block).any(|block| block.full_name() == name)
+        self.statements
+            .iter()
+            .filter_map(Statement::as_block)
+            .any(|block| block.full_name() == name)
     }
 
     /// Reports an error about the value of an attribute, or about the block if the attribute is not
     /// set. The message begins with the attribute's name, unless it contains it.
     pub fn error_at(&mut self, name: &str, message: impl Into<String>) {
         if !self.is_doubtful && !self.is_unknown(name) {
-            self.diagnostics.error(self.place_of(name), with_name(name, message.into()));
+            self.diagnostics
+                .error(self.place_of(name), with_name(name, message.into()));
         }
     }
 
@@ -312,13 +374,23 @@ impl<'a> Body<'a> {
     }
 
     fn place_of(&self, name: &str) -> Span {
-        attributes(self.statements, name).next().map_or(self.header, |attribute| attribute.value.span)
+        attributes(self.statements, name)
+            .next()
+            .map_or(self.header, |attribute| attribute.value.span)
     }
 
     /// Reports an error at a position inside a text, such as a template. The text is the value of an
     /// attribute, or the element `index` of its list. `at` is in bytes.
-    pub fn error_inside(&mut self, name: &str, index: usize, at: usize, message: impl Into<String>) {
-        let value = attributes(self.statements, name).next().map(|attribute| &attribute.value);
+    pub fn error_inside(
+        &mut self,
+        name: &str,
+        index: usize,
+        at: usize,
+        message: impl Into<String>,
+    ) {
+        let value = attributes(self.statements, name)
+            .next()
+            .map(|attribute| &attribute.value);
         let text = value.map(|value| match &value.kind {
             ExprKind::Array(elements) => elements.get(index).unwrap_or(value),
             _ => value,
@@ -327,7 +399,10 @@ impl<'a> Body<'a> {
             Some(span) if !self.is_doubtful && !self.is_unknown(name) => {
                 self.diagnostics.error(span, message)
             }
-            _ => self.error_at(name, format!("{}, at character {} of the text", message.into(), at + 1)),
+            _ => self.error_at(
+                name,
+                format!("{}, at character {} of the text", message.into(), at + 1),
+            ),
         }
     }
 
@@ -357,19 +432,38 @@ impl<'a> Body<'a> {
         self.note(|survey| {
             let mut inner = Body::new(&[], header, None, scope);
             let is_inside_itself = survey.around.iter().any(|around| around == name);
-            let around = survey.around.iter().cloned().chain([name.to_owned()]).collect();
-            inner.survey = Some(Survey { asked: Vec::new(), around });
+            let around = survey
+                .around
+                .iter()
+                .cloned()
+                .chain([name.to_owned()])
+                .collect();
+            inner.survey = Some(Survey {
+                asked: Vec::new(),
+                around,
+            });
             if !is_inside_itself {
                 decoded = Some(decode(&mut inner));
             }
-            Asked { name: name.to_owned(), what: What::Block(inner.surveyed()), is_refused: false }
+            Asked {
+                name: name.to_owned(),
+                what: What::Block(inner.surveyed()),
+                is_refused: false,
+            }
         });
         decoded
     }
 
     fn surveyed(self) -> AskedBody {
-        let complaints = self.diagnostics.iter().map(|diagnostic| diagnostic.message.clone()).collect();
-        AskedBody { asked: self.survey.unwrap_or_default().asked, complaints }
+        let complaints = self
+            .diagnostics
+            .iter()
+            .map(|diagnostic| diagnostic.message.clone())
+            .collect();
+        AskedBody {
+            asked: self.survey.unwrap_or_default().asked,
+            complaints,
+        }
     }
 
     fn is_unknown(&self, name: &str) -> bool {
@@ -392,9 +486,17 @@ impl<'a> Body<'a> {
             }
             Ok(value) => match T::from_value(&value) {
                 Ok(converted) => {
-                    let shown = if T::IS_SECRET { Value::Secret(Secret::default()) } else { value };
+                    let shown = if T::IS_SECRET {
+                        Value::Secret(Secret::default())
+                    } else {
+                        value
+                    };
                     let content = Content::Value(shown);
-                    self.arguments.push(Argument { name: name.to_owned(), label: None, content });
+                    self.arguments.push(Argument {
+                        name: name.to_owned(),
+                        label: None,
+                        content,
+                    });
                     Some(converted)
                 }
                 Err(_) if value == Value::Null => {
@@ -404,8 +506,10 @@ impl<'a> Body<'a> {
                 }
                 Err(error) if error.unknown => {
                     self.unknown.push(name.to_owned());
-                    self.is_doubtful |=
-                        !matches!(value, Value::Array(_) | Value::Object(_) | Value::Unknown("array"));
+                    self.is_doubtful |= !matches!(
+                        value,
+                        Value::Array(_) | Value::Object(_) | Value::Unknown("array")
+                    );
                     None
                 }
                 Err(error) => {
@@ -418,8 +522,11 @@ impl<'a> Body<'a> {
 
     fn single(&mut self, name: &str) -> Option<&'a Block> {
         self.known_blocks.push(name.to_owned());
-        let mut blocks =
-            self.statements.iter().filter_map(Statement::as_block).filter(|block| block.full_name() == name);
+        let mut blocks = self
+            .statements
+            .iter()
+            .filter_map(Statement::as_block)
+            .filter(|block| block.full_name() == name);
         let first = blocks.next()?;
         for again in blocks {
             let message = format!("block {name:?} may only appear once");
@@ -429,11 +536,19 @@ impl<'a> Body<'a> {
     }
 
     fn nested<T>(&mut self, block: &'a Block, decode: impl FnOnce(&mut Body<'a>) -> T) -> T {
-        let mut body = Body::new(&block.statements, block.header(), block.label.as_ref(), self.scope);
+        let mut body = Body::new(
+            &block.statements,
+            block.header(),
+            block.label.as_ref(),
+            self.scope,
+        );
         body.null_is = self.null_is;
         let decoded = decode(&mut body);
         if let Some(label) = body.label.filter(|_| !body.label_is_known) {
-            body.diagnostics.error(label.span, format!("block {:?} has no label", block.full_name()));
+            body.diagnostics.error(
+                label.span,
+                format!("block {:?} has no label", block.full_name()),
+            );
         }
         self.is_doubtful |= body.is_doubtful;
         self.has_zeros |= body.has_zeros;
@@ -476,7 +591,8 @@ impl<'a> Body<'a> {
                 did_you_mean(&name, known.iter().copied())
             };
             let message = format!("unrecognized {kind} name {name:?}");
-            self.diagnostics.push(Diagnostic::error(span, message).with_hint(hint));
+            self.diagnostics
+                .push(Diagnostic::error(span, message).with_hint(hint));
         }
         self.diagnostics
     }
@@ -489,7 +605,11 @@ fn attributes<'a>(statements: &'a [Statement], name: &str) -> impl Iterator<Item
 
 /// Returns the message with the attribute's name in it.
 fn with_name(name: &str, message: String) -> String {
-    if message.contains(name) { message } else { format!("{name}: {message}") }
+    if message.contains(name) {
+        message
+    } else {
+        format!("{name}: {message}")
+    }
 }
 
 /// Returns the errors of all expressions in a block that is not decoded.
@@ -498,7 +618,12 @@ fn evaluate_all(statements: &[Statement], scope: &Scope) -> Diagnostics {
     for statement in statements {
         match statement {
             Statement::Attribute(attribute) => {
-                found.extend(evaluate(&attribute.value, scope).err().map(Into::into).unwrap_or_default());
+                found.extend(
+                    evaluate(&attribute.value, scope)
+                        .err()
+                        .map(Into::into)
+                        .unwrap_or_default(),
+                );
             }
             Statement::Block(block) => found.extend(evaluate_all(&block.statements, scope)),
         }
@@ -514,10 +639,15 @@ fn locate(name: &str, error: ConversionError, value: &Expr) -> Diagnostic {
     let mut rest = String::new();
     for part in path.by_ref() {
         let inner = match &expression.kind {
-            ExprKind::Array(elements) => part.parse().ok().and_then(|index: usize| elements.get(index)),
-            ExprKind::Object(fields) => {
-                fields.iter().rev().find(|field| field.key.text == *part).map(|field| &field.value)
-            }
+            ExprKind::Array(elements) => part
+                .parse()
+                .ok()
+                .and_then(|index: usize| elements.get(index)),
+            ExprKind::Object(fields) => fields
+                .iter()
+                .rev()
+                .find(|field| field.key.text == *part)
+                .map(|field| &field.value),
             _ => None,
         };
         match inner {

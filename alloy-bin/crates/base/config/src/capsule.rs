@@ -59,7 +59,10 @@ struct Content {
 impl Capsule {
     /// Wraps a shared object.
     pub fn new<T: CapsuleType>(object: Arc<T>) -> Capsule {
-        Capsule(Arc::new(Content { type_name: T::NAME, object }))
+        Capsule(Arc::new(Content {
+            type_name: T::NAME,
+            object,
+        }))
     }
 
     /// Returns the object, if it has this type.

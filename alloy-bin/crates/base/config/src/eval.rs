@@ -13,7 +13,13 @@ use std::cell::Cell;
 /// implicitly. An operation on an unknown value returns an unknown value, and never an error. The
 /// total size of all results is limited.
 pub fn evaluate(expression: &Expr, scope: &Scope) -> Result<Value, Diagnostic> {
-    scope.result(expression.span, || Evaluation { scope, made_bytes: Cell::new(0) }.value(expression))
+    scope.result(expression.span, || {
+        Evaluation {
+            scope,
+            made_bytes: Cell::new(0),
+        }
+        .value(expression)
+    })
 }
 
 struct Evaluation<'a> {
@@ -34,7 +40,9 @@ impl Evaluation<'_> {
             },
             ExprKind::Unary { operator, operand } => match self.value(operand)? {
                 Value::Unknown(_) => Ok(Value::ANYTHING),
-                operand => unary(*operator, &operand).map_err(|message| Diagnostic::error(span, message)),
+                operand => {
+                    unary(*operator, &operand).map_err(|message| Diagnostic::error(span, message))
+                }
             },
             ExprKind::Binary { first, rest } => {
                 let mut left = self.value(first)?;
@@ -46,34 +54,46 @@ impl Evaluation<'_> {
                     }
                     let span = first.span.to(operand.span);
                     let joined = binary(&left, *operator, &right);
-                    left = self.account(joined.map_err(|message| Diagnostic::error(span, message))?, span)?;
+                    left = self.account(
+                        joined.map_err(|message| Diagnostic::error(span, message))?,
+                        span,
+                    )?;
                 }
                 Ok(left)
             }
             ExprKind::Parenthesized(inner) => self.value(inner),
             ExprKind::Array(elements) => Ok(Value::array(self.values(elements)?)),
             ExprKind::Object(fields) => {
-                let evaluated = |field: &Field| Ok((field.key.text.clone(), self.value(&field.value)?));
-                let fields: Result<Vec<(String, Value)>, Diagnostic> = fields.iter().map(evaluated).collect();
+                let evaluated =
+                    |field: &Field| Ok((field.key.text.clone(), self.value(&field.value)?));
+                let fields: Result<Vec<(String, Value)>, Diagnostic> =
+                    fields.iter().map(evaluated).collect();
                 Ok(Value::object(fields?))
             }
         }
     }
 
     fn values(&self, expressions: &[Expr]) -> Result<Vec<Value>, Diagnostic> {
-        expressions.iter().map(|expression| self.value(expression)).collect()
+        expressions
+            .iter()
+            .map(|expression| self.value(expression))
+            .collect()
     }
 
     /// Evaluates a name and its suffixes. As many parts as possible are used to find a value in the
     /// scope; the other suffixes are applied to this value.
     fn chain(&self, name: &str, span: Span, suffixes: &[Suffix]) -> Result<Value, Diagnostic> {
         let fields = leading_fields(suffixes);
-        let path: Vec<&str> =
-            std::iter::once(name).chain(fields.iter().map(|field| field.text.as_str())).collect();
+        let path: Vec<&str> = std::iter::once(name)
+            .chain(fields.iter().map(|field| field.text.as_str()))
+            .collect();
         let Some((parts, value)) = self.scope.resolve(&path) else {
             let message = match path.len() {
                 1 => format!("identifier {name:?} does not exist or is out of scope"),
-                _ => format!("component \"{}\" does not exist or is out of scope", path.join(".")),
+                _ => format!(
+                    "component \"{}\" does not exist or is out of scope",
+                    path.join(".")
+                ),
             };
             let span = fields.last().map_or(span, |last| span.to(last.span));
             return Err(Diagnostic::error(span, message).with_hint(self.scope.suggest(&path)));
@@ -81,12 +101,19 @@ impl Evaluation<'_> {
         self.apply_all(value.clone(), span, &suffixes[parts - 1..])
     }
 
-    fn apply_all(&self, mut value: Value, start: Span, suffixes: &[Suffix]) -> Result<Value, Diagnostic> {
+    fn apply_all(
+        &self,
+        mut value: Value,
+        start: Span,
+        suffixes: &[Suffix],
+    ) -> Result<Value, Diagnostic> {
         for suffix in suffixes {
             value = match suffix {
                 Suffix::Access(name) => access(&value, name)?,
                 Suffix::Index(index) => element(&value, &self.value(index)?, index.span)?,
-                Suffix::Call { arguments, span } => self.call(&value, arguments, start.to(*span))?,
+                Suffix::Call { arguments, span } => {
+                    self.call(&value, arguments, start.to(*span))?
+                }
             };
         }
         Ok(value)
@@ -98,7 +125,10 @@ impl Evaluation<'_> {
             Value::Function(function) => function,
             Value::Unknown(_) => return Ok(Value::ANYTHING),
             other => {
-                return Err(Diagnostic::error(span, format!("expected function, got {}", other.type_name())));
+                return Err(Diagnostic::error(
+                    span,
+                    format!("expected function, got {}", other.type_name()),
+                ));
             }
         };
         if values.iter().any(Value::has_unknown) {
@@ -107,7 +137,8 @@ impl Evaluation<'_> {
         let result = (function.call)(&values).map_err(|error| {
             let argument = error.argument.and_then(|index| arguments.get(index));
             let span = argument.map_or(span, |argument| argument.span);
-            Diagnostic::error(span, format!("{}: {}", function.name, error.message)).with_hint(error.hint)
+            Diagnostic::error(span, format!("{}: {}", function.name, error.message))
+                .with_hint(error.hint)
         })?;
         self.account(result, span)
     }
@@ -122,7 +153,11 @@ impl Evaluation<'_> {
         };
         let made = self.made_bytes.get().saturating_add(bytes);
         self.made_bytes.set(made);
-        if made > MADE_BYTES_MAX { Err(Diagnostic::error(span, TOO_LARGE)) } else { Ok(value) }
+        if made > MADE_BYTES_MAX {
+            Err(Diagnostic::error(span, TOO_LARGE))
+        } else {
+            Ok(value)
+        }
     }
 }
 
@@ -152,12 +187,17 @@ fn access(value: &Value, name: &Ident) -> Result<Value, Diagnostic> {
         return Ok(Value::ANYTHING);
     }
     let Value::Object(fields) = value else {
-        let message = format!("can't access field {:?} of {}", name.text, value.type_name());
+        let message = format!(
+            "can't access field {:?} of {}",
+            name.text,
+            value.type_name()
+        );
         return Err(Diagnostic::error(name.span, message));
     };
     fields.get(&name.text).cloned().ok_or_else(|| {
         let hint = did_you_mean(&name.text, fields.keys());
-        Diagnostic::error(name.span, format!("field {:?} does not exist", name.text)).with_hint(hint)
+        Diagnostic::error(name.span, format!("field {:?} does not exist", name.text))
+            .with_hint(hint)
     })
 }
 
@@ -165,16 +205,26 @@ fn element(value: &Value, index: &Value, span: Span) -> Result<Value, Diagnostic
     let failed = |message: String| Err(Diagnostic::error(span, message));
     match (value, index) {
         (Value::Unknown(_), _) | (_, Value::Unknown(_)) => Ok(Value::ANYTHING),
-        (Value::Object(fields), Value::String(key)) => Ok(fields.get(key).cloned().unwrap_or_default()),
+        (Value::Object(fields), Value::String(key)) => {
+            Ok(fields.get(key).cloned().unwrap_or_default())
+        }
         (Value::Array(elements), Value::Number(number)) => {
-            let index = number.as_integer().and_then(|index| usize::try_from(index).ok());
+            let index = number
+                .as_integer()
+                .and_then(|index| usize::try_from(index).ok());
             match index.and_then(|index| elements.get(index)) {
                 Some(element) => Ok(element.clone()),
-                None => failed(format!("index {number} is out of range of an array of {}", elements.len())),
+                None => failed(format!(
+                    "index {number} is out of range of an array of {}",
+                    elements.len()
+                )),
             }
         }
         (Value::Object(_), other) => failed(format!("expected string, got {}", other.type_name())),
         (Value::Array(_), other) => failed(format!("expected number, got {}", other.type_name())),
-        (other, _) => failed(format!("expected object or array, got {}", other.type_name())),
+        (other, _) => failed(format!(
+            "expected object or array, got {}",
+            other.type_name()
+        )),
     }
 }

@@ -44,7 +44,13 @@ pub(super) fn assign<T: FromValue>(value: &Value) -> Result<T, ConversionError> 
 /// Returns the zero value of a type, if it has one.
 pub(super) fn zero<T: FromValue>() -> Option<T> {
     let no_fields: [(&str, Value); 0] = [];
-    let zeros = ["".into(), Number::Int(0).into(), false.into(), Value::array([]), Value::object(no_fields)];
+    let zeros = [
+        "".into(),
+        Number::Int(0).into(),
+        false.into(),
+        Value::array([]),
+        Value::object(no_fields),
+    ];
     zeros.iter().find_map(|zero| T::from_value(zero).ok())
 }
 
@@ -63,7 +69,12 @@ pub struct ConversionError {
 impl ConversionError {
     /// Creates an error about the whole value.
     pub fn new(message: impl Into<String>) -> ConversionError {
-        ConversionError { path: Vec::new(), message: message.into(), hint: None, unknown: false }
+        ConversionError {
+            path: Vec::new(),
+            message: message.into(),
+            hint: None,
+            unknown: false,
+        }
     }
 
     /// Creates an error such as `expected array, got string`.
@@ -89,11 +100,18 @@ impl ConversionError {
     pub fn one_of<T: Clone>(value: &Value, choices: &[(&str, T)]) -> Result<T, ConversionError> {
         let text = String::from_value(value)?;
         let names = choices.iter().map(|(name, _)| *name);
-        choices.iter().find(|(name, _)| *name == text).map(|(_, choice)| choice.clone()).ok_or_else(|| {
-            let list: Vec<String> = names.clone().map(|name| format!("{name:?}")).collect();
-            let message = format!("expected one of {}, got {text:?}", list.join(", "));
-            ConversionError { hint: did_you_mean(&text, names), ..ConversionError::new(message) }
-        })
+        choices
+            .iter()
+            .find(|(name, _)| *name == text)
+            .map(|(_, choice)| choice.clone())
+            .ok_or_else(|| {
+                let list: Vec<String> = names.clone().map(|name| format!("{name:?}")).collect();
+                let message = format!("expected one of {}, got {text:?}", list.join(", "));
+                ConversionError {
+                    hint: did_you_mean(&text, names),
+                    ..ConversionError::new(message)
+                }
+            })
     }
 
     fn inside(mut self, part: impl ToString) -> ConversionError {
@@ -183,7 +201,11 @@ impl FromValue for String {
     }
 
     fn told(&self) -> Option<String> {
-        Some(if self.is_empty() { String::new() } else { format!("{self:?}") })
+        Some(if self.is_empty() {
+            String::new()
+        } else {
+            format!("{self:?}")
+        })
     }
 }
 
@@ -208,9 +230,14 @@ impl FromValue for Duration {
         match value {
             Value::Number(number) if number.as_integer() == Some(0) => Ok(Duration::ZERO),
             Value::String(text) => parse_duration(text).ok_or_else(|| {
-                ConversionError::new(format!("{text:?} is not a duration such as \"1m30s\" or \"250ms\""))
+                ConversionError::new(format!(
+                    "{text:?} is not a duration such as \"1m30s\" or \"250ms\""
+                ))
             }),
-            other => Err(ConversionError::expected("a duration such as \"1m30s\"", other)),
+            other => Err(ConversionError::expected(
+                "a duration such as \"1m30s\"",
+                other,
+            )),
         }
     }
 
@@ -224,7 +251,9 @@ impl FromValue for ByteSize {
         match value {
             Value::Number(_) => u64::from_value(value).map(ByteSize),
             Value::String(text) => ByteSize::parse(text).ok_or_else(|| {
-                ConversionError::new(format!("{text:?} is not a size such as \"1MiB\" or \"512KB\""))
+                ConversionError::new(format!(
+                    "{text:?} is not a size such as \"1MiB\" or \"512KB\""
+                ))
             }),
             other => Err(ConversionError::expected("a size such as \"1MiB\"", other)),
         }
@@ -266,7 +295,13 @@ impl<T: FromValue> FromValue for Vec<T> {
             Some(element.told()?).map(|text| if text.is_empty() { "\"\"".into() } else { text })
         };
         let elements: Option<Vec<String>> = self.iter().map(told).collect();
-        elements.map(|all| if all.is_empty() { String::new() } else { format!("[{}]", all.join(", ")) })
+        elements.map(|all| {
+            if all.is_empty() {
+                String::new()
+            } else {
+                format!("[{}]", all.join(", "))
+            }
+        })
     }
 }
 
@@ -278,7 +313,9 @@ impl<T: FromValue> FromValue for BTreeMap<String, T> {
             return Err(ConversionError::expected("object", value));
         };
         let convert = |(key, value): (&str, _)| {
-            assign(value).map(|value| (key.to_owned(), value)).map_err(|error| error.inside(key))
+            assign(value)
+                .map(|value| (key.to_owned(), value))
+                .map_err(|error| error.inside(key))
         };
         fields.iter().map(convert).collect()
     }

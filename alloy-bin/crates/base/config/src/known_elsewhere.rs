@@ -50,8 +50,14 @@ const COMPONENTS: &[(&str, &str)] = &[
          operator.podmonitors operator.probes operator.scrapeconfigs operator.servicemonitors receive_http relabel \
          remote_write scrape write.queue",
     ),
-    ("pyroscope", "ebpf enrich java receive_http relabel scrape write"),
-    ("remote", "http kubernetes.configmap kubernetes.secret s3 vault"),
+    (
+        "pyroscope",
+        "ebpf enrich java receive_http relabel scrape write",
+    ),
+    (
+        "remote",
+        "http kubernetes.configmap kubernetes.secret s3 vault",
+    ),
 ];
 
 /// The programs that export the same metrics as the components `prometheus.exporter.NAME`.
@@ -86,29 +92,56 @@ const EXPORTERS: &[(&str, &str)] = &[
 
 /// The alternatives to other components. A name also stands for all components below it.
 const INSTEAD: &[(&str, &str)] = &[
-    ("beyla", "run Beyla by itself, and let it send OTLP to otelcol.receiver.otlp"),
-    ("database_observability", "run the database's exporter, such as postgres_exporter, and scrape it"),
-    ("discovery", "write the targets to a file for discovery.file, or serve them to discovery.http"),
+    (
+        "beyla",
+        "run Beyla by itself, and let it send OTLP to otelcol.receiver.otlp",
+    ),
+    (
+        "database_observability",
+        "run the database's exporter, such as postgres_exporter, and scrape it",
+    ),
+    (
+        "discovery",
+        "write the targets to a file for discovery.file, or serve them to discovery.http",
+    ),
     (
         "discovery.consul",
         "ask Consul's DNS with discovery.dns, or write the targets to a file for discovery.file",
     ),
-    ("discovery.dockerswarm", "discovery.dns finds the tasks of a service by the name tasks.SERVICE"),
+    (
+        "discovery.dockerswarm",
+        "discovery.dns finds the tasks of a service by the name tasks.SERVICE",
+    ),
     (
         "discovery.kubelet",
         "discovery.kubernetes with role = \"pod\" finds the pods; selectors limit it to a node",
     ),
-    ("loki", "run Alloy or Promtail for this source, and let it push to loki.source.api"),
+    (
+        "loki",
+        "run Alloy or Promtail for this source, and let it push to loki.source.api",
+    ),
     ("loki.rules", "load the rules into Loki with lokitool"),
     ("mimir", "load the rules into Mimir with mimirtool"),
     (
         "otelcol.auth",
         "set the header with otelcol.auth.headers, or put a proxy that signs in front of the endpoint",
     ),
-    ("otelcol.connector", "run an OpenTelemetry Collector with this connector, and send OTLP to it"),
-    ("otelcol.exporter", "run an OpenTelemetry Collector with this exporter, and send OTLP to it"),
-    ("otelcol.extension", "run an OpenTelemetry Collector with this extension"),
-    ("otelcol.processor", "run an OpenTelemetry Collector with this processor, and send OTLP to it"),
+    (
+        "otelcol.connector",
+        "run an OpenTelemetry Collector with this connector, and send OTLP to it",
+    ),
+    (
+        "otelcol.exporter",
+        "run an OpenTelemetry Collector with this exporter, and send OTLP to it",
+    ),
+    (
+        "otelcol.extension",
+        "run an OpenTelemetry Collector with this extension",
+    ),
+    (
+        "otelcol.processor",
+        "run an OpenTelemetry Collector with this processor, and send OTLP to it",
+    ),
     (
         "otelcol.receiver",
         "run an OpenTelemetry Collector with this receiver, and let it send OTLP to otelcol.receiver.otlp",
@@ -117,7 +150,10 @@ const INSTEAD: &[(&str, &str)] = &[
         "prometheus.exporter.static",
         "write the text to a file for the collector textfile of prometheus.exporter.unix",
     ),
-    ("prometheus.write", "prometheus.remote_write keeps samples in a WAL on disk, too"),
+    (
+        "prometheus.write",
+        "prometheus.remote_write keeps samples in a WAL on disk, too",
+    ),
     ("pyroscope", "run Alloy beside this agent for profiles"),
     (
         "pyroscope.ebpf",
@@ -129,14 +165,22 @@ const INSTEAD: &[(&str, &str)] = &[
         "start the JVM with Pyroscope's Java agent, and let it push to pyroscope.receive_http; the chart \
          k8s-monitoring leaves the component out with profiling.java.enabled = false",
     ),
-    ("remote", "let the program that starts the agent fetch the value, and read it with sys.env"),
-    ("remote.vault", "let Vault's agent put the secret into the environment, and read it with sys.env"),
+    (
+        "remote",
+        "let the program that starts the agent fetch the value, and read it with sys.env",
+    ),
+    (
+        "remote.vault",
+        "let Vault's agent put the secret into the environment, and read it with sys.env",
+    ),
 ];
 
 /// Returns true if Alloy has a component of this name.
 pub fn known_elsewhere(name: &str) -> bool {
     let (namespace, rest) = name.split_once('.').unwrap_or((name, ""));
-    COMPONENTS.iter().any(|(known, names)| *known == namespace && names.split(' ').any(|name| name == rest))
+    COMPONENTS
+        .iter()
+        .any(|(known, names)| *known == namespace && names.split(' ').any(|name| name == rest))
 }
 
 /// Returns the message and the hint for a component that is not among `ours`.
@@ -145,7 +189,10 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
     if !known_elsewhere(name) {
         let message = format!("cannot find the definition of component name \"{name}\"");
         let near = did_you_mean(name, ours.iter().copied());
-        return (message, near.unwrap_or_else(|| format!("components here: {}", listed(ours))));
+        return (
+            message,
+            near.unwrap_or_else(|| format!("components here: {}", listed(ours))),
+        );
     }
     let feature = match name {
         "discovery.dns" => "dns",
@@ -170,7 +217,11 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
         | "pyroscope.relabel"
         | "pyroscope.scrape"
         | "pyroscope.write" => "pyroscope",
-        _ if name.starts_with("otelcol.") && !ours.iter().any(|our| our.starts_with("otelcol.")) => "otelcol",
+        _ if name.starts_with("otelcol.")
+            && !ours.iter().any(|our| our.starts_with("otelcol.")) =>
+        {
+            "otelcol"
+        }
         _ => "",
     };
     if !feature.is_empty() {
@@ -186,30 +237,52 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
 /// Returns the way to reach the same without the component: the entry with the longest name that
 /// `name` begins with.
 fn instead_of(name: &str) -> String {
-    if let Some((_, exporter)) =
-        EXPORTERS.iter().find(|(known, _)| name == format!("prometheus.exporter.{known}"))
+    if let Some((_, exporter)) = EXPORTERS
+        .iter()
+        .find(|(known, _)| name == format!("prometheus.exporter.{known}"))
     {
         return format!("run {exporter}, and scrape it with prometheus.scrape");
     }
-    let fits =
-        |known: &str| name == known || name.strip_prefix(known).is_some_and(|rest| rest.starts_with('.'));
-    let nearest = INSTEAD.iter().filter(|(known, _)| fits(known)).max_by_key(|(known, _)| known.len());
-    nearest.map_or("run Alloy beside this agent for it", |(_, instead)| instead).to_owned()
+    let fits = |known: &str| {
+        name == known
+            || name
+                .strip_prefix(known)
+                .is_some_and(|rest| rest.starts_with('.'))
+    };
+    let nearest = INSTEAD
+        .iter()
+        .filter(|(known, _)| fits(known))
+        .max_by_key(|(known, _)| known.len());
+    nearest
+        .map_or("run Alloy beside this agent for it", |(_, instead)| instead)
+        .to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const OURS: [&str; 4] = ["discovery.file", "loki.source.file", "loki.write", "prometheus.scrape"];
+    const OURS: [&str; 4] = [
+        "discovery.file",
+        "loki.source.file",
+        "loki.write",
+        "prometheus.scrape",
+    ];
 
     #[test]
     fn what_alloy_has_is_no_slip_of_the_finger() {
         let check = |name: &str, message: &str, hint: &str| {
-            assert_eq!(unknown_component(name, &OURS), (message.to_owned(), hint.to_owned()), "{name}");
+            assert_eq!(
+                unknown_component(name, &OURS),
+                (message.to_owned(), hint.to_owned()),
+                "{name}"
+            );
         };
         for (name, hint) in [
-            ("prometheus.exporter.postgres", "run postgres_exporter, and scrape it with prometheus.scrape"),
+            (
+                "prometheus.exporter.postgres",
+                "run postgres_exporter, and scrape it with prometheus.scrape",
+            ),
             (
                 "loki.source.kafka",
                 "run Alloy or Promtail for this source, and let it push to loki.source.api",
@@ -220,7 +293,11 @@ mod tests {
                  k8s-monitoring leaves the component out with profiling.java.enabled = false",
             ),
         ] {
-            check(name, &format!("component \"{name}\" is known to Alloy but not supported here"), hint);
+            check(
+                name,
+                &format!("component \"{name}\" is known to Alloy but not supported here"),
+                hint,
+            );
         }
         check(
             "prometheus.scrap",
@@ -236,12 +313,19 @@ mod tests {
 
     #[test]
     fn every_component_has_an_alternative() {
-        let names =
-            COMPONENTS.iter().flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)));
+        let names = COMPONENTS
+            .iter()
+            .flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)));
         for name in names.map(|(space, name)| format!("{space}.{name}")) {
-            let is_always_here = ["local.file_match", "prometheus.exporter.self", "prometheus.exporter.unix"];
+            let is_always_here = [
+                "local.file_match",
+                "prometheus.exporter.self",
+                "prometheus.exporter.unix",
+            ];
             let is_ours = name.starts_with("prometheus.") && name.split('.').count() == 2;
-            let is_in_full_builds = unknown_component(&name, &[]).0.contains("without the feature");
+            let is_in_full_builds = unknown_component(&name, &[])
+                .0
+                .contains("without the feature");
             let has_one = is_ours || is_in_full_builds || name == "local.file";
             if !has_one && !is_always_here.contains(&name.as_str()) {
                 assert!(!instead_of(&name).contains("for it"), "{name}");
@@ -251,8 +335,11 @@ mod tests {
 
     #[test]
     fn the_table_has_every_name_once() {
-        let names =
-            || COMPONENTS.iter().flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)));
+        let names = || {
+            COMPONENTS
+                .iter()
+                .flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)))
+        };
         let distinct: std::collections::BTreeSet<_> = names().collect();
         assert_eq!(distinct.len(), names().count());
         assert!(names().all(|(space, name)| known_elsewhere(&format!("{space}.{name}"))));

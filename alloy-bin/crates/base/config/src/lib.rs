@@ -100,7 +100,9 @@ pub use asked::{Asked, AskedBody, Fallback, What};
 mod inside_text;
 
 mod body;
-pub use body::{Body, Decode, asked, check_block, decode_block, decode_statements, shown_arguments};
+pub use body::{
+    Body, Decode, asked, check_block, decode_block, decode_statements, shown_arguments,
+};
 
 mod from_value;
 pub use from_value::{ConversionError, FromValue};

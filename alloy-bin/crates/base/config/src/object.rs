@@ -14,7 +14,10 @@ pub struct Object(Box<[(Arc<str>, Value)]>);
 impl Object {
     /// Returns the value of a field.
     pub fn get(&self, name: &str) -> Option<&Value> {
-        let place = self.0.binary_search_by(|(other, _)| (**other).cmp(name)).ok()?;
+        let place = self
+            .0
+            .binary_search_by(|(other, _)| (**other).cmp(name))
+            .ok()?;
         Some(&self.0[place].1)
     }
 
@@ -66,7 +69,9 @@ impl<N: AsRef<str>> FromIterator<(N, Value)> for Object {
         // need the lock too.
         let fields: Vec<_> = fields.into_iter().collect();
         let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-        let fields = fields.into_iter().map(|(name, value)| (names.shared(name.as_ref()), value));
+        let fields = fields
+            .into_iter()
+            .map(|(name, value)| (names.shared(name.as_ref()), value));
         let mut fields: Vec<_> = fields.collect();
         drop(names);
         fields.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -119,17 +124,29 @@ mod tests {
             .collect();
         let fields: Vec<_> = object.iter().collect();
         assert_eq!(fields, [("a", &Value::from("2")), ("b", &Value::from("3"))]);
-        assert_eq!((object.get("b"), object.get("c"), object.len()), (Some(&Value::from("3")), None, 2));
+        assert_eq!(
+            (object.get("b"), object.get("c"), object.len()),
+            (Some(&Value::from("3")), None, 2)
+        );
         let with = object.with([("0".into(), Value::Null), ("a".into(), Value::Null)]);
         let names: Vec<_> = with.keys().collect();
-        assert_eq!((names, with.get("a")), (vec!["0", "a", "b"], Some(&Value::Null)));
-        let nested = ["a"].into_iter().map(|name| (name, Value::object([("b", Value::Null)])));
+        assert_eq!(
+            (names, with.get("a")),
+            (vec!["0", "a", "b"], Some(&Value::Null))
+        );
+        let nested = ["a"]
+            .into_iter()
+            .map(|name| (name, Value::object([("b", Value::Null)])));
         assert_eq!(nested.collect::<Object>().len(), 1);
     }
 
     #[test]
     fn a_field_takes_little_memory() {
-        assert_eq!(size_of::<(Arc<str>, Value)>(), 48, "tens of thousands of targets have ten fields each");
+        assert_eq!(
+            size_of::<(Arc<str>, Value)>(),
+            48,
+            "tens of thousands of targets have ten fields each"
+        );
     }
 
     #[test]

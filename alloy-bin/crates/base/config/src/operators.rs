@@ -7,16 +7,24 @@ use crate::syntax::ast::{BinaryOperator, UnaryOperator};
 pub(super) fn unary(operator: UnaryOperator, operand: &Value) -> Result<Value, String> {
     match (operator, operand) {
         (UnaryOperator::Not, Value::Bool(value)) => Ok(Value::Bool(!value)),
-        (UnaryOperator::Negate, Value::Number(Number::Float(value))) => Ok(Number::Float(-value).into()),
+        (UnaryOperator::Negate, Value::Number(Number::Float(value))) => {
+            Ok(Number::Float(-value).into())
+        }
         (UnaryOperator::Negate, Value::Number(number)) => {
             Ok(Number::from_integer(-number.as_integer().unwrap_or(0)).into())
         }
         (UnaryOperator::Not, other) => Err(format!("expected bool, got {}", other.type_name())),
-        (UnaryOperator::Negate, other) => Err(format!("expected number, got {}", other.type_name())),
+        (UnaryOperator::Negate, other) => {
+            Err(format!("expected number, got {}", other.type_name()))
+        }
     }
 }
 
-pub(super) fn binary(left: &Value, operator: BinaryOperator, right: &Value) -> Result<Value, String> {
+pub(super) fn binary(
+    left: &Value,
+    operator: BinaryOperator,
+    right: &Value,
+) -> Result<Value, String> {
     use BinaryOperator::*;
     match (left, operator, right) {
         // Values of different types are different, even if one could be converted to the other.
@@ -34,9 +42,11 @@ pub(super) fn binary(left: &Value, operator: BinaryOperator, right: &Value) -> R
         (Value::Secret(a), Add, Value::Secret(b)) => Ok(secret(a.expose(), b.expose())),
         (Value::Secret(a), Add, Value::String(b)) => Ok(secret(a.expose(), b)),
         (Value::String(a), Add, Value::Secret(b)) => Ok(secret(a, b.expose())),
-        (Value::Number(a), Add | Subtract | Multiply | Divide | Modulo | Power, Value::Number(b)) => {
-            arithmetic(*a, operator, *b).map(Value::Number)
-        }
+        (
+            Value::Number(a),
+            Add | Subtract | Multiply | Divide | Modulo | Power,
+            Value::Number(b),
+        ) => arithmetic(*a, operator, *b).map(Value::Number),
         _ => Err(format!(
             "operator {} can't be used with {} and {}",
             operator.symbol(),

@@ -14,8 +14,20 @@ struct Signs {
     ends: &'static str,
 }
 
-const PLAIN: Signs = Signs { at: "@", colon: ":", slash: "/", start: "://", ends: "\"<>`{}" };
-const ENCODED: Signs = Signs { at: "%40", colon: "%3A", slash: "%2F", start: "%3A%2F%2F", ends: "\"<>`{}&=" };
+const PLAIN: Signs = Signs {
+    at: "@",
+    colon: ":",
+    slash: "/",
+    start: "://",
+    ends: "\"<>`{}",
+};
+const ENCODED: Signs = Signs {
+    at: "%40",
+    colon: "%3A",
+    slash: "%2F",
+    start: "%3A%2F%2F",
+    ends: "\"<>`{}&=",
+};
 
 /// Returns the text with `(secret)` instead of the password of each URL, as in `https://me:(secret)@host/`.
 pub fn without_password(text: &str) -> String {
@@ -57,11 +69,18 @@ fn passwords(word: &str, signs: &Signs) -> Vec<Range<usize>> {
     }
     let in_url = |(scheme_end, _)| {
         let start = scheme_end + signs.start.len();
-        let authority = word[start..].split(signs.slash).next()?.split(['?', '#']).next()?;
+        let authority = word[start..]
+            .split(signs.slash)
+            .next()?
+            .split(['?', '#'])
+            .next()?;
         let user = &authority[..authority.rfind(signs.at)?];
         let is_http = word[..scheme_end].ends_with("http") || word[..scheme_end].ends_with("https");
         // In HTTP, a user without a password is a token. In SSH, it is only a name.
-        let name = user.find(signs.colon).map(|colon| colon + signs.colon.len()).or(is_http.then_some(0))?;
+        let name = user
+            .find(signs.colon)
+            .map(|colon| colon + signs.colon.len())
+            .or(is_http.then_some(0))?;
         Some(start + name..start + user.len())
     };
     word.match_indices(signs.start).filter_map(in_url).collect()
@@ -93,7 +112,10 @@ mod tests {
         check("http://a@c", "http://(secret)@c");
         check("a:b@c", "a:(secret)@c");
         check("a:b/c@d@tcp(e:1)/f", "a:(secret)@tcp(e:1)/f");
-        check("{\"a\":\"ftp://b:c@d,ftp://e:f@g\"} ä", "{\"a\":\"ftp://b:(secret)@d,ftp://e:(secret)@g\"} ä");
+        check(
+            "{\"a\":\"ftp://b:c@d,ftp://e:f@g\"} ä",
+            "{\"a\":\"ftp://b:(secret)@d,ftp://e:(secret)@g\"} ä",
+        );
         check(
             "http://h/?t=http%3A%2F%2Fa%3Ab%40c%2F&m=d",
             "http://h/?t=http%3A%2F%2Fa%3A(secret)%40c%2F&m=d",

@@ -20,7 +20,9 @@ impl Reference {
     /// Returns the possible names at the beginning of the path, the longest first. The parts after
     /// a name are fields.
     pub fn prefixes(&self) -> impl Iterator<Item = String> {
-        (1..=self.path.len().min(PARTS_MAX)).rev().map(|parts| self.path[..parts].join("."))
+        (1..=self.path.len().min(PARTS_MAX))
+            .rev()
+            .map(|parts| self.path[..parts].join("."))
     }
 }
 
@@ -43,13 +45,21 @@ fn in_statements(statements: &[Statement], found: &mut Vec<Reference>) {
 fn in_expression(expression: &Expr, found: &mut Vec<Reference>) {
     match &expression.kind {
         ExprKind::Literal(_) => {}
-        ExprKind::Ident(name) => found.push(Reference { path: vec![name.clone()], span: expression.span }),
+        ExprKind::Ident(name) => found.push(Reference {
+            path: vec![name.clone()],
+            span: expression.span,
+        }),
         ExprKind::Chain { operand, suffixes } => {
             if let ExprKind::Ident(name) = &operand.kind {
                 let fields = leading_fields(suffixes);
-                let span = fields.last().map_or(operand.span, |last| operand.span.to(last.span));
+                let span = fields
+                    .last()
+                    .map_or(operand.span, |last| operand.span.to(last.span));
                 let path = std::iter::once(name).chain(fields.iter().map(|field| &field.text));
-                found.push(Reference { path: path.cloned().collect(), span });
+                found.push(Reference {
+                    path: path.cloned().collect(),
+                    span,
+                });
             } else {
                 in_expression(operand, found);
             }
@@ -58,7 +68,9 @@ fn in_expression(expression: &Expr, found: &mut Vec<Reference>) {
                     Suffix::Access(_) => {}
                     Suffix::Index(index) => in_expression(index, found),
                     Suffix::Call { arguments, .. } => {
-                        arguments.iter().for_each(|argument| in_expression(argument, found));
+                        arguments
+                            .iter()
+                            .for_each(|argument| in_expression(argument, found));
                     }
                 }
             }
@@ -66,10 +78,15 @@ fn in_expression(expression: &Expr, found: &mut Vec<Reference>) {
         ExprKind::Unary { operand, .. } => in_expression(operand, found),
         ExprKind::Binary { first, rest } => {
             in_expression(first, found);
-            rest.iter().for_each(|(_, operand)| in_expression(operand, found));
+            rest.iter()
+                .for_each(|(_, operand)| in_expression(operand, found));
         }
         ExprKind::Parenthesized(inner) => in_expression(inner, found),
-        ExprKind::Array(elements) => elements.iter().for_each(|element| in_expression(element, found)),
-        ExprKind::Object(fields) => fields.iter().for_each(|field| in_expression(&field.value, found)),
+        ExprKind::Array(elements) => elements
+            .iter()
+            .for_each(|element| in_expression(element, found)),
+        ExprKind::Object(fields) => fields
+            .iter()
+            .for_each(|field| in_expression(&field.value, found)),
     }
 }

@@ -23,14 +23,20 @@ pub struct Scope {
 impl Scope {
     /// Creates an empty scope inside another one.
     pub fn inside(parent: Arc<Scope>) -> Scope {
-        Scope { parent: Some(parent), ..Scope::default() }
+        Scope {
+            parent: Some(parent),
+            ..Scope::default()
+        }
     }
 
     /// Returns a scope that keeps lists and objects, so that an expression that is evaluated again returns the same one.
     /// All expressions must be of the same [`Sources`](crate::syntax::Sources): they are recognized by their positions.
     #[must_use]
     pub fn keeping_results(self) -> Scope {
-        Scope { evaluated: Some(Arc::default()), ..self }
+        Scope {
+            evaluated: Some(Arc::default()),
+            ..self
+        }
     }
 
     /// Sets the value of a name: a single word, or a component's id with dots.
@@ -55,7 +61,9 @@ impl Scope {
         expression: Span,
         evaluate: impl FnOnce() -> Result<Value, Diagnostic>,
     ) -> Result<Value, Diagnostic> {
-        let Some(evaluated) = &self.evaluated else { return evaluate() };
+        let Some(evaluated) = &self.evaluated else {
+            return evaluate();
+        };
         let kept = || evaluated.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = kept().get(&expression) {
             return Ok(known.clone());
@@ -72,7 +80,9 @@ impl Scope {
     pub fn resolve(&self, path: &[&str]) -> Option<(usize, &Value)> {
         (1..=path.len().min(PARTS_MAX)).rev().find_map(|parts| {
             let name = path[..parts].join(".");
-            self.chain().find_map(|scope| scope.values.get(&name)).map(|value| (parts, value))
+            self.chain()
+                .find_map(|scope| scope.values.get(&name))
+                .map(|value| (parts, value))
         })
     }
 
@@ -83,7 +93,10 @@ impl Scope {
         // A path names a component and an export, so only its first parts are compared with the
         // component's id.
         (1..=path.len().min(PARTS_MAX)).rev().find_map(|length| {
-            let same_length = names.clone().filter(|name| parts(name) == length).map(String::as_str);
+            let same_length = names
+                .clone()
+                .filter(|name| parts(name) == length)
+                .map(String::as_str);
             did_you_mean(&path[..length].join("."), same_length)
         })
     }
@@ -113,7 +126,10 @@ mod tests {
         let first = list(&scope);
         assert!(Arc::ptr_eq(&first, &list(&scope)));
         scope.set("a", Value::Bool(false));
-        assert_eq!((&first[0], &list(&scope)[0]), (&Value::Bool(true), &Value::Bool(false)));
+        assert_eq!(
+            (&first[0], &list(&scope)[0]),
+            (&Value::Bool(true), &Value::Bool(false))
+        );
         let mut plain = Scope::default();
         plain.set("a", Value::Null);
         assert!(!Arc::ptr_eq(&list(&plain), &list(&plain)));

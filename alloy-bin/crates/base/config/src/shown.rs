@@ -32,7 +32,11 @@ impl Argument {
     /// Returns `{"name", "type": "attr", "value": {"type", "value"}}`, or
     /// `{"name", "type": "block", "label", "body": [...]}`.
     pub fn to_json(&self) -> Json {
-        let Argument { name, label, content } = self;
+        let Argument {
+            name,
+            label,
+            content,
+        } = self;
         match content {
             Content::Value(value) => json!({ "name": name, "type": "attr", "value": shown(value) }),
             Content::Body(arguments) => {
@@ -59,13 +63,19 @@ fn shown(value: &Value) -> Json {
         Value::Secret(_) => ("capsule", "(secret)".into()),
         Value::Array(elements) => {
             let mut list: Vec<Json> = elements.iter().take(ELEMENTS_MAX).map(shown).collect();
-            if let Some(more) = elements.len().checked_sub(ELEMENTS_MAX).filter(|more| *more > 0) {
+            if let Some(more) = elements
+                .len()
+                .checked_sub(ELEMENTS_MAX)
+                .filter(|more| *more > 0)
+            {
                 list.push(json!({ "type": "string", "value": format!("({more} more)") }));
             }
             ("array", list.into())
         }
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(key, value)| json!({ "key": key, "value": shown(value) }));
+            let fields = fields
+                .iter()
+                .map(|(key, value)| json!({ "key": key, "value": shown(value) }));
             ("object", fields.collect::<Vec<_>>().into())
         }
         Value::Function(_) => ("function", "function".into()),
@@ -77,9 +87,10 @@ fn shown(value: &Value) -> Json {
 
 /// Returns the exports of a component in the same format.
 pub fn shown_exports(exports: &Value) -> Vec<Json> {
-    let Value::Object(fields) = exports else { return Vec::new() };
-    let shown_field =
-        |(name, value): (&str, &Value)| json!({ "name": name, "type": "attr", "value": shown(value) });
+    let Value::Object(fields) = exports else {
+        return Vec::new();
+    };
+    let shown_field = |(name, value): (&str, &Value)| json!({ "name": name, "type": "attr", "value": shown(value) });
     fields.iter().map(shown_field).collect()
 }
 
@@ -125,8 +136,10 @@ mod tests {
         let id = sources.add("main.alloy", text);
         let (file, _) = parse(&sources, id);
         let block = file.statements[0].as_block().expect("a block");
-        let shown: Vec<Json> =
-            shown_arguments::<Outer>(block, &Scope::default()).iter().map(Argument::to_json).collect();
+        let shown: Vec<Json> = shown_arguments::<Outer>(block, &Scope::default())
+            .iter()
+            .map(Argument::to_json)
+            .collect();
         let expected = json!([
             { "name": "url", "type": "attr", "value": { "type": "string", "value": "https://me:(secret)@host/path@x" } },
             { "name": "password", "type": "attr", "value": { "type": "capsule", "value": "(secret)" } },

@@ -20,9 +20,21 @@ const FUNCTIONS: &[(&str, Call, Option<&str>)] = &[
     ("coalesce", coalesce, None),
     ("convert.nonsensitive", nonsensitive, Some("nonsensitive")),
     ("encoding.from_URLbase64", encoding::from_url_base64, None),
-    ("encoding.from_base64", encoding::from_base64, Some("base64_decode")),
-    ("encoding.from_json", encoding::from_json, Some("json_decode")),
-    ("encoding.from_yaml", encoding::from_yaml, Some("yaml_decode")),
+    (
+        "encoding.from_base64",
+        encoding::from_base64,
+        Some("base64_decode"),
+    ),
+    (
+        "encoding.from_json",
+        encoding::from_json,
+        Some("json_decode"),
+    ),
+    (
+        "encoding.from_yaml",
+        encoding::from_yaml,
+        Some("yaml_decode"),
+    ),
     ("encoding.to_URLbase64", encoding::to_url_base64, None),
     ("encoding.to_base64", encoding::to_base64, None),
     ("encoding.to_json", encoding::to_json, None),
@@ -30,15 +42,31 @@ const FUNCTIONS: &[(&str, Call, Option<&str>)] = &[
     ("encoding.url_encode", encoding::url_encode, None),
     ("file.path_join", path_join, None),
     ("json_path", encoding::json_path, None),
-    ("string.format", super::string_format::format, Some("format")),
+    (
+        "string.format",
+        super::string_format::format,
+        Some("format"),
+    ),
     ("string.join", join, Some("join")),
     ("string.replace", replace, Some("replace")),
     ("string.split", split, Some("split")),
-    ("string.to_lower", |values| map_text(values, |text| text.to_lowercase()), Some("to_lower")),
-    ("string.to_upper", |values| map_text(values, |text| text.to_uppercase()), Some("to_upper")),
+    (
+        "string.to_lower",
+        |values| map_text(values, |text| text.to_lowercase()),
+        Some("to_lower"),
+    ),
+    (
+        "string.to_upper",
+        |values| map_text(values, |text| text.to_uppercase()),
+        Some("to_upper"),
+    ),
     ("string.trim", trim, Some("trim")),
     ("string.trim_prefix", trim_prefix, Some("trim_prefix")),
-    ("string.trim_space", |values| map_text(values, |text| text.trim().to_owned()), Some("trim_space")),
+    (
+        "string.trim_space",
+        |values| map_text(values, |text| text.trim().to_owned()),
+        Some("trim_space"),
+    ),
     ("string.trim_suffix", trim_suffix, Some("trim_suffix")),
     ("sys.env", env, Some("env")),
 ];
@@ -52,7 +80,10 @@ pub fn stdlib(hostname: &str) -> Scope {
         let function = Value::Function(Function { name, call });
         match name.split_once('.') {
             Some((namespace, name)) => {
-                namespaces.entry(namespace).or_default().push((name, function.clone()));
+                namespaces
+                    .entry(namespace)
+                    .or_default()
+                    .push((name, function.clone()));
             }
             None => scope.set(name, function.clone()),
         }
@@ -94,7 +125,10 @@ fn env(values: &[Value]) -> Result<Value, FunctionError> {
     if name.is_empty() || name.contains(['=', '\0']) {
         return Ok("".into());
     }
-    Ok(std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()).unwrap_or_default().into())
+    Ok(std::env::var_os(name)
+        .map(|value| value.to_string_lossy().into_owned())
+        .unwrap_or_default()
+        .into())
 }
 
 /// Returns the first argument that is not null, empty, zero or false, or the last argument if there
@@ -110,7 +144,12 @@ fn coalesce(values: &[Value]) -> Result<Value, FunctionError> {
         Value::Object(fields) => !fields.is_empty(),
         Value::Function(_) | Value::Capsule(_) | Value::Unknown(_) => true,
     };
-    Ok(values.iter().find(is_set).or(values.last()).cloned().unwrap_or_default())
+    Ok(values
+        .iter()
+        .find(is_set)
+        .or(values.last())
+        .cloned()
+        .unwrap_or_default())
 }
 
 fn concat(values: &[Value]) -> Result<Value, FunctionError> {
@@ -129,7 +168,8 @@ fn combine_maps(values: &[Value]) -> Result<Value, FunctionError> {
         values => (values, false),
     };
     let [left, right, fields] = arguments(values)?;
-    let (left, right): (Vec<Arc<Object>>, Vec<Arc<Object>>) = (argument(left, 0)?, argument(right, 1)?);
+    let (left, right): (Vec<Arc<Object>>, Vec<Arc<Object>>) =
+        (argument(left, 0)?, argument(right, 1)?);
     let fields: Vec<String> = argument(fields, 2)?;
     let Some(first) = fields.first() else {
         return Err(FunctionError::at(2, "names no field to compare"));
@@ -145,11 +185,14 @@ fn combine_maps(values: &[Value]) -> Result<Value, FunctionError> {
     let mut joined = Vec::new();
     let mut entries = 0;
     for object in &left {
-        let candidates = object.get(first).and_then(|value| buckets.get(&bucket(value)));
+        let candidates = object
+            .get(first)
+            .and_then(|value| buckets.get(&bucket(value)));
         let before = joined.len();
         for other in candidates.into_iter().flatten() {
-            let is_same =
-                |field: &String| object.get(field).is_some() && object.get(field) == other.get(field);
+            let is_same = |field: &String| {
+                object.get(field).is_some() && object.get(field) == other.get(field)
+            };
             if fields.iter().all(is_same) {
                 entries += object.len() + other.len();
                 refuse_beyond(entries * ENTRY_BYTES)?;
@@ -185,7 +228,10 @@ fn group_by(values: &[Value]) -> Result<Value, FunctionError> {
             None if drop_missing => continue,
             None => String::new(),
             Some(other) => {
-                let message = format!("[{index}][{field}]: expected string, got {}", other.type_name());
+                let message = format!(
+                    "[{index}][{field}]: expected string, got {}",
+                    other.type_name()
+                );
                 return Err(FunctionError::at(0, message));
             }
         };
@@ -196,7 +242,10 @@ fn group_by(values: &[Value]) -> Result<Value, FunctionError> {
         groups[place].1.push(Value::Object(object));
     }
     let group = |(key, items)| {
-        Value::object([(field.clone(), Value::from(key)), ("items".to_owned(), Value::array(items))])
+        Value::object([
+            (field.clone(), Value::from(key)),
+            ("items".to_owned(), Value::array(items)),
+        ])
     };
     Ok(Value::array(groups.into_iter().map(group)))
 }
@@ -232,7 +281,11 @@ fn path_join(values: &[Value]) -> Result<Value, FunctionError> {
         }
     }
     let path = format!("{root}{}", clean.join("/"));
-    Ok(if path.is_empty() && !joined.is_empty() { ".".into() } else { path.into() })
+    Ok(if path.is_empty() && !joined.is_empty() {
+        ".".into()
+    } else {
+        path.into()
+    })
 }
 
 fn join(values: &[Value]) -> Result<Value, FunctionError> {
@@ -245,7 +298,12 @@ fn join(values: &[Value]) -> Result<Value, FunctionError> {
 fn replace(values: &[Value]) -> Result<Value, FunctionError> {
     let [source, old, new] = arguments(values)?;
     let (source, old, new) = (text(source, 0)?, text(old, 1)?, text(new, 2)?);
-    refuse_beyond(source.matches(old.as_str()).count().saturating_mul(new.len()))?;
+    refuse_beyond(
+        source
+            .matches(old.as_str())
+            .count()
+            .saturating_mul(new.len()),
+    )?;
     Ok(source.replace(&old, &new).into())
 }
 
@@ -263,19 +321,27 @@ fn split(values: &[Value]) -> Result<Value, FunctionError> {
 fn trim(values: &[Value]) -> Result<Value, FunctionError> {
     let [source, characters] = arguments(values)?;
     let characters = text(characters, 1)?;
-    Ok(text(source, 0)?.trim_matches(|c| characters.contains(c)).into())
+    Ok(text(source, 0)?
+        .trim_matches(|c| characters.contains(c))
+        .into())
 }
 
 fn trim_prefix(values: &[Value]) -> Result<Value, FunctionError> {
     let [source, prefix] = arguments(values)?;
     let source = text(source, 0)?;
-    Ok(source.strip_prefix(&text(prefix, 1)?).unwrap_or(&source).into())
+    Ok(source
+        .strip_prefix(&text(prefix, 1)?)
+        .unwrap_or(&source)
+        .into())
 }
 
 fn trim_suffix(values: &[Value]) -> Result<Value, FunctionError> {
     let [source, suffix] = arguments(values)?;
     let source = text(source, 0)?;
-    Ok(source.strip_suffix(&text(suffix, 1)?).unwrap_or(&source).into())
+    Ok(source
+        .strip_suffix(&text(suffix, 1)?)
+        .unwrap_or(&source)
+        .into())
 }
 
 fn map_text(values: &[Value], map: fn(&str) -> String) -> Result<Value, FunctionError> {
@@ -297,8 +363,15 @@ pub(super) fn text(value: &Value, index: usize) -> Result<String, FunctionError>
 pub(super) fn argument<T: FromValue>(value: &Value, index: usize) -> Result<T, FunctionError> {
     assign(value).map_err(|error| {
         let path: String = error.path.iter().map(|part| format!("[{part}]")).collect();
-        let message = if path.is_empty() { error.message } else { format!("{path}: {}", error.message) };
-        FunctionError { hint: error.hint, ..FunctionError::at(index, message) }
+        let message = if path.is_empty() {
+            error.message
+        } else {
+            format!("{path}: {}", error.message)
+        };
+        FunctionError {
+            hint: error.hint,
+            ..FunctionError::at(index, message)
+        }
     })
 }
 
@@ -312,7 +385,11 @@ pub(super) const ENTRY_BYTES: usize = 32;
 /// Returns an error if a result of this many bytes would be too large. Call it before the result is
 /// created.
 pub(super) fn refuse_beyond(bytes: usize) -> Result<(), FunctionError> {
-    if bytes <= MADE_BYTES_MAX { Ok(()) } else { Err(FunctionError::call(TOO_LARGE)) }
+    if bytes <= MADE_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(FunctionError::call(TOO_LARGE))
+    }
 }
 
 pub(super) const TOO_LARGE: &str = "the result is too large: an expression may make 128 MiB";

@@ -22,7 +22,10 @@ pub(super) fn format(values: &[Value]) -> Result<Value, FunctionError> {
                 let Some(value) = values.get(used) else {
                     return Err(FunctionError::at(
                         0,
-                        format!("the format needs more than the {} values given", values.len()),
+                        format!(
+                            "the format needs more than the {} values given",
+                            values.len()
+                        ),
                     ));
                 };
                 used += 1;
@@ -31,7 +34,10 @@ pub(super) fn format(values: &[Value]) -> Result<Value, FunctionError> {
         }
     }
     if used < values.len() {
-        return Err(FunctionError::at(used + 1, format!("the format uses {used} values only")));
+        return Err(FunctionError::at(
+            used + 1,
+            format!("the format uses {used} values only"),
+        ));
     }
     Ok(out.into())
 }
@@ -40,11 +46,18 @@ pub(super) fn format(values: &[Value]) -> Result<Value, FunctionError> {
 fn convert(value: &Value, letter: char, index: usize) -> Result<Argument<'static>, FunctionError> {
     Ok(match (letter, value) {
         ('t', _) | ('v', Value::Bool(_)) => Argument::Bool(argument(value, index)?),
-        ('d' | 'x' | 'X', _) | ('v', Value::Number(Number::Int(_))) => Argument::Int(argument(value, index)?),
+        ('d' | 'x' | 'X', _) | ('v', Value::Number(Number::Int(_))) => {
+            Argument::Int(argument(value, index)?)
+        }
         ('f' | 'e', _) | ('v', Value::Number(Number::Float(_))) => {
             Argument::Float(argument::<Number>(value, index)?.as_float())
         }
         ('s' | 'q' | 'v', _) => Argument::Text(argument::<String>(value, index)?.into()),
-        _ => return Err(FunctionError::at(0, format!("the format's verb %{letter} is unknown"))),
+        _ => {
+            return Err(FunctionError::at(
+                0,
+                format!("the format's verb %{letter} is unknown"),
+            ));
+        }
     })
 }

@@ -6,7 +6,10 @@ const CANDIDATES_MAX: usize = 2000;
 
 /// Returns a hint with the candidate most similar to `name`, if it is similar enough for a typing
 /// error: one letter may differ, in longer names up to a third of the letters.
-pub fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
+pub fn did_you_mean<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<String> {
     let letters = name.chars().count();
     let limit = (letters / 3).max(1);
     candidates
@@ -43,7 +46,11 @@ mod tests {
 
     fn check(name: &str, expected: Option<&str>) {
         let hint = did_you_mean(name, ["url", "targets", "forward_to"]);
-        assert_eq!(hint, expected.map(|expected| format!("did you mean \"{expected}\"?")), "{name}");
+        assert_eq!(
+            hint,
+            expected.map(|expected| format!("did you mean \"{expected}\"?")),
+            "{name}"
+        );
     }
 
     #[test]

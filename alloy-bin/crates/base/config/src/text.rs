@@ -15,7 +15,10 @@ pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
 /// Decodes the text like [`decode_text`], but replaces invalid bytes by U+FFFD. This is for files
 /// in which only the ASCII characters matter, such as PEM.
 pub fn decode_text_lossy(bytes: &[u8]) -> Cow<'_, str> {
-    Encoding::for_bom(bytes).map_or(UTF_8, |(encoding, _)| encoding).decode(bytes).0
+    Encoding::for_bom(bytes)
+        .map_or(UTF_8, |(encoding, _)| encoding)
+        .decode(bytes)
+        .0
 }
 
 #[cfg(test)]
@@ -24,8 +27,9 @@ mod tests {
 
     #[test]
     fn a_byte_order_mark_says_how_the_text_is_written_and_is_no_part_of_it() {
-        let check =
-            |bytes: &[u8], expected: Option<&str>| assert_eq!(decode_text(bytes).as_deref(), expected);
+        let check = |bytes: &[u8], expected: Option<&str>| {
+            assert_eq!(decode_text(bytes).as_deref(), expected)
+        };
         check(b"", Some(""));
         check("aé\r\n".as_bytes(), Some("aé\r\n"));
         check(b"\xef\xbb\xbfa", Some("a"));

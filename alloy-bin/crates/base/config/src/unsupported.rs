@@ -21,14 +21,22 @@ pub fn refused(body: &mut Body<'_>, attributes: &[(&str, &str)]) {
         let value: Value = body.optional(name, Value::Null);
         body.is_refused();
         if value != Value::Null {
-            body.error_at(name, format!("{name} is known to Alloy but not supported here: {instead}"));
+            body.error_at(
+                name,
+                format!("{name} is known to Alloy but not supported here: {instead}"),
+            );
         }
     }
 }
 
 /// Reads an attribute of Alloy that has the same effect whatever its value is: that of `value`. Any
 /// other value causes a warning with the reason `why`.
-pub fn always<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str, value: T, why: &str) {
+pub fn always<T: FromValue + PartialEq + Clone>(
+    body: &mut Body<'_>,
+    name: &str,
+    value: T,
+    why: &str,
+) {
     let said = body.optional(name, value.clone());
     body.is_refused();
     if said != value {
@@ -38,7 +46,12 @@ pub fn always<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str,
 
 /// Reads an attribute of Alloy that supports only one value here. Any other value is an error with
 /// the reason `why`.
-pub fn only<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str, value: T, why: &str) {
+pub fn only<T: FromValue + PartialEq + Clone>(
+    body: &mut Body<'_>,
+    name: &str,
+    value: T,
+    why: &str,
+) {
     let said = body.optional(name, value.clone());
     body.is_refused();
     if said != value {
@@ -66,6 +79,9 @@ pub fn check_backoff(
         body.error_at(min_name, format!("{min_name} must be above zero"));
     }
     if max < min {
-        body.error_at(max_name, format!("{max_name} must not be shorter than {min_name}"));
+        body.error_at(
+            max_name,
+            format!("{max_name} must not be shorter than {min_name}"),
+        );
     }
 }

@@ -90,9 +90,11 @@ impl Value {
             },
             Json::String(text) => text.into(),
             Json::Array(elements) => Value::array(elements.into_iter().map(Value::from_json)),
-            Json::Object(fields) => {
-                Value::object(fields.into_iter().map(|(key, value)| (key, Value::from_json(value))))
-            }
+            Json::Object(fields) => Value::object(
+                fields
+                    .into_iter()
+                    .map(|(key, value)| (key, Value::from_json(value))),
+            ),
         }
     }
 }
@@ -186,7 +188,9 @@ impl Number {
         match self {
             Number::Int(value) => Some(value.into()),
             Number::Uint(value) => Some(value.into()),
-            Number::Float(value) => (value.fract() == 0.0 && value.abs() < 1e18).then_some(value as i128),
+            Number::Float(value) => {
+                (value.fract() == 0.0 && value.abs() < 1e18).then_some(value as i128)
+            }
         }
     }
 
@@ -212,15 +216,21 @@ impl Number {
 
     /// Reads a decimal number.
     pub fn parse(text: &str) -> Option<Number> {
-        let is_number = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
+        let is_number = !text.is_empty()
+            && text
+                .bytes()
+                .all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
         let whole = text.parse::<i128>().ok().map(Number::from_integer);
-        whole.or_else(|| text.parse().ok().map(Number::Float)).filter(|_| is_number)
+        whole
+            .or_else(|| text.parse().ok().map(Number::Float))
+            .filter(|_| is_number)
     }
 }
 
 impl PartialEq for Number {
     fn eq(&self, other: &Self) -> bool {
-        self.partial_cmp(other).is_some_and(|ordering| ordering.is_eq())
+        self.partial_cmp(other)
+            .is_some_and(|ordering| ordering.is_eq())
     }
 }
 
@@ -266,12 +276,19 @@ pub struct FunctionError {
 impl FunctionError {
     /// Creates an error about one argument.
     pub(super) fn at(index: usize, message: impl Into<String>) -> FunctionError {
-        FunctionError { argument: Some(index), ..FunctionError::call(message) }
+        FunctionError {
+            argument: Some(index),
+            ..FunctionError::call(message)
+        }
     }
 
     /// Creates an error about the call as a whole.
     pub(super) fn call(message: impl Into<String>) -> FunctionError {
-        FunctionError { argument: None, message: message.into(), hint: None }
+        FunctionError {
+            argument: None,
+            message: message.into(),
+            hint: None,
+        }
     }
 }
 

@@ -29,7 +29,8 @@ pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
         },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
     };
-    serde_saphyr::from_str_with_options(text, options).map_err(|error| error.without_snippet().to_string())
+    serde_saphyr::from_str_with_options(text, options)
+        .map_err(|error| error.without_snippet().to_string())
 }
 
 /// Refuses every document.
@@ -50,10 +51,23 @@ mod tests {
     #[test]
     fn long_files_and_many_aliases_are_read_and_a_bomb_is_not() {
         let common: Vec<String> = (0..10).map(|at| format!("a{at}: b")).collect();
-        let text = format!("- &common {{{}}}\n{}", common.join(", "), "- <<: *common\n".repeat(12_000));
-        assert_eq!(from_yaml::<Vec<Value>>(&text).map(|groups| groups.len()), Ok(12_001));
-        let level = |at: usize| format!("a{at}: &a{at} [{}]\n", vec![format!("*a{}", at - 1); 10].join(","));
-        let bomb = format!("a0: &a0 {}\n", "x".repeat(10_000)) + &(1..9).map(level).collect::<String>();
+        let text = format!(
+            "- &common {{{}}}\n{}",
+            common.join(", "),
+            "- <<: *common\n".repeat(12_000)
+        );
+        assert_eq!(
+            from_yaml::<Vec<Value>>(&text).map(|groups| groups.len()),
+            Ok(12_001)
+        );
+        let level = |at: usize| {
+            format!(
+                "a{at}: &a{at} [{}]\n",
+                vec![format!("*a{}", at - 1); 10].join(",")
+            )
+        };
+        let bomb =
+            format!("a0: &a0 {}\n", "x".repeat(10_000)) + &(1..9).map(level).collect::<String>();
         assert!(from_yaml::<Value>(&bomb).is_err());
     }
 }

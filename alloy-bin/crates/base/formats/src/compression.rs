@@ -54,7 +54,11 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 const SNAPPY_FRAMES: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 
 /// Decompresses the body. The result has at most `bytes_max` bytes.
-pub fn unpack(body: Bytes, compression: Compression, bytes_max: usize) -> Result<Bytes, UnpackError> {
+pub fn unpack(
+    body: Bytes,
+    compression: Compression,
+    bytes_max: usize,
+) -> Result<Bytes, UnpackError> {
     unpack_within(body, compression, bytes_max, &mut |_| true)
 }
 
@@ -89,7 +93,9 @@ pub fn unpack_within(
             read(&mut snap::read::FrameDecoder::new(body.as_ref()))
         }
         Compression::Snappy => match snap::raw::decompress_len(&body) {
-            Ok(length) if length > bytes_max || !may_grow_to(length) => Err(UnpackError::TooLong(bytes_max)),
+            Ok(length) if length > bytes_max || !may_grow_to(length) => {
+                Err(UnpackError::TooLong(bytes_max))
+            }
             _ => {
                 let plain = snap::raw::Decoder::new().decompress_vec(&body);
                 Ok(plain.map_err(io::Error::from)?.into())
@@ -145,7 +151,10 @@ mod tests {
             (Compression::Deflate, deflate.finish().unwrap()),
             (Compression::Zstd, zstd::encode_all(text, 1).unwrap()),
             (Compression::Snappy, frames.into_inner().unwrap()),
-            (Compression::Snappy, snap::raw::Encoder::new().compress_vec(text).unwrap()),
+            (
+                Compression::Snappy,
+                snap::raw::Encoder::new().compress_vec(text).unwrap(),
+            ),
         ]
     }
 
@@ -154,29 +163,51 @@ mod tests {
         let text = vec![b'x'; 100_000];
         for (compression, body) in packed(&text) {
             let body = Bytes::from(body);
-            assert_eq!(unpack(body.clone(), compression, text.len()).unwrap(), text, "{compression:?}");
+            assert_eq!(
+                unpack(body.clone(), compression, text.len()).unwrap(),
+                text,
+                "{compression:?}"
+            );
             let error = unpack(body, compression, text.len() - 1).unwrap_err();
-            assert!(matches!(error, UnpackError::TooLong(99_999)), "{compression:?}: {error}");
+            assert!(
+                matches!(error, UnpackError::TooLong(99_999)),
+                "{compression:?}: {error}"
+            );
         }
     }
 
     #[test]
     fn memory_is_asked_for_before_it_is_used() {
         for (compression, body) in packed(&vec![b'x'; 100_000]).into_iter().skip(1) {
-            let within =
-                |room| unpack_within(body.clone().into(), compression, 1 << 20, &mut |bytes| bytes <= room);
-            assert!(within(99_999).is_err() && within(200_000).is_ok(), "{compression:?}");
+            let within = |room| {
+                unpack_within(body.clone().into(), compression, 1 << 20, &mut |bytes| {
+                    bytes <= room
+                })
+            };
+            assert!(
+                within(99_999).is_err() && within(200_000).is_ok(),
+                "{compression:?}"
+            );
         }
     }
 
     #[test]
     fn members_and_frames_behind_one_another_are_one_message() {
-        for (compression, body) in packed(b"one").into_iter().zip(packed(b"two")).filter_map(|(one, two)| {
-            let joins =
-                matches!(one.0, Compression::Gzip | Compression::Zstd) || one.1.starts_with(SNAPPY_FRAMES);
-            joins.then(|| (one.0, [one.1, two.1].concat()))
-        }) {
-            assert_eq!(unpack(body.into(), compression, 100).unwrap(), &b"onetwo"[..], "{compression:?}");
+        for (compression, body) in
+            packed(b"one")
+                .into_iter()
+                .zip(packed(b"two"))
+                .filter_map(|(one, two)| {
+                    let joins = matches!(one.0, Compression::Gzip | Compression::Zstd)
+                        || one.1.starts_with(SNAPPY_FRAMES);
+                    joins.then(|| (one.0, [one.1, two.1].concat()))
+                })
+        {
+            assert_eq!(
+                unpack(body.into(), compression, 100).unwrap(),
+                &b"onetwo"[..],
+                "{compression:?}"
+            );
         }
     }
 

@@ -46,8 +46,12 @@ pub enum Escaping {
 
 impl Escaping {
     /// All schemes.
-    pub const ALL: [Escaping; 4] =
-        [Escaping::Underscores, Escaping::Dots, Escaping::Values, Escaping::AllowUtf8];
+    pub const ALL: [Escaping; 4] = [
+        Escaping::Underscores,
+        Escaping::Dots,
+        Escaping::Values,
+        Escaping::AllowUtf8,
+    ];
 
     /// Returns the scheme's name in the configuration and in a header.
     pub fn name(self) -> &'static str {
@@ -81,7 +85,9 @@ impl Protocol {
 
     /// Returns the protocol with this name in the configuration.
     pub fn from_name(name: &str) -> Option<Protocol> {
-        Protocol::ALL.into_iter().find(|protocol| protocol.name() == name)
+        Protocol::ALL
+            .into_iter()
+            .find(|protocol| protocol.name() == name)
     }
 
     /// Returns the protocol's name in the configuration.
@@ -184,8 +190,14 @@ impl Format {
                 "encoding" => value.trim() != "delimited",
                 _ => false,
             };
-            let mut parameters = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
-            return if parameters.any(is_other) { Err(unsupported()) } else { Ok(Format::Protobuf) };
+            let mut parameters = content_type
+                .split(';')
+                .filter_map(|parameter| parameter.split_once('='));
+            return if parameters.any(is_other) {
+                Err(unsupported())
+            } else {
+                Ok(Format::Protobuf)
+            };
         }
         match fallback {
             Some(protocol) => Ok(protocol.format()),
@@ -204,7 +216,11 @@ mod tests {
         use Protocol::{OpenMetricsText0_0_1, OpenMetricsText1_0_0, PrometheusText0_0_4};
         assert_eq!(
             accept_header(
-                &[OpenMetricsText1_0_0, OpenMetricsText0_0_1, PrometheusText0_0_4],
+                &[
+                    OpenMetricsText1_0_0,
+                    OpenMetricsText0_0_1,
+                    PrometheusText0_0_4
+                ],
                 Escaping::default()
             ),
             "application/openmetrics-text;version=1.0.0;escaping=underscores;q=0.6,\
@@ -218,20 +234,33 @@ mod tests {
         ));
         assert!(all.ends_with("text/plain;version=0.0.4;q=0.2,*/*;q=0.1"));
         let utf8 = accept_header(&[OpenMetricsText1_0_0], Escaping::AllowUtf8);
-        assert!(utf8.starts_with("application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,"));
+        assert!(
+            utf8.starts_with(
+                "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,"
+            )
+        );
     }
 
     /// Older targets would not know the parameter, and protobuf does not need it.
     #[test]
     fn how_names_are_written_is_said_to_the_formats_that_know_it() {
         for (escaping, name) in
-            Escaping::ALL.into_iter().zip(["underscores", "dots", "values", "allow-utf-8"])
+            Escaping::ALL
+                .into_iter()
+                .zip(["underscores", "dots", "values", "allow-utf-8"])
         {
             let header = accept_header(&Protocol::ALL, escaping);
             for part in header.split(',') {
-                let knows = ["application/openmetrics-text;version=1.0.0;", "text/plain;version=1.0.0;"];
+                let knows = [
+                    "application/openmetrics-text;version=1.0.0;",
+                    "text/plain;version=1.0.0;",
+                ];
                 let knows = knows.iter().any(|media_type| part.starts_with(media_type));
-                assert_eq!(part.contains(&format!(";escaping={name};q=")), knows, "{part}");
+                assert_eq!(
+                    part.contains(&format!(";escaping={name};q=")),
+                    knows,
+                    "{part}"
+                );
                 assert_eq!(part.contains("escaping"), knows, "{part}");
             }
         }
@@ -241,23 +270,44 @@ mod tests {
     fn the_content_type_decides_and_the_fallback_fills_in() {
         let check = |header: &str, fallback: Option<Protocol>, expected: Option<Format>| {
             let header = (!header.is_empty()).then_some(header);
-            assert_eq!(Format::from_content_type(header, fallback).ok(), expected, "{header:?}");
+            assert_eq!(
+                Format::from_content_type(header, fallback).ok(),
+                expected,
+                "{header:?}"
+            );
         };
         let text = Some(Protocol::PrometheusText0_0_4);
         let open_metrics = Some(Protocol::OpenMetricsText1_0_0);
         check("text/plain", None, Some(TEXT));
-        check("text/plain; version=0.0.4; charset=utf-8", open_metrics, Some(TEXT));
-        check("Application/OpenMetrics-Text; version=1.0.0", text, Some(OPEN_METRICS));
+        check(
+            "text/plain; version=0.0.4; charset=utf-8",
+            open_metrics,
+            Some(TEXT),
+        );
+        check(
+            "Application/OpenMetrics-Text; version=1.0.0",
+            text,
+            Some(OPEN_METRICS),
+        );
         check("", None, None);
         check("", text, Some(TEXT));
         check("", open_metrics, Some(OPEN_METRICS));
         check("text/html", None, None);
         check("text/html", text, Some(TEXT));
         check(";", None, None);
-        let protobuf = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=";
-        check(&format!("{protobuf}delimited"), text, Some(Format::Protobuf));
+        let protobuf =
+            "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=";
+        check(
+            &format!("{protobuf}delimited"),
+            text,
+            Some(Format::Protobuf),
+        );
         check(&format!("{protobuf}text"), text, None);
-        check("application/vnd.google.protobuf; proto=other.Message", text, None);
+        check(
+            "application/vnd.google.protobuf; proto=other.Message",
+            text,
+            None,
+        );
         check("", Some(Protocol::PrometheusProto), Some(Format::Protobuf));
     }
 

@@ -82,7 +82,15 @@ pub fn parse_text_into<'b>(
     format: TextFormat,
     sink: &mut dyn PageSink<'b>,
 ) -> Result<(), ParseError> {
-    TextParser::new(format).parse(PagePart { bytes: body, is_last: true }, sink).map(drop)
+    TextParser::new(format)
+        .parse(
+            PagePart {
+                bytes: body,
+                is_last: true,
+            },
+            sink,
+        )
+        .map(drop)
 }
 
 /// Reads one page part by part. The sink gets the same items as from [`parse_text_into`].
@@ -98,7 +106,11 @@ pub struct TextParser {
 impl TextParser {
     /// Creates a parser that is at the beginning of a page.
     pub fn new(format: TextFormat) -> Self {
-        TextParser { format, metric_type: MetricType::Unknown, lines: 0 }
+        TextParser {
+            format,
+            metric_type: MetricType::Unknown,
+            lines: 0,
+        }
     }
 
     /// Reads the complete lines of the next part, and returns their number of bytes.
@@ -110,10 +122,18 @@ impl TextParser {
         let PagePart { bytes, is_last } = part;
         let end = match bytes.split_last() {
             // At least one byte is left, so a line in this part is never the last one of the page.
-            Some((_, before)) if !is_last => memrchr(b'\n', before).map_or(0, |newline| newline + 1),
+            Some((_, before)) if !is_last => {
+                memrchr(b'\n', before).map_or(0, |newline| newline + 1)
+            }
             _ => bytes.len(),
         };
-        let read = self.parse_lines(PagePart { bytes: &bytes[..end], is_last }, sink);
+        let read = self.parse_lines(
+            PagePart {
+                bytes: &bytes[..end],
+                is_last,
+            },
+            sink,
+        );
         let read = read.map_err(|(at, expected)| error_at(bytes, self.lines, at, expected))?;
         if !is_last {
             self.lines += memchr_iter(b'\n', &bytes[..read]).count();
@@ -134,17 +154,27 @@ impl TextParser {
                 Ok(text) => (text, None),
                 Err(error) => {
                     let broken = error.valid_up_to();
-                    let comment =
-                        comment_around(rest, broken).filter(|_| self.format == TextFormat::Prometheus);
+                    let comment = comment_around(rest, broken)
+                        .filter(|_| self.format == TextFormat::Prometheus);
                     let comment = comment.ok_or((start + broken, "valid UTF-8"))?;
                     // The valid text ends before the comment that contains the invalid bytes.
-                    (std::str::from_utf8(&rest[..comment.start]).unwrap_or_default(), Some(comment))
+                    (
+                        std::str::from_utf8(&rest[..comment.start]).unwrap_or_default(),
+                        Some(comment),
+                    )
                 }
             };
-            let mut scanner = Scanner { goes_on: !part.is_last && comment.is_none(), ..self.scanner(text) };
-            scanner.page(sink).map_err(|expected| (start + scanner.at, expected))?;
+            let mut scanner = Scanner {
+                goes_on: !part.is_last && comment.is_none(),
+                ..self.scanner(text)
+            };
+            scanner
+                .page(sink)
+                .map_err(|expected| (start + scanner.at, expected))?;
             self.metric_type = scanner.metric_type;
-            let Some(comment) = comment else { return Ok(start + scanner.at) };
+            let Some(comment) = comment else {
+                return Ok(start + scanner.at);
+            };
             let line = String::from_utf8_lossy(&rest[comment.clone()]);
             let mut scanner = self.scanner(&line);
             let mut metadata = |item: Item<'_, '_>| {
@@ -152,14 +182,20 @@ impl TextParser {
                     sink.item(Item::Metadata(family, statement));
                 }
             };
-            scanner.comment(&mut metadata).map_err(|expected| (start + comment.start, expected))?;
+            scanner
+                .comment(&mut metadata)
+                .map_err(|expected| (start + comment.start, expected))?;
             self.metric_type = scanner.metric_type;
             start += comment.end;
         }
     }
 
     fn scanner<'b>(&self, text: &'b str) -> Scanner<'b> {
-        let TextParser { format, metric_type, .. } = *self;
+        let TextParser {
+            format,
+            metric_type,
+            ..
+        } = *self;
         Scanner {
             text,
             bytes: text.as_bytes(),
@@ -175,7 +211,10 @@ impl TextParser {
 /// Returns the range of the line around `at`, from its `#` to its end, if the line is a comment.
 fn comment_around(body: &[u8], at: usize) -> Option<Range<usize>> {
     let line = memrchr(b'\n', &body[..at]).map_or(0, |newline| newline + 1);
-    let blanks = body[line..at].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
+    let blanks = body[line..at]
+        .iter()
+        .take_while(|byte| matches!(byte, b' ' | b'\t'))
+        .count();
     let end = memchr(b'\n', &body[at..]).map_or(body.len(), |newline| at + newline + 1);
     (body[line + blanks] == b'#').then_some(line + blanks..end)
 }
@@ -208,7 +247,9 @@ impl<'b> Scanner<'b> {
             let start = self.at;
             self.blanks();
             let line = match self.peek() {
-                None if self.format == TextFormat::OpenMetrics && !self.goes_on => Err("`# EOF` at the end"),
+                None if self.format == TextFormat::OpenMetrics && !self.goes_on => {
+                    Err("`# EOF` at the end")
+                }
                 None => return Ok(()),
                 Some(b'\n') if self.format == TextFormat::Prometheus => {
                     self.at += 1;
@@ -219,7 +260,11 @@ impl<'b> Scanner<'b> {
                     Ok(Line::Eof) => Err("nothing after `# EOF`"),
                     comment => comment.map(drop),
                 },
-                Some(_) => match if knows_series { self.known_series(sink) } else { Ok(false) } {
+                Some(_) => match if knows_series {
+                    self.known_series(sink)
+                } else {
+                    Ok(false)
+                } {
                     Ok(false) => self.series(&mut labels, sink),
                     known => known.map(drop),
                 },
@@ -234,7 +279,8 @@ impl<'b> Scanner<'b> {
 
     /// Reads the line if the sink recognizes its series.
     fn known_series(&mut self, sink: &mut dyn PageSink<'b>) -> Result<bool, Expected> {
-        let Some(text) = series_text(&self.bytes[self.at..]).filter(|text| sink.recognize(text)) else {
+        let Some(text) = series_text(&self.bytes[self.at..]).filter(|text| sink.recognize(text))
+        else {
             return Ok(false);
         };
         self.at += text.len();
@@ -285,7 +331,15 @@ impl<'b> Scanner<'b> {
         };
         let (value, timestamp_ms, extras) = self.point()?;
         let (name, text) = (name.as_ref(), &self.text[start..end]);
-        sink.item(Item::Series(Series { name, labels, value, timestamp_ms, extras, has_quoted_names, text }));
+        sink.item(Item::Series(Series {
+            name,
+            labels,
+            value,
+            timestamp_ms,
+            extras,
+            has_quoted_names,
+            text,
+        }));
         Ok(())
     }
 
@@ -365,7 +419,11 @@ impl<'b> Scanner<'b> {
             if self.bytes[found] == b'"' {
                 self.at = found + 1;
                 let raw = &self.text[start..found];
-                return Ok(if has_escapes { Cow::Owned(unescape(raw)) } else { Cow::Borrowed(raw) });
+                return Ok(if has_escapes {
+                    Cow::Owned(unescape(raw))
+                } else {
+                    Cow::Borrowed(raw)
+                });
             }
             has_escapes = true;
             if self.bytes.get(found + 1) == Some(&b'\n') {
@@ -391,7 +449,9 @@ impl<'b> Scanner<'b> {
         self.blanks();
         match (self.format, self.peek()) {
             (_, None | Some(b'\n')) | (TextFormat::Prometheus, Some(b'#')) => return Ok(None),
-            (TextFormat::OpenMetrics, _) if self.bytes[self.at..].starts_with(b" #") => return Ok(None),
+            (TextFormat::OpenMetrics, _) if self.bytes[self.at..].starts_with(b" #") => {
+                return Ok(None);
+            }
             _ => self.gap()?,
         }
         let start = self.at;
@@ -421,12 +481,23 @@ impl<'b> Scanner<'b> {
         let mut labels = Vec::new();
         self.labels(&mut None, &mut labels, Braces::Exemplar)?;
         let (labels, value) = (Labels::new(labels), self.value()?);
-        let exemplar = Exemplar { labels, value, timestamp_ms: self.timestamp()? };
-        Ok(Some(Box::new(Extras { histogram: None, exemplars: vec![exemplar] })))
+        let exemplar = Exemplar {
+            labels,
+            value,
+            timestamp_ms: self.timestamp()?,
+        };
+        Ok(Some(Box::new(Extras {
+            histogram: None,
+            exemplars: vec![exemplar],
+        })))
     }
 
     fn end_of_line(&mut self) -> Result<(), Expected> {
-        if self.take(b'\n') || self.peek().is_none() { Ok(()) } else { Err("the end of the line") }
+        if self.take(b'\n') || self.peek().is_none() {
+            Ok(())
+        } else {
+            Err("the end of the line")
+        }
     }
 
     /// Reads a name that consists of the allowed `bytes` and does not begin with a digit.
@@ -436,7 +507,10 @@ impl<'b> Scanner<'b> {
             return None;
         }
         let rest = &self.bytes[start..];
-        let length = rest.iter().position(|byte| !bytes[usize::from(*byte)]).unwrap_or(rest.len());
+        let length = rest
+            .iter()
+            .position(|byte| !bytes[usize::from(*byte)])
+            .unwrap_or(rest.len());
         self.at = start + length;
         (length > 0).then(|| &self.text[start..self.at])
     }
@@ -459,7 +533,11 @@ impl<'b> Scanner<'b> {
     /// OpenMetrics.
     fn gap(&mut self) -> Result<(), Expected> {
         self.blanks();
-        if self.format == TextFormat::OpenMetrics && !self.take(b' ') { Err("a space") } else { Ok(()) }
+        if self.format == TextFormat::OpenMetrics && !self.take(b' ') {
+            Err("a space")
+        } else {
+            Ok(())
+        }
     }
 
     fn skip_line(&mut self) {
@@ -499,7 +577,8 @@ const fn name_bytes(with_colon: bool) -> [bool; 256] {
     let mut table = [false; 256];
     let mut byte = 0u8;
     while byte < 128 {
-        table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_' || with_colon && byte == b':';
+        table[byte as usize] =
+            byte.is_ascii_alphanumeric() || byte == b'_' || with_colon && byte == b':';
         byte += 1;
     }
     table
@@ -523,7 +602,8 @@ fn series_text(rest: &[u8]) -> Option<&[u8]> {
     }
     // In Prometheus text, blanks may stand between a name and its labels.
     let name = token(rest);
-    matches!(rest[name.len()..], [b' ', next, ..] if !matches!(next, b' ' | b'\t' | b'{')).then_some(name)
+    matches!(rest[name.len()..], [b' ', next, ..] if !matches!(next, b' ' | b'\t' | b'{'))
+        .then_some(name)
 }
 
 /// Returns the text up to the next blank or the end of the line.
@@ -545,9 +625,13 @@ fn number(token: &str) -> Option<f64> {
 /// such numbers. Returns it with the bytes that follow.
 #[inline(always)]
 fn whole(text: &[u8]) -> Option<(f64, &[u8])> {
-    let digits = text.iter().take(15).take_while(|byte| byte.is_ascii_digit());
-    let (sum, count) =
-        digits.fold((0, 0), |(sum, count), digit| (sum * 10 + i64::from(digit - b'0'), count + 1));
+    let digits = text
+        .iter()
+        .take(15)
+        .take_while(|byte| byte.is_ascii_digit());
+    let (sum, count) = digits.fold((0, 0), |(sum, count), digit| {
+        (sum * 10 + i64::from(digit - b'0'), count + 1)
+    });
     (count > 0).then(|| (sum as f64, &text[count..]))
 }
 
@@ -558,7 +642,8 @@ fn milliseconds(seconds: f64) -> Option<i64> {
     let milliseconds = ((seconds * 1e6).round() / 1e3).trunc();
     // The bounds of `i64` as doubles. The upper bound is one more than the largest value and is
     // therefore excluded.
-    (milliseconds >= i64::MIN as f64 && milliseconds < i64::MAX as f64).then_some(milliseconds as i64)
+    (milliseconds >= i64::MIN as f64 && milliseconds < i64::MAX as f64)
+        .then_some(milliseconds as i64)
 }
 
 fn unescape(raw: &str) -> String {

@@ -14,7 +14,9 @@ use std::borrow::Cow;
 use self::histogram::Histogram;
 use super::exposition::is_unit_of;
 use super::label_float::write_float;
-use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series, Statement};
+use super::page_item::{
+    AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series, Statement,
+};
 use super::protobuf::put_bytes;
 use super::wire::{Fault, Field, Fields, delimited_message};
 use crate::proto::exposition::{
@@ -64,7 +66,15 @@ pub fn parse_protobuf_into<'b>(
     histograms: Histograms,
     sink: &mut dyn PageSink<'b>,
 ) -> Result<(), ProtobufError> {
-    ProtobufParser::new(histograms).parse(PagePart { bytes: body, is_last: true }, sink).map(drop)
+    ProtobufParser::new(histograms)
+        .parse(
+            PagePart {
+                bytes: body,
+                is_last: true,
+            },
+            sink,
+        )
+        .map(drop)
 }
 
 /// Reads one page part by part. The sink gets the same items as from [`parse_protobuf_into`].
@@ -78,7 +88,10 @@ pub struct ProtobufParser {
 impl ProtobufParser {
     /// Creates a parser that is at the beginning of a page.
     pub fn new(histograms: Histograms) -> Self {
-        ProtobufParser { histograms, bytes: 0 }
+        ProtobufParser {
+            histograms,
+            bytes: 0,
+        }
     }
 
     /// Reads the complete families of the next part, and returns their number of bytes.
@@ -94,13 +107,20 @@ impl ProtobufParser {
             if family.is_err() && !part.is_last {
                 break;
             }
-            let given =
-                family.and_then(|family| Family::read(family)?.give(self.histograms, &mut names, sink));
+            let given = family
+                .and_then(|family| Family::read(family)?.give(self.histograms, &mut names, sink));
             given.map_err(|(place, expected)| {
                 // An empty `place` may lie outside the page. Then the beginning of the family stands for it.
                 let at = (place.as_ptr() as usize).wrapping_sub(body.as_ptr() as usize);
-                let at = if (read..=body.len()).contains(&at) { at } else { read };
-                ProtobufError { at: self.bytes + at, expected }
+                let at = if (read..=body.len()).contains(&at) {
+                    at
+                } else {
+                    read
+                };
+                ProtobufError {
+                    at: self.bytes + at,
+                    expected,
+                }
             })?;
             read = body.len() - rest.len();
         }
@@ -132,7 +152,13 @@ impl<'b> Family<'b> {
     /// Reads the fields that apply to all metrics of the family. They may follow the metrics in the
     /// message.
     fn read(message: &'b [u8]) -> Result<Self, Fault<'b>> {
-        let mut family = Family { message, name: "", help: "", unit: "", metric_type: MetricType::Counter };
+        let mut family = Family {
+            message,
+            name: "",
+            help: "",
+            unit: "",
+            metric_type: MetricType::Counter,
+        };
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
@@ -156,8 +182,10 @@ impl<'b> Family<'b> {
         if family.name.is_empty() {
             return Err((message, "a family with a name"));
         }
-        let counted =
-            family.name.strip_suffix("_total").filter(|_| family.metric_type == MetricType::Counter);
+        let counted = family
+            .name
+            .strip_suffix("_total")
+            .filter(|_| family.metric_type == MetricType::Counter);
         if !is_unit_of(family.unit, counted.unwrap_or(family.name)) {
             return Err((message, "a unit that the name ends with"));
         }
@@ -173,7 +201,9 @@ impl<'b> Family<'b> {
         let mut labels = Vec::new();
         let mut is_first = true;
         for field in Fields::of(self.message) {
-            let (metric_family::METRIC, field) = field? else { continue };
+            let (metric_family::METRIC, field) = field? else {
+                continue;
+            };
             if std::mem::take(&mut is_first) {
                 self.give_metadata(names, sink);
             }
@@ -182,7 +212,14 @@ impl<'b> Family<'b> {
             put_bytes(&mut names.series, 0, self.name.as_bytes());
             let metric = Metric::read(message, self.metric_type, &mut names.series)?;
             let (timestamp_ms, labels) = (metric.timestamp_ms, &mut labels);
-            let mut giver = Giver { family: self, names, timestamp_ms, unread: Some(message), labels, sink };
+            let mut giver = Giver {
+                family: self,
+                names,
+                timestamp_ms,
+                unread: Some(message),
+                labels,
+                sink,
+            };
             match self.metric_type {
                 MetricType::Summary => giver.summary(metric.value)?,
                 MetricType::Histogram | MetricType::GaugeHistogram => {
@@ -195,15 +232,20 @@ impl<'b> Family<'b> {
     }
 
     fn give_metadata(&self, names: &mut Names, sink: &mut dyn PageSink<'b>) {
-        for (name, suffix) in
-            [(&mut names.count, "_count"), (&mut names.sum, "_sum"), (&mut names.bucket, "_bucket")]
-        {
+        for (name, suffix) in [
+            (&mut names.count, "_count"),
+            (&mut names.sum, "_sum"),
+            (&mut names.bucket, "_bucket"),
+        ] {
             name.clear();
             name.push_str(self.name);
             name.push_str(suffix);
         }
         sink.item(Item::Metadata(self.name, Statement::Type(self.metric_type)));
-        sink.item(Item::Metadata(self.name, Statement::Help(Cow::Borrowed(self.help))));
+        sink.item(Item::Metadata(
+            self.name,
+            Statement::Help(Cow::Borrowed(self.help)),
+        ));
         sink.item(Item::Metadata(self.name, Statement::Unit(self.unit)));
     }
 }
@@ -216,7 +258,11 @@ struct Metric<'b> {
 
 impl<'b> Metric<'b> {
     /// Reads a metric, and appends its labels to `series` without decoding them.
-    fn read(message: &'b [u8], metric_type: MetricType, series: &mut Vec<u8>) -> Result<Self, Fault<'b>> {
+    fn read(
+        message: &'b [u8],
+        metric_type: MetricType,
+        series: &mut Vec<u8>,
+    ) -> Result<Self, Fault<'b>> {
         let value_field = match metric_type {
             MetricType::Gauge => metric::GAUGE,
             MetricType::Counter => metric::COUNTER,
@@ -224,7 +270,10 @@ impl<'b> Metric<'b> {
             MetricType::Histogram | MetricType::GaugeHistogram => metric::HISTOGRAM,
             _ => metric::UNTYPED,
         };
-        let mut metric = Metric { timestamp_ms: None, value: &[] };
+        let mut metric = Metric {
+            timestamp_ms: None,
+            value: &[],
+        };
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
@@ -280,7 +329,9 @@ impl<'b> Giver<'_, 'b> {
         self.sample(Name::Count, None, count as f64, None)?;
         self.sample(Name::Sum, None, sum, None)?;
         for field in Fields::of(message) {
-            let (summary::QUANTILE, field) = field? else { continue };
+            let (summary::QUANTILE, field) = field? else {
+                continue;
+            };
             let (mut quantile, mut value) = (0.0, 0.0);
             for field in Fields::of(field.bytes()?) {
                 match field? {
@@ -299,7 +350,10 @@ impl<'b> Giver<'_, 'b> {
         let histogram = Histogram::read(message, is_gauge)?;
         let (mut is_native, mut is_classic) = (false, true);
         if histograms != Histograms::Classic && histogram.is_native {
-            (is_native, is_classic) = (true, histograms == Histograms::Both && histogram.buckets > 0);
+            (is_native, is_classic) = (
+                true,
+                histograms == Histograms::Both && histogram.buckets > 0,
+            );
         }
         if is_native {
             let extras = histogram.native_extras(message)?;
@@ -317,7 +371,12 @@ impl<'b> Giver<'_, 'b> {
             has_infinity |= bucket.upper_bound == f64::INFINITY;
             let extras = bucket.exemplar.map(exemplar).transpose()?;
             let extras = extras.map(|exemplar| with_exemplars(vec![exemplar]));
-            self.sample(Name::Bucket, Some(("le", bucket.upper_bound)), bucket.count, extras)?;
+            self.sample(
+                Name::Bucket,
+                Some(("le", bucket.upper_bound)),
+                bucket.count,
+                extras,
+            )?;
         }
         if !has_infinity {
             self.sample(Name::Bucket, Some(("le", f64::INFINITY)), count, None)?;
@@ -333,10 +392,15 @@ impl<'b> Giver<'_, 'b> {
         value: f64,
         extras: Option<Box<Extras>>,
     ) -> Result<(), Fault<'b>> {
-        let (value, timestamp_ms) = (if value.is_nan() { NORMAL_NAN } else { value }, self.timestamp_ms);
+        let (value, timestamp_ms) = (
+            if value.is_nan() { NORMAL_NAN } else { value },
+            self.timestamp_ms,
+        );
         let length = self.names.series.len();
         self.names.series.extend([1, name as u8]);
-        bound.iter().for_each(|(_, bound)| self.names.series.extend(bound.to_le_bytes()));
+        bound
+            .iter()
+            .for_each(|(_, bound)| self.names.series.extend(bound.to_le_bytes()));
         let is_known = self.sink.recognize(&self.names.series);
         self.names.series.truncate(length);
         if is_known {
@@ -375,7 +439,9 @@ impl<'b> Giver<'_, 'b> {
     }
 
     fn read_labels(&mut self) -> Result<(), Fault<'b>> {
-        let Some(message) = self.unread.take() else { return Ok(()) };
+        let Some(message) = self.unread.take() else {
+            return Ok(());
+        };
         self.labels.clear();
         for field in Fields::of(message) {
             if let (metric::LABEL, field) = field? {
@@ -395,7 +461,10 @@ enum Name {
 }
 
 fn with_exemplars(exemplars: Vec<Exemplar>) -> Box<Extras> {
-    Box::new(Extras { histogram: None, exemplars })
+    Box::new(Extras {
+        histogram: None,
+        exemplars,
+    })
 }
 
 fn label(message: &[u8]) -> Result<LabelPair<'_>, Fault<'_>> {
@@ -424,7 +493,11 @@ fn exemplar(message: &[u8]) -> Result<Exemplar, Fault<'_>> {
             _ => {}
         }
     }
-    Ok(Exemplar { labels: Labels::new(labels), value, timestamp_ms })
+    Ok(Exemplar {
+        labels: Labels::new(labels),
+        value,
+        timestamp_ms,
+    })
 }
 
 /// Reads `google.protobuf.Timestamp` and returns milliseconds.
@@ -437,7 +510,9 @@ fn timestamp(field: Field<'_>) -> Result<i64, Fault<'_>> {
             _ => {}
         }
     }
-    Ok(seconds.saturating_mul(1000).saturating_add(nanos / 1_000_000))
+    Ok(seconds
+        .saturating_mul(1000)
+        .saturating_add(nanos / 1_000_000))
 }
 
 #[cfg(test)]

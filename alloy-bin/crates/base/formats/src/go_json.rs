@@ -48,7 +48,11 @@ pub fn go_number(number: f64) -> String {
         return number.to_string();
     }
     let text = format!("{number:e}");
-    if size < 1.0 { text } else { text.replace('e', "e+") }
+    if size < 1.0 {
+        text
+    } else {
+        text.replace('e', "e+")
+    }
 }
 
 fn put_string(out: &mut String, text: &str) {

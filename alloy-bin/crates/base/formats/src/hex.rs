@@ -6,7 +6,11 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 pub fn hex(bytes: &[u8]) -> String {
     let digit = |value: u8| char::from(DIGITS[usize::from(value)]);
     let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+    text.extend(
+        bytes
+            .iter()
+            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]),
+    );
     text
 }
 
@@ -14,7 +18,9 @@ pub fn hex(bytes: &[u8]) -> String {
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
     let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let bytes = pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?));
+    let bytes = pairs
+        .iter()
+        .map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?));
     rest.is_empty().then(|| bytes.collect())?
 }
 
@@ -26,7 +32,10 @@ mod tests {
     fn digits_become_the_same_bytes_again() {
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(unhex(&hex(&all)), Some(all));
-        assert_eq!((hex(&[0, 0x9f]).as_str(), unhex("00AF")), ("009f", Some(vec![0, 0xaf])));
+        assert_eq!(
+            (hex(&[0, 0x9f]).as_str(), unhex("00AF")),
+            ("009f", Some(vec![0, 0xaf]))
+        );
         for wrong in ["0", "0g", "+1", "é"] {
             assert_eq!(unhex(wrong), None, "{wrong}");
         }

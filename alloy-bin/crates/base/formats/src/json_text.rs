@@ -24,7 +24,9 @@ pub fn mended_json(json: &[u8]) -> Option<Vec<u8>> {
     while let Some(found) = text.get(at..).and_then(|rest| memchr::memchr(b'\\', rest)) {
         at += found;
         match escaped_unit(text, at) {
-            Some(0xd800..0xdc00) if matches!(escaped_unit(text, at + 6), Some(0xdc00..0xe000)) => at += 12,
+            Some(0xd800..0xdc00) if matches!(escaped_unit(text, at + 6), Some(0xdc00..0xe000)) => {
+                at += 12
+            }
             Some(0xd800..0xe000) => {
                 mended.extend_from_slice(&text[copied..at]);
                 mended.extend_from_slice(b"\\ufffd");
@@ -52,9 +54,15 @@ mod tests {
 
     #[test]
     fn halves_of_an_emoji_and_what_is_not_utf8_are_replaced() {
-        for sound in
-            ["", "\\", r"\u", r"\ud8", r#"{"a":"\ud83d\ude00 \n\\"}"#, r#""\\ud83d""#, r#""é\u00e9""#]
-        {
+        for sound in [
+            "",
+            "\\",
+            r"\u",
+            r"\ud8",
+            r#"{"a":"\ud83d\ude00 \n\\"}"#,
+            r#""\\ud83d""#,
+            r#""é\u00e9""#,
+        ] {
             assert_eq!(mended_json(sound.as_bytes()), None, "{sound}");
         }
         let check = |json: &[u8], expected: &str| {
@@ -62,10 +70,16 @@ mod tests {
             assert_eq!(String::from_utf8(mended).expect("it is text"), expected);
         };
         check(br#""cut \ud83d""#, r#""cut \ufffd""#);
-        check(br#""\uDE00\uD83D\uD83D\uDE00\\""#, r#""\ufffd\ufffd\uD83D\uDE00\\""#);
+        check(
+            br#""\uDE00\uD83D\uD83D\uDE00\\""#,
+            r#""\ufffd\ufffd\uD83D\uDE00\\""#,
+        );
         check(br#""\ud83d\n\ud83dx""#, r#""\ufffd\n\ufffdx""#);
         check(b"\"\xe9t\xe9\"", "\"\u{fffd}t\u{fffd}\"");
         check(b"\xef\xbb\xbf{}", "{}");
-        assert_eq!(lenient_json::<String>(r#""cut \ud83d""#).expect("it is mended"), "cut \u{fffd}");
+        assert_eq!(
+            lenient_json::<String>(r#""cut \ud83d""#).expect("it is mended"),
+            "cut \u{fffd}"
+        );
     }
 }

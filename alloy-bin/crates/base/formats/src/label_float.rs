@@ -18,7 +18,9 @@ pub(super) fn normal<'b>(metric_type: MetricType, name: &str, value: Cow<'b, str
     if is_normal(&value) {
         return value;
     }
-    let Ok(number) = value.parse::<f64>() else { return value };
+    let Ok(number) = value.parse::<f64>() else {
+        return value;
+    };
     if number.is_infinite() && value.contains(|digit: char| digit.is_ascii_digit()) {
         // The number is too large for a double. Go reports an error in this case.
         return value;
@@ -26,7 +28,11 @@ pub(super) fn normal<'b>(metric_type: MetricType, name: &str, value: Cow<'b, str
     // The text of a number is short.
     let mut text = String::with_capacity(24);
     write_float(&mut text, number);
-    if text == *value { value } else { Cow::Owned(text) }
+    if text == *value {
+        value
+    } else {
+        Cow::Owned(text)
+    }
 }
 
 /// Returns true for the usual numbers that already have the normal form, such as `0.005` and `10.0`. This
@@ -37,7 +43,9 @@ fn is_normal(text: &str) -> bool {
     if text == "+Inf" {
         return true;
     }
-    let Some(point) = text.bytes().position(|byte| byte == b'.') else { return false };
+    let Some(point) = text.bytes().position(|byte| byte == b'.') else {
+        return false;
+    };
     let (whole, fraction) = (&text.as_bytes()[..point], &text.as_bytes()[point + 1..]);
     let are_digits = |digits: &[u8]| !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
     if text.len() > DIGITS_MAX || !are_digits(whole) || !are_digits(fraction) {
@@ -87,24 +95,39 @@ mod tests {
         ] {
             let seen = normal(metric_type, name, Cow::Borrowed(value));
             assert_eq!(seen, expected, "{metric_type:?} {name} {value}");
-            assert_eq!(matches!(seen, Cow::Borrowed(_)), value == expected, "{value} is copied for a reason");
+            assert_eq!(
+                matches!(seen, Cow::Borrowed(_)),
+                value == expected,
+                "{value} is copied for a reason"
+            );
         }
     }
 
     #[test]
     fn a_number_that_counts_as_normal_is_written_as_it_was_read() {
-        let digits =
-            ["0", "1", "00", "10", "01", "5", "005", "0001", "00001", "999999", "1000000", "12345678", "250"];
+        let digits = [
+            "0", "1", "00", "10", "01", "5", "005", "0001", "00001", "999999", "1000000",
+            "12345678", "250",
+        ];
         let (mut normal, mut others) = (0, 0);
-        for (whole, fraction) in digits.iter().flat_map(|whole| digits.map(|fraction| (*whole, fraction))) {
+        for (whole, fraction) in digits
+            .iter()
+            .flat_map(|whole| digits.map(|fraction| (*whole, fraction)))
+        {
             let text = format!("{whole}.{fraction}");
             let mut written = String::new();
             write_float(&mut written, text.parse().expect("a number"));
             assert_eq!(is_normal(&text), written == text, "{text}: {written}");
-            *(if is_normal(&text) { &mut normal } else { &mut others }) += 1;
+            *(if is_normal(&text) {
+                &mut normal
+            } else {
+                &mut others
+            }) += 1;
         }
         assert!(normal > 30 && others > 30, "{normal} {others}");
-        for text in ["", ".", "1.", ".5", "+Inf", "-1.0", "1", "1.0e1", "1.5x", "NaN"] {
+        for text in [
+            "", ".", "1.", ".5", "+Inf", "-1.0", "1", "1.0e1", "1.5x", "NaN",
+        ] {
             assert_eq!(is_normal(text), text == "+Inf", "{text}");
         }
     }

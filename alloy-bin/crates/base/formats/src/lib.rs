@@ -96,7 +96,8 @@ pub use prepared::{PreparedRequest, SimilarRequests};
 pub use protobuf::{delimited, put_bytes, put_varint, zigzag};
 pub use remote_write::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, Sends};
 pub use remote_write_2::{
-    REMOTE_WRITE_2_HEADERS, RemoteWrite2Encoder, is_remote_write_2, join_remote_write_2, older_remote_write,
+    REMOTE_WRITE_2_HEADERS, RemoteWrite2Encoder, is_remote_write_2, join_remote_write_2,
+    older_remote_write,
 };
 pub use remote_write_request::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
 pub use series_list::{SeriesKey, SeriesList};

@@ -32,9 +32,15 @@ pub fn read_loki_json(body: &[u8], most: usize) -> Result<Vec<PushedStream>, Lok
 }
 
 fn read_sound(body: &[u8], most: usize) -> Result<Vec<PushedStream>, LokiRequestError> {
-    let mut reader = Reader { room: Room::new(most), full: None, streams: Vec::new() };
+    let mut reader = Reader {
+        room: Room::new(most),
+        full: None,
+        streams: Vec::new(),
+    };
     let mut json = serde_json::Deserializer::from_slice(body);
-    let read = Part::Request(&mut reader).deserialize(&mut json).and_then(|()| json.end());
+    let read = Part::Request(&mut reader)
+        .deserialize(&mut json)
+        .and_then(|()| json.end());
     match (read, reader.full) {
         (_, Some(error)) => Err(error),
         (Err(error), None) => Err(LokiRequestError::Json(error)),
@@ -75,8 +81,12 @@ impl<'de> DeserializeSeed<'de> for Part<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
         match self {
-            Part::Request(_) | Part::Stream(_) | Part::Metadata(..) => deserializer.deserialize_map(self),
-            Part::Streams(_) | Part::Values(_) | Part::Entry(_) => deserializer.deserialize_seq(self),
+            Part::Request(_) | Part::Stream(_) | Part::Metadata(..) => {
+                deserializer.deserialize_map(self)
+            }
+            Part::Streams(_) | Part::Values(_) | Part::Entry(_) => {
+                deserializer.deserialize_seq(self)
+            }
         }
     }
 }
@@ -90,7 +100,9 @@ impl<'de> Visitor<'de> for Part<'_> {
             Part::Streams(_) => "a list of streams",
             Part::Stream(_) => "an object with \"stream\" and \"values\"",
             Part::Values(_) => "a list of entries",
-            Part::Entry(_) => "[\"nanoseconds\", \"line\"] or [\"nanoseconds\", \"line\", {metadata}]",
+            Part::Entry(_) => {
+                "[\"nanoseconds\", \"line\"] or [\"nanoseconds\", \"line\", {metadata}]"
+            }
             Part::Metadata(..) => "an object of texts",
         })
     }
@@ -108,7 +120,10 @@ impl<'de> Visitor<'de> for Part<'_> {
             }
             Part::Stream(reader) => {
                 reader.take()?;
-                reader.streams.push(PushedStream { labels: Ok(Vec::new()), entries: Vec::new() });
+                reader.streams.push(PushedStream {
+                    labels: Ok(Vec::new()),
+                    entries: Vec::new(),
+                });
                 while let Some(key) = map.next_key::<Cow<'_, str>>()? {
                     match &*key.to_ascii_lowercase() {
                         "stream" => {
@@ -117,7 +132,12 @@ impl<'de> Visitor<'de> for Part<'_> {
                             let wrong = wrong.map(|name| format!("{name:?} is no name of a label"));
                             let stream = reader.streams.last_mut().expect("it was pushed above");
                             stream.labels = wrong.map_or_else(
-                                || Ok(labels.into_iter().map(|(name, value)| (name, value.0)).collect()),
+                                || {
+                                    Ok(labels
+                                        .into_iter()
+                                        .map(|(name, value)| (name, value.0))
+                                        .collect())
+                                },
                                 Err,
                             );
                         }
@@ -127,7 +147,9 @@ impl<'de> Visitor<'de> for Part<'_> {
                 }
             }
             reader => {
-                let Part::Request(reader) = reader else { return Err(A::Error::custom("no object")) };
+                let Part::Request(reader) = reader else {
+                    return Err(A::Error::custom("no object"));
+                };
                 while let Some(key) = map.next_key::<Cow<'_, str>>()? {
                     // Go's JSON decoder ignores the case of field names.
                     match &*key.to_ascii_lowercase() {
@@ -142,21 +164,35 @@ impl<'de> Visitor<'de> for Part<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         match self {
-            Part::Streams(reader) => while list.next_element_seed(Part::Stream(reader))?.is_some() {},
+            Part::Streams(reader) => {
+                while list.next_element_seed(Part::Stream(reader))?.is_some() {}
+            }
             Part::Values(reader) => while list.next_element_seed(Part::Entry(reader))?.is_some() {},
             reader => {
-                let Part::Entry(reader) = reader else { return Err(A::Error::custom("no list")) };
+                let Part::Entry(reader) = reader else {
+                    return Err(A::Error::custom("no list"));
+                };
                 reader.take()?;
                 let incomplete = || A::Error::custom("an entry needs nanoseconds and a line");
                 let nanoseconds: Cow<'_, str> = list.next_element()?.ok_or_else(incomplete)?;
                 let timestamp_ns = nanoseconds.parse().map_err(|_| {
-                    A::Error::custom(format_args!("{nanoseconds:?} are no nanoseconds since 1970"))
+                    A::Error::custom(format_args!(
+                        "{nanoseconds:?} are no nanoseconds since 1970"
+                    ))
                 })?;
                 let line: String = list.next_element()?.ok_or_else(incomplete)?;
                 let mut metadata = Vec::new();
                 list.next_element_seed(Part::Metadata(reader, &mut metadata))?;
-                let entry = LogEntry { metadata: set(metadata), ..LogEntry::new(timestamp_ns, line) };
-                reader.streams.last_mut().expect("values are in a stream").entries.push(entry);
+                let entry = LogEntry {
+                    metadata: set(metadata),
+                    ..LogEntry::new(timestamp_ns, line)
+                };
+                reader
+                    .streams
+                    .last_mut()
+                    .expect("values are in a stream")
+                    .entries
+                    .push(entry);
             }
         }
         Ok(())
@@ -206,7 +242,11 @@ impl Visitor<'_> for LabelValue {
 
 fn is_name(name: &str) -> bool {
     let is_word = |c: u8| c.is_ascii_alphanumeric() || c == b'_';
-    name.bytes().all(is_word) && name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+    name.bytes().all(is_word)
+        && name
+            .bytes()
+            .next()
+            .is_some_and(|first| !first.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -217,8 +257,13 @@ mod tests {
     #[test]
     fn a_request_of_the_documentation_is_read_whatever_the_order() {
         let expected = |labels: &[(&str, &str)], entries: Vec<LogEntry>| {
-            let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            PushedStream { labels: Ok(labels.collect()), entries }
+            let labels = labels
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+            PushedStream {
+                labels: Ok(labels.collect()),
+                entries,
+            }
         };
         let mut second = LogEntry::new(2, "b\n\"é");
         second.metadata = Some(Labels::new([("trace_id", "0af7")]));
@@ -229,7 +274,10 @@ mod tests {
         assert_eq!(
             streams,
             [
-                expected(&[("a", "é"), ("foo", "bar")], vec![LogEntry::new(1, "a"), second]),
+                expected(
+                    &[("a", "é"), ("foo", "bar")],
+                    vec![LogEntry::new(1, "a"), second]
+                ),
                 expected(&[], vec![LogEntry::new(-3, "")]),
                 expected(&[], Vec::new()),
             ]
@@ -239,17 +287,26 @@ mod tests {
 
     #[test]
     fn field_names_have_any_case_and_label_values_any_simple_type() {
-        let body = br#"{"Streams": [{"STREAM": {"a": 5, "b": true, "c": -1.5}, "Values": [["1", "x"]]}]}"#;
-        let labels =
-            [("a", "5"), ("b", "true"), ("c", "-1.5")].map(|(name, value)| (name.into(), value.into()));
-        let expected = PushedStream { labels: Ok(labels.into()), entries: vec![LogEntry::new(1, "x")] };
+        let body =
+            br#"{"Streams": [{"STREAM": {"a": 5, "b": true, "c": -1.5}, "Values": [["1", "x"]]}]}"#;
+        let labels = [("a", "5"), ("b", "true"), ("c", "-1.5")]
+            .map(|(name, value)| (name.into(), value.into()));
+        let expected = PushedStream {
+            labels: Ok(labels.into()),
+            entries: vec![LogEntry::new(1, "x")],
+        };
         assert_eq!(read_loki_json(body, 10).expect("sound"), [expected]);
     }
 
     #[test]
     fn text_that_is_cut_in_a_character_costs_that_character_alone() {
         let check = |line: &[u8], expected: &str| {
-            let body = [br#"{"streams": [{"stream": {}, "values": [["1", ""#, line, br#""]]}]}"#].concat();
+            let body = [
+                br#"{"streams": [{"stream": {}, "values": [["1", ""#,
+                line,
+                br#""]]}]}"#,
+            ]
+            .concat();
             let streams = read_loki_json(&body, 10).expect("sound");
             assert_eq!(streams[0].entries, [LogEntry::new(1, expected.to_owned())]);
         };
@@ -259,18 +316,37 @@ mod tests {
 
     #[test]
     fn what_is_no_push_is_refused_with_the_reason() {
-        let in_values = |entry: &str| format!(r#"{{"streams": [{{"stream": {{}}, "values": [{entry}]}}]}}"#);
+        let in_values =
+            |entry: &str| format!(r#"{{"streams": [{{"stream": {{}}, "values": [{entry}]}}]}}"#);
         for (body, expected) in [
             (String::new(), "EOF while parsing"),
             ("{} x".to_owned(), "trailing characters"),
             ("[]".to_owned(), "expected an object with \"streams\""),
-            (r#"{"streams": {}}"#.to_owned(), "expected a list of streams"),
-            (r#"{"streams": [{"stream": {"a": []}}]}"#.to_owned(), "expected a string"),
+            (
+                r#"{"streams": {}}"#.to_owned(),
+                "expected a list of streams",
+            ),
+            (
+                r#"{"streams": [{"stream": {"a": []}}]}"#.to_owned(),
+                "expected a string",
+            ),
             (in_values("[1, \"a\"]"), "expected a"),
-            (in_values("[\"1\"]"), "an entry needs nanoseconds and a line"),
-            (in_values("[\"1.5\", \"a\"]"), "\"1.5\" are no nanoseconds since 1970"),
-            (in_values("[\"1\", \"a\", {\"b\": []}]"), "expected a string"),
-            (in_values("[\"1\", \"a\", {\"\": \"c\"}]"), "metadata without a name"),
+            (
+                in_values("[\"1\"]"),
+                "an entry needs nanoseconds and a line",
+            ),
+            (
+                in_values("[\"1.5\", \"a\"]"),
+                "\"1.5\" are no nanoseconds since 1970",
+            ),
+            (
+                in_values("[\"1\", \"a\", {\"b\": []}]"),
+                "expected a string",
+            ),
+            (
+                in_values("[\"1\", \"a\", {\"\": \"c\"}]"),
+                "metadata without a name",
+            ),
             (in_values("[\"1\", \"a\", {}, 4]"), "trailing characters"),
             (in_values("{}"), "expected [\"nanoseconds\", \"line\"]"),
             (
@@ -282,7 +358,9 @@ mod tests {
                 "more than 3 streams, lines and metadata",
             ),
         ] {
-            let error = read_loki_json(body.as_bytes(), 3).expect_err(&body).to_string();
+            let error = read_loki_json(body.as_bytes(), 3)
+                .expect_err(&body)
+                .to_string();
             assert!(error.contains(expected), "{body}: {error}");
         }
     }
@@ -291,7 +369,13 @@ mod tests {
     fn a_label_with_a_wrong_name_costs_its_stream_alone() {
         let body = br#"{"streams": [{"stream": {"a-b": "c"}}, {"stream": {"ab": "c"}}]}"#;
         let streams = read_loki_json(body, 10).expect("sound");
-        assert_eq!(streams[0].labels, Err("\"a-b\" is no name of a label".to_owned()));
-        assert_eq!(streams[1].labels, Ok(vec![("ab".to_owned(), "c".to_owned())]));
+        assert_eq!(
+            streams[0].labels,
+            Err("\"a-b\" is no name of a label".to_owned())
+        );
+        assert_eq!(
+            streams[1].labels,
+            Ok(vec![("ab".to_owned(), "c".to_owned())])
+        );
     }
 }

@@ -37,7 +37,11 @@ impl Reader<'_> {
             labels.push((name, self.string()?));
         }
         self.blanks();
-        if self.rest.is_empty() { Ok(labels) } else { Err("the end is expected") }
+        if self.rest.is_empty() {
+            Ok(labels)
+        } else {
+            Err("the end is expected")
+        }
     }
 
     fn name(&mut self) -> Result<String, &'static str> {
@@ -58,7 +62,11 @@ impl Reader<'_> {
     fn string(&mut self) -> Result<String, &'static str> {
         const OPEN: &str = "a quote is missing";
         self.blanks();
-        let quote = self.rest.chars().next().filter(|c| matches!(c, '"' | '\'' | '`'));
+        let quote = self
+            .rest
+            .chars()
+            .next()
+            .filter(|c| matches!(c, '"' | '\'' | '`'));
         let quote = quote.ok_or("a text in quotes is expected")?;
         self.rest = &self.rest[1..];
         if quote == '`' {
@@ -76,8 +84,11 @@ impl Reader<'_> {
             match found {
                 "\\" => {
                     // Only the quote around the text can be escaped.
-                    let is_other_quote = behind.starts_with(['"', '\'']) && !behind.starts_with(quote);
-                    let length = unescape(escape, &mut value).ok().filter(|_| !is_other_quote);
+                    let is_other_quote =
+                        behind.starts_with(['"', '\'']) && !behind.starts_with(quote);
+                    let length = unescape(escape, &mut value)
+                        .ok()
+                        .filter(|_| !is_other_quote);
                     self.rest = &escape[length.ok_or("an escape is not known")?..];
                 }
                 "\n" => return Err(OPEN),
@@ -110,12 +121,19 @@ mod tests {
     fn labels_are_read_as_promql_writes_them() {
         let check = |text: &str, expected: &[(&str, &str)]| {
             let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-            assert_eq!(read_labels(text), Ok(expected.iter().map(owned).collect()), "{text}");
+            assert_eq!(
+                read_labels(text),
+                Ok(expected.iter().map(owned).collect()),
+                "{text}"
+            );
         };
         check("{}", &[]);
         check(" { } ", &[]);
         check(r#"{a="b"}"#, &[("a", "b")]);
-        check(r#"{ a = "b" ,c='d"', e=`f\`, }"#, &[("a", "b"), ("c", "d\""), ("e", "f\\")]);
+        check(
+            r#"{ a = "b" ,c='d"', e=`f\`, }"#,
+            &[("a", "b"), ("c", "d\""), ("e", "f\\")],
+        );
         check(
             r#"{a="\\\"\n\t\r\a\b\f\v\x7f\101\u00e9\U0001f600é"}"#,
             &[("a", "\\\"\n\t\r\x07\x08\x0c\x0b\x7fAé😀é")],
@@ -136,7 +154,10 @@ mod tests {
             (r#"{a="b}"#, "a quote is missing, at character 5"),
             ("{a=`b}", "a quote is missing, at character 5"),
             ("{a=\"b\n\"}", "a quote is missing, at character 7"),
-            (r#"{a="b" c="d"}"#, "a comma or the closing brace is expected, at character 8"),
+            (
+                r#"{a="b" c="d"}"#,
+                "a comma or the closing brace is expected, at character 8",
+            ),
             (r#"{a="b"} x"#, "the end is expected, at character 9"),
             (r#"{a="\q"}"#, "an escape is not known, at character 6"),
             (r#"{a="\'"}"#, "an escape is not known, at character 6"),
@@ -148,6 +169,11 @@ mod tests {
             let error = read_labels(text).expect_err(text);
             assert!(error.contains(expected), "{text}: {error}");
         }
-        assert!(read_labels(&"é".repeat(100_000)).expect_err("no labels").len() < 1000);
+        assert!(
+            read_labels(&"é".repeat(100_000))
+                .expect_err("no labels")
+                .len()
+                < 1000
+        );
     }
 }

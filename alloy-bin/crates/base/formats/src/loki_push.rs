@@ -39,7 +39,9 @@ impl LokiPushEncoder {
     /// the same name. Labels that begin with `__` are internal to the agent and are not sent.
     pub fn new(external_labels: &Labels) -> Self {
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        LokiPushEncoder { external: external_labels.iter().filter(is_sent).map(owned).collect() }
+        LokiPushEncoder {
+            external: external_labels.iter().filter(is_sent).map(owned).collect(),
+        }
     }
 
     /// Splits the batch into batches whose encoded size is at most `bytes_max`. A line that is
@@ -47,10 +49,18 @@ impl LokiPushEncoder {
     ///
     /// Labels that fill half of a batch are repeated only after as many bytes of lines, so such batches are larger.
     pub fn cut(&self, batch: &LogBatch, bytes_max: usize) -> Vec<LogBatch> {
-        let external: usize = self.external.iter().map(|(name, value)| label_len(name, value)).sum();
+        let external: usize = self
+            .external
+            .iter()
+            .map(|(name, value)| label_len(name, value))
+            .sum();
         let (mut batches, mut streams, mut bytes) = (Vec::new(), Vec::<LogStream>::new(), 0);
         for stream in &batch.streams {
-            let labels = stream.labels.iter().map(|(name, value)| label_len(name, value)).sum::<usize>();
+            let labels = stream
+                .labels
+                .iter()
+                .map(|(name, value)| label_len(name, value))
+                .sum::<usize>();
             let head = external + labels + 16;
             let (mut is_open, mut lines) = (false, 0);
             for entry in &stream.entries {
@@ -62,13 +72,20 @@ impl LokiPushEncoder {
                     (bytes, is_open, lines) = (0, false, 0);
                 }
                 if !is_open {
-                    streams.push(LogStream { labels: stream.labels.clone(), entries: Vec::new() });
+                    streams.push(LogStream {
+                        labels: stream.labels.clone(),
+                        entries: Vec::new(),
+                    });
                     bytes += head;
                     is_open = true;
                 }
                 bytes += entry_bytes;
                 lines += entry_bytes;
-                streams.last_mut().expect("opened above").entries.push(entry.clone());
+                streams
+                    .last_mut()
+                    .expect("opened above")
+                    .entries
+                    .push(entry.clone());
             }
         }
         if !streams.is_empty() {
@@ -84,14 +101,22 @@ impl LokiPushEncoder {
     /// invalid name (not `[a-zA-Z_][a-zA-Z0-9_]*`), so the code that creates labels must create
     /// valid ones.
     pub fn encode(&self, batch: &LogBatch, piece: &mut Vec<u8>) {
-        for stream in batch.streams.iter().filter(|stream| !stream.entries.is_empty()) {
-            put_message(piece, REQUEST_STREAMS, expected_len(stream), |out| self.put_stream(out, stream));
+        for stream in batch
+            .streams
+            .iter()
+            .filter(|stream| !stream.entries.is_empty())
+        {
+            put_message(piece, REQUEST_STREAMS, expected_len(stream), |out| {
+                self.put_stream(out, stream)
+            });
         }
     }
 
     fn put_stream(&self, out: &mut Vec<u8>, stream: &LogStream) {
         // The length of most label sets needs two bytes.
-        put_message(out, STREAM_LABELS, 128, |out| self.put_labels(out, &stream.labels));
+        put_message(out, STREAM_LABELS, 128, |out| {
+            self.put_labels(out, &stream.labels)
+        });
         for entry in &stream.entries {
             put_entry(out, entry);
         }
@@ -138,8 +163,16 @@ fn label_len(name: &str, value: &str) -> usize {
 
 /// Estimates the length of the stream's message, to guess how many bytes the length prefix needs.
 fn expected_len(stream: &LogStream) -> usize {
-    let lines: usize = stream.entries.iter().map(|entry| entry_len(entry) + 3).sum();
-    let labels: usize = stream.labels.iter().map(|(name, value)| label_len(name, value)).sum();
+    let lines: usize = stream
+        .entries
+        .iter()
+        .map(|entry| entry_len(entry) + 3)
+        .sum();
+    let labels: usize = stream
+        .labels
+        .iter()
+        .map(|(name, value)| label_len(name, value))
+        .sum();
     lines + labels
 }
 
@@ -167,7 +200,9 @@ fn pair_len(name: &str, value: &str) -> usize {
 fn entry_len(entry: &LogEntry) -> usize {
     let timestamp = timestamp_len(entry.timestamp_ns);
     let pairs = entry.metadata.iter().flat_map(Labels::iter);
-    let metadata: usize = pairs.map(|(name, value)| bytes_field_len(pair_len(name, value))).sum();
+    let metadata: usize = pairs
+        .map(|(name, value)| bytes_field_len(pair_len(name, value)))
+        .sum();
     1 + varint_len(timestamp as u64) + timestamp + bytes_field_len(entry.line.len()) + metadata
 }
 
@@ -178,7 +213,10 @@ fn timestamp_len(timestamp_ns: i64) -> usize {
 
 /// Returns seconds and nanoseconds. The nanoseconds are never negative, even before 1970.
 fn split(timestamp_ns: i64) -> (i64, i64) {
-    (timestamp_ns.div_euclid(NANOSECONDS), timestamp_ns.rem_euclid(NANOSECONDS))
+    (
+        timestamp_ns.div_euclid(NANOSECONDS),
+        timestamp_ns.rem_euclid(NANOSECONDS),
+    )
 }
 
 /// Quotes a value like Go's `strconv.Quote`, as far as the server's parser can see a difference.
@@ -207,51 +245,98 @@ mod tests {
             (timestamp.seconds, timestamp.nanos, entry.line)
         };
         let streams = request.streams.into_iter();
-        streams.map(|stream| (stream.labels, stream.entries.into_iter().map(entry).collect())).collect()
+        streams
+            .map(|stream| {
+                (
+                    stream.labels,
+                    stream.entries.into_iter().map(entry).collect(),
+                )
+            })
+            .collect()
     }
 
     fn encode(external: &[(&str, &str)], streams: Vec<LogStream>) -> Vec<u8> {
         let mut piece = Vec::new();
         let encoder = LokiPushEncoder::new(&Labels::new(external.iter().copied()));
-        encoder.encode(&LogBatch { streams, ..LogBatch::default() }, &mut piece);
+        encoder.encode(
+            &LogBatch {
+                streams,
+                ..LogBatch::default()
+            },
+            &mut piece,
+        );
         piece
     }
 
     fn stream(labels: &[(&str, &str)], lines: &[(i64, &str)]) -> LogStream {
         let entries = lines
             .iter()
-            .map(|(timestamp_ns, line)| LogEntry::new(*timestamp_ns, Bytes::copy_from_slice(line.as_bytes())))
+            .map(|(timestamp_ns, line)| {
+                LogEntry::new(*timestamp_ns, Bytes::copy_from_slice(line.as_bytes()))
+            })
             .collect();
-        LogStream { labels: Labels::new(labels.iter().copied()), entries }
+        LogStream {
+            labels: Labels::new(labels.iter().copied()),
+            entries,
+        }
     }
 
     #[test]
     fn the_bytes_are_those_of_the_specification() {
         let piece = encode(&[], vec![stream(&[("a", "b")], &[(1_000_000_002, "hi")])]);
-        assert_eq!(piece, b"\x0a\x15\x0a\x07{a=\"b\"}\x12\x0a\x0a\x04\x08\x01\x10\x02\x12\x02hi");
+        assert_eq!(
+            piece,
+            b"\x0a\x15\x0a\x07{a=\"b\"}\x12\x0a\x0a\x04\x08\x01\x10\x02\x12\x02hi"
+        );
     }
 
     #[test]
     fn labels_are_written_in_lokis_form() {
         let check = |external: &[(&str, &str)], labels: &[(&str, &str)], expected: &str| {
-            assert_eq!(decode(&encode(external, vec![stream(labels, &[(1, "x")])]))[0].0, expected);
+            assert_eq!(
+                decode(&encode(external, vec![stream(labels, &[(1, "x")])]))[0].0,
+                expected
+            );
         };
         check(&[], &[], "{}");
         check(&[], &[("a", "b"), ("c", "d")], r#"{a="b", c="d"}"#);
-        check(&[("b", "2")], &[("a", "1"), ("c", "3")], r#"{a="1", b="2", c="3"}"#);
-        check(&[("a", "x"), ("z", "y")], &[("a", "1")], r#"{a="1", z="y"}"#);
+        check(
+            &[("b", "2")],
+            &[("a", "1"), ("c", "3")],
+            r#"{a="1", b="2", c="3"}"#,
+        );
+        check(
+            &[("a", "x"), ("z", "y")],
+            &[("a", "1")],
+            r#"{a="1", z="y"}"#,
+        );
         check(&[("z", "y")], &[], r#"{z="y"}"#);
         check(&[], &[("__tenant_id__", "t"), ("a", "b")], r#"{a="b"}"#);
-        check(&[("__x", "1"), ("z", "2")], &[("__tmp_first", "web"), ("_a", "b")], r#"{_a="b", z="2"}"#);
+        check(
+            &[("__x", "1"), ("z", "2")],
+            &[("__tmp_first", "web"), ("_a", "b")],
+            r#"{_a="b", z="2"}"#,
+        );
         check(&[], &[("p", "C:\\x\n\"q\"\t")], r#"{p="C:\\x\n\"q\"\t"}"#);
-        check(&[], &[("p", "\x01\x7f\u{85}\u{fffd}é😀")], r#"{p="\x01\x7f\u0085\ufffdé😀"}"#);
+        check(
+            &[],
+            &[("p", "\x01\x7f\u{85}\u{fffd}é😀")],
+            r#"{p="\x01\x7f\u0085\ufffdé😀"}"#,
+        );
     }
 
     #[test]
     fn timestamps_before_1970_keep_positive_nanoseconds() {
-        let times = [(0, (0, 0)), (-1, (-1, 999_999_999)), (i64::MAX, (9_223_372_036, 854_775_807))];
+        let times = [
+            (0, (0, 0)),
+            (-1, (-1, 999_999_999)),
+            (i64::MAX, (9_223_372_036, 854_775_807)),
+        ];
         for (timestamp_ns, (seconds, nanos)) in times {
-            let decoded = decode(&encode(&[], vec![stream(&[("a", "b")], &[(timestamp_ns, "")])]));
+            let decoded = decode(&encode(
+                &[],
+                vec![stream(&[("a", "b")], &[(timestamp_ns, "")])],
+            ));
             assert_eq!(decoded[0].1, [(seconds, nanos, String::new())]);
         }
     }
@@ -264,19 +349,35 @@ mod tests {
         let request = PushRequest::decode(encode(&[], vec![stream]).as_slice()).unwrap();
         let pairs = |entry: usize| -> Vec<(String, String)> {
             let pairs = request.streams[0].entries[entry].structured_metadata.iter();
-            pairs.map(|pair| (pair.name.clone(), pair.value.clone())).collect()
+            pairs
+                .map(|pair| (pair.name.clone(), pair.value.clone()))
+                .collect()
         };
         assert_eq!(pairs(0), []);
-        assert_eq!(pairs(1), [("note".to_owned(), long), ("trace_id".to_owned(), "0af7".to_owned())]);
+        assert_eq!(
+            pairs(1),
+            [
+                ("note".to_owned(), long),
+                ("trace_id".to_owned(), "0af7".to_owned())
+            ]
+        );
     }
 
     /// The batches are a push of 8 MB, and lines of one stream that are longer than a part may be.
     #[test]
     fn long_labels_are_not_repeated_for_each_line() {
         let labels = Labels::new([("a", "b".repeat(2000))]);
-        let streams = vec![LogStream { labels, entries: vec![LogEntry::new(1, "line"); 1000] }];
-        let parts = LokiPushEncoder::new(&Labels::new([("c", "d")]))
-            .cut(&LogBatch { streams, ..LogBatch::default() }, 1000);
+        let streams = vec![LogStream {
+            labels,
+            entries: vec![LogEntry::new(1, "line"); 1000],
+        }];
+        let parts = LokiPushEncoder::new(&Labels::new([("c", "d")])).cut(
+            &LogBatch {
+                streams,
+                ..LogBatch::default()
+            },
+            1000,
+        );
         assert!(
             parts.len() < 20 && parts.iter().map(LogBatch::len).sum::<usize>() == 1000,
             "{}",
@@ -288,19 +389,29 @@ mod tests {
     fn a_large_batch_is_cut_into_parts_that_are_no_longer_than_asked_for() {
         let check = |streams: Vec<LogStream>, bytes_max: usize| {
             let encoder = LokiPushEncoder::new(&Labels::new([("external", "label")]));
-            let batch = LogBatch { streams, lane: 7, ..LogBatch::default() };
+            let batch = LogBatch {
+                streams,
+                lane: 7,
+                ..LogBatch::default()
+            };
             let mut whole = Vec::new();
             for part in encoder.cut(&batch, bytes_max) {
                 let mut plain = Vec::new();
                 encoder.encode(&part, &mut plain);
-                assert!(plain.len() <= bytes_max || part.len() == 1, "{} bytes", plain.len());
+                assert!(
+                    plain.len() <= bytes_max || part.len() == 1,
+                    "{} bytes",
+                    plain.len()
+                );
                 assert_eq!(part.lane, 7);
                 whole.push(decode(&plain));
             }
             let lines = |requests: Vec<Decoded>| -> Vec<(String, (i64, i32, String))> {
                 let streams = requests.into_iter().flatten();
                 streams
-                    .flat_map(|(labels, lines)| lines.into_iter().map(move |line| (labels.clone(), line)))
+                    .flat_map(|(labels, lines)| {
+                        lines.into_iter().map(move |line| (labels.clone(), line))
+                    })
                     .collect()
             };
             let mut plain = Vec::new();
@@ -311,11 +422,15 @@ mod tests {
         };
         let long = "x".repeat(1000);
         let lines: Vec<(i64, &str)> = (0..8000).map(|number| (number, long.as_str())).collect();
-        let large = vec![stream(&[("a", "1")], &lines), stream(&[("a", "2")], &[(1, "short")])];
+        let large = vec![
+            stream(&[("a", "1")], &lines),
+            stream(&[("a", "2")], &[(1, "short")]),
+        ];
         assert_eq!(check(large, 1 << 20), 8);
         assert_eq!(check(vec![stream(&[("a", "1")], &lines[..3])], 100), 3);
-        let many =
-            (0..1000).map(|number| stream(&[("a", &number.to_string())], &[(1, "x"), (2, "y")])).collect();
+        let many = (0..1000)
+            .map(|number| stream(&[("a", &number.to_string())], &[(1, "x"), (2, "y")]))
+            .collect();
         assert!(check(many, 1000) > 50);
         assert_eq!(check(vec![stream(&[("a", "1")], &[])], 100), 0);
     }

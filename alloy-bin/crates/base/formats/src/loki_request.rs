@@ -53,7 +53,10 @@ impl Room {
     }
 
     fn take_many(&mut self, count: usize) -> Result<(), LokiRequestError> {
-        self.left = self.left.checked_sub(count).ok_or(LokiRequestError::TooMany(self.most))?;
+        self.left = self
+            .left
+            .checked_sub(count)
+            .ok_or(LokiRequestError::TooMany(self.most))?;
         Ok(())
     }
 }
@@ -61,7 +64,10 @@ impl Room {
 /// Reads a protobuf request with at most `most` streams, labels, lines and metadata pairs in total.
 /// Lines are slices of the body.
 pub fn read_loki_push(body: &Bytes, most: usize) -> Result<Vec<PushedStream>, LokiRequestError> {
-    let mut reader = Reader { body, room: Room::new(most) };
+    let mut reader = Reader {
+        body,
+        room: Room::new(most),
+    };
     let mut streams = Vec::new();
     for field in fields(body) {
         let (number, field) = field?;
@@ -93,8 +99,12 @@ impl<'b> Reader<'b> {
             }
         }
         // The first label belongs to the stream, and each further one follows a comma.
-        self.room.take_many(memchr::memchr_iter(b',', labels.as_bytes()).count())?;
-        Ok(PushedStream { labels: read_labels(&labels), entries })
+        self.room
+            .take_many(memchr::memchr_iter(b',', labels.as_bytes()).count())?;
+        Ok(PushedStream {
+            labels: read_labels(&labels),
+            entries,
+        })
     }
 
     fn entry(&mut self, entry: &'b [u8]) -> Result<LogEntry, LokiRequestError> {
@@ -118,7 +128,11 @@ impl<'b> Reader<'b> {
                 _ => {}
             }
         }
-        Ok(LogEntry { timestamp_ns, line, metadata: set(metadata) })
+        Ok(LogEntry {
+            timestamp_ns,
+            line,
+            metadata: set(metadata),
+        })
     }
 }
 
@@ -153,13 +167,18 @@ fn timestamp(timestamp: &[u8]) -> Result<i64, LokiRequestError> {
             timestamp::NANOS => &mut nanos,
             _ => continue,
         };
-        let integer =
-            field.integer().map_err(|_| LokiRequestError::Protobuf("a timestamp has whole numbers"))?;
+        let integer = field
+            .integer()
+            .map_err(|_| LokiRequestError::Protobuf("a timestamp has whole numbers"))?;
         *value = i128::from(integer as i64);
     }
     let is_sound = (0..1_000_000_000).contains(&nanos);
-    let all = i64::try_from(seconds * 1_000_000_000 + nanos).ok().filter(|_| is_sound);
-    all.ok_or(LokiRequestError::Protobuf("a timestamp is outside of the years 1678 to 2262"))
+    let all = i64::try_from(seconds * 1_000_000_000 + nanos)
+        .ok()
+        .filter(|_| is_sound);
+    all.ok_or(LokiRequestError::Protobuf(
+        "a timestamp is outside of the years 1678 to 2262",
+    ))
 }
 
 fn fields(message: &[u8]) -> impl Iterator<Item = Result<(u64, Field<'_>), LokiRequestError>> {
@@ -187,20 +206,28 @@ mod tests {
 
     fn encode(streams: Vec<LogStream>) -> Bytes {
         let mut piece = Vec::new();
-        LokiPushEncoder::new(&Labels::new::<&str, &str>([]))
-            .encode(&LogBatch { streams, ..LogBatch::default() }, &mut piece);
+        LokiPushEncoder::new(&Labels::new::<&str, &str>([])).encode(
+            &LogBatch {
+                streams,
+                ..LogBatch::default()
+            },
+            &mut piece,
+        );
         piece.into()
     }
 
     /// Returns labels, some of which begin with `__` and are not sent.
     fn pairs() -> impl Strategy<Value = Labels> {
-        prop::collection::vec(("_?[a-zA-Z][a-zA-Z0-9_]{0,8}", "(?s).{0,20}"), 0..4).prop_map(Labels::new)
+        prop::collection::vec(("_?[a-zA-Z][a-zA-Z0-9_]{0,8}", "(?s).{0,20}"), 0..4)
+            .prop_map(Labels::new)
     }
 
     fn entries() -> impl Strategy<Value = LogEntry> {
-        (any::<i64>(), "(?s).{0,200}", pairs()).prop_map(|(timestamp_ns, line, metadata)| LogEntry {
-            metadata: Some(metadata).filter(|pairs| pairs.iter().next().is_some()),
-            ..LogEntry::new(timestamp_ns, line)
+        (any::<i64>(), "(?s).{0,200}", pairs()).prop_map(|(timestamp_ns, line, metadata)| {
+            LogEntry {
+                metadata: Some(metadata).filter(|pairs| pairs.iter().next().is_some()),
+                ..LogEntry::new(timestamp_ns, line)
+            }
         })
     }
 
@@ -237,28 +264,48 @@ mod tests {
     #[test]
     fn what_is_no_push_is_refused_with_the_reason() {
         let check = |body: &'static [u8], expected: &str| {
-            let error = read_loki_push(&Bytes::from_static(body), 3).expect_err(expected).to_string();
+            let error = read_loki_push(&Bytes::from_static(body), 3)
+                .expect_err(expected)
+                .to_string();
             assert!(error.contains(expected), "{error}");
         };
         check(b"\x0a\x05", "a field is cut off or damaged");
         check(b"\x08\x05", "a stream is a message");
         check(b"\x0a\x02\x10\x05", "an entry is a message");
-        check(b"\x0a\x06\x12\x04\x0a\x02\x0a\x00", "a timestamp has whole numbers");
+        check(
+            b"\x0a\x06\x12\x04\x0a\x02\x0a\x00",
+            "a timestamp has whole numbers",
+        );
         check(
             b"\x0a\x0f\x12\x0d\x0a\x0b\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
             "outside of the years",
         );
         check(b"\x0a\x04\x12\x02\x1a\x00", "metadata without a name");
-        check(b"\x0a\x08\x12\x00\x12\x00\x12\x00\x12\x00", "more than 3 streams, lines and metadata");
-        check(b"\x0a\x00\x0a\x00\x0a\x00\x0a\x00", "more than 3 streams, lines and metadata");
+        check(
+            b"\x0a\x08\x12\x00\x12\x00\x12\x00\x12\x00",
+            "more than 3 streams, lines and metadata",
+        );
+        check(
+            b"\x0a\x00\x0a\x00\x0a\x00\x0a\x00",
+            "more than 3 streams, lines and metadata",
+        );
     }
 
     #[test]
     fn one_stream_with_wrong_labels_leaves_the_others_and_a_broken_text_is_mended() {
         let body = b"\x0a\x05\x0a\x03{a}\x0a\x0f\x0a\x07{a=\"b\"}\x12\x04\x12\x02\xffx";
         let streams = read_loki_push(&Bytes::from_static(body), 10).expect("sound");
-        assert!(streams[0].labels.clone().expect_err("no labels").contains("a = is expected"));
-        assert_eq!(streams[1].labels, Ok(vec![("a".to_owned(), "b".to_owned())]));
+        assert!(
+            streams[0]
+                .labels
+                .clone()
+                .expect_err("no labels")
+                .contains("a = is expected")
+        );
+        assert_eq!(
+            streams[1].labels,
+            Ok(vec![("a".to_owned(), "b".to_owned())])
+        );
         assert_eq!(streams[1].entries, [LogEntry::new(0, "\u{fffd}x")]);
     }
 }

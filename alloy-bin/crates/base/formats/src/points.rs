@@ -21,7 +21,9 @@ use bytes::Bytes;
 
 pub use self::changes::Changes;
 pub(crate) use self::changes::Extras;
-pub use self::difference::{pack_difference, reference_of_request, reference_samples, unpack_difference};
+pub use self::difference::{
+    pack_difference, reference_of_request, reference_samples, unpack_difference,
+};
 use crate::PreparedRequest;
 use crate::protobuf::{put_varint, zigzag};
 use crate::wire::{unzigzag, varint};
@@ -74,7 +76,12 @@ pub fn raw_samples(points: &[(i64, f64)], changes: &Changes<'_>) -> Vec<u8> {
     put_times(&mut packed, points);
     let start = packed.len();
     packed.resize(start + points.len() * RAW_BYTES, RAW);
-    for (bytes, (_, value)) in packed[start..].as_chunks_mut::<RAW_BYTES>().0.iter_mut().zip(points) {
+    for (bytes, (_, value)) in packed[start..]
+        .as_chunks_mut::<RAW_BYTES>()
+        .0
+        .iter_mut()
+        .zip(points)
+    {
         bytes[1..].copy_from_slice(&value.to_le_bytes());
     }
     changes.put(&mut packed, points);
@@ -115,13 +122,17 @@ fn put_values(packed: &mut Vec<u8>, points: &[(i64, f64)]) {
 
 fn put_value(packed: &mut Vec<u8>, before: f64, value: f64) {
     for (place, scale) in SCALES.iter().enumerate() {
-        let Some(whole) = whole(value, *scale) else { break };
+        let Some(whole) = whole(value, *scale) else {
+            break;
+        };
         if (whole as f64 / scale).to_bits() != value.to_bits() {
             continue;
         }
         let (alone, place) = (zigzag(whole), (place as u8) << 3);
         match self::whole(before, *scale).map(|before| zigzag(whole - before)) {
-            Some(difference) if difference < alone => put_number(packed, DIFFERENCE | place, difference),
+            Some(difference) if difference < alone => {
+                put_number(packed, DIFFERENCE | place, difference)
+            }
             _ => put_number(packed, place, alone),
         }
         return;
@@ -165,7 +176,11 @@ impl<'a> Samples<'a> {
     ) -> Option<Self> {
         let mut points = take_times(&mut rest)?;
         values(&mut points, &mut rest)?;
-        Some(Samples { points, ended: changes::take_ended(&mut rest)?, extras: rest })
+        Some(Samples {
+            points,
+            ended: changes::take_ended(&mut rest)?,
+            extras: rest,
+        })
     }
 }
 
@@ -209,7 +224,10 @@ fn take_values(points: &mut [(i64, f64)], rest: &mut &[u8]) -> Option<()> {
         } else {
             value = take_value(kind, value, rest)?;
         }
-        points.get_mut(next..next + run)?.iter_mut().for_each(|point| point.1 = value);
+        points
+            .get_mut(next..next + run)?
+            .iter_mut()
+            .for_each(|point| point.1 = value);
         next += run;
     }
     Some(())
@@ -220,11 +238,20 @@ fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
     let length = usize::from(kind & 7) + 1;
     let number = match rest.first_chunk() {
         Some(bytes) => u64::from_le_bytes(*bytes) & u64::MAX >> (64 - 8 * length),
-        None => rest.get(..length)?.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte)),
+        None => rest
+            .get(..length)?
+            .iter()
+            .rfold(0, |number, byte| number << 8 | u64::from(*byte)),
     };
     *rest = &rest[length..];
-    let Some(scale) = SCALES.get(usize::from(kind >> 3 & 7)) else { return Some(f64::from_bits(number)) };
-    let base = if kind & DIFFERENCE == 0 { 0 } else { whole(before, *scale)? };
+    let Some(scale) = SCALES.get(usize::from(kind >> 3 & 7)) else {
+        return Some(f64::from_bits(number));
+    };
+    let base = if kind & DIFFERENCE == 0 {
+        0
+    } else {
+        whole(before, *scale)?
+    };
     Some(base.checked_add(unzigzag(number))? as f64 / scale)
 }
 
@@ -249,12 +276,25 @@ mod tests {
     fn check(points: &[(i64, f64)], most_bytes: usize) {
         let packed = pack_points(points);
         let bits = |points: &[(i64, f64)]| -> Vec<(i64, u64)> {
-            points.iter().map(|(time, value)| (*time, value.to_bits())).collect()
+            points
+                .iter()
+                .map(|(time, value)| (*time, value.to_bits()))
+                .collect()
         };
-        assert_eq!(bits(&unpack_points(&packed).expect("it is whole")), bits(points));
+        assert_eq!(
+            bits(&unpack_points(&packed).expect("it is whole")),
+            bits(points)
+        );
         let raw = raw_samples(points, &Changes::default());
-        assert_eq!(bits(&unpack_points(&raw).expect("it is whole")), bits(points));
-        assert!(packed.len() <= most_bytes, "{} bytes for {points:?}", packed.len());
+        assert_eq!(
+            bits(&unpack_points(&raw).expect("it is whole")),
+            bits(points)
+        );
+        assert!(
+            packed.len() <= most_bytes,
+            "{} bytes for {points:?}",
+            packed.len()
+        );
         for cut in 0..packed.len() {
             assert!(unpack_points(&packed[..cut]).is_none(), "cut at {cut}");
         }
@@ -265,15 +305,24 @@ mod tests {
         // The number of samples, the time and the length of its run take eight bytes.
         let now = 1_700_000_000_000;
         let check_values = |values: &[f64], most_bytes: usize| {
-            check(&values.iter().map(|value| (now, *value)).collect::<Vec<_>>(), 8 + most_bytes);
+            check(
+                &values.iter().map(|value| (now, *value)).collect::<Vec<_>>(),
+                8 + most_bytes,
+            );
         };
         check(&[], 1);
         check_values(&[0.0; 128], 3);
         check_values(&[1.0; 200], 6);
         check_values(&[100_000.0, 100_001.0, 100_001.0, 100_007.0], 4 + 2 + 1 + 2);
         check_values(&[0.25, 17.123, -3.5], 2 + 3 + 3);
-        check_values(&[1e300, f64::NAN, STALE_NAN, f64::INFINITY, -0.0, 0.1 + 0.2], 6 * 9);
-        check(&[(now, 1.0), (now + 3, 1.0), (now + 3, 1.0), (now - 70, 1.0)], 1 + 7 + 2 + 3 + 3);
+        check_values(
+            &[1e300, f64::NAN, STALE_NAN, f64::INFINITY, -0.0, 0.1 + 0.2],
+            6 * 9,
+        );
+        check(
+            &[(now, 1.0), (now + 3, 1.0), (now + 3, 1.0), (now - 70, 1.0)],
+            1 + 7 + 2 + 3 + 3,
+        );
         check(&[(i64::MIN, 1.0), (i64::MAX, 1.0), (0, 1.0)], 40);
         assert!(
             unpack_points(&[0xff, 0xff, 0xff, 0x7f, 0, 1, 0]).is_none(),
@@ -284,7 +333,11 @@ mod tests {
     fn batch(points: &[(i64, f64)]) -> SampleBatch {
         let mut batch = SampleBatch::new(0);
         for (number, (timestamp_ms, value)) in points.iter().enumerate() {
-            batch.push([("__name__", "a_total"), ("n", &number.to_string())], *timestamp_ms, *value);
+            batch.push(
+                [("__name__", "a_total"), ("n", &number.to_string())],
+                *timestamp_ms,
+                *value,
+            );
         }
         batch
     }

@@ -74,18 +74,36 @@ impl PreparedRequest {
     /// ```
     pub fn new(body: &[u8]) -> Option<Self> {
         let (parts, own, head) = parts::read(&decompress(body)?)?;
-        Some(PreparedRequest { common: Arc::new(Common { parts, counted: None }), own, head })
+        Some(PreparedRequest {
+            common: Arc::new(Common {
+                parts,
+                counted: None,
+            }),
+            own,
+            head,
+        })
     }
 
     /// Returns the number of bytes that this takes in memory, without those that [`SimilarRequests`] counts.
     pub fn bytes(&self) -> usize {
-        let common = if self.common.counted.is_none() { self.common.parts.bytes() } else { 0 };
+        let common = if self.common.counted.is_none() {
+            self.common.parts.bytes()
+        } else {
+            0
+        };
         size_of::<Self>() + self.own.bytes() + self.head.block.len() + common
     }
 
     /// Returns the compressed request with these times and values. `None`: there are more or fewer points than series.
     pub fn with_points(&self, points: &[(i64, f64)]) -> Option<Bytes> {
-        writer::write(self, &Samples { points: points.to_vec(), ended: Vec::new(), extras: &[] })
+        writer::write(
+            self,
+            &Samples {
+                points: points.to_vec(),
+                ended: Vec::new(),
+                extras: &[],
+            },
+        )
     }
 
     /// Returns the compressed request with these packed samples. `None`: they are damaged, or are those of other series.

@@ -54,7 +54,11 @@ pub fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
 
 /// Returns the number of bytes that [`put_integer`] writes.
 pub fn integer_field_len(value: i64) -> usize {
-    if value == 0 { 0 } else { 1 + varint_len(value as u64) }
+    if value == 0 {
+        0
+    } else {
+        1 + varint_len(value as u64)
+    }
 }
 
 /// Writes an int64 or int32 field. Negative values take ten bytes, as the format requires for both
@@ -123,7 +127,16 @@ mod tests {
 
     #[test]
     fn lengths_are_what_is_written() {
-        for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
+        for value in [
+            0,
+            1,
+            127,
+            128,
+            16_383,
+            16_384,
+            u64::from(u32::MAX),
+            u64::MAX,
+        ] {
             let mut out = Vec::new();
             put_varint(&mut out, value);
             assert_eq!(out.len(), varint_len(value), "{value}");
@@ -142,7 +155,9 @@ mod tests {
             put_bytes(&mut expected, delimited(2), &body);
             for guess in [0, 127, 128, 20_000, 10_000_000] {
                 let mut out = vec![1];
-                let written = put_message(&mut out, delimited(2), guess, |out| out.extend_from_slice(&body));
+                let written = put_message(&mut out, delimited(2), guess, |out| {
+                    out.extend_from_slice(&body)
+                });
                 assert_eq!(written, length);
                 assert!(out == expected, "length {length}, guess {guess}");
             }

@@ -8,10 +8,12 @@
 pub(super) mod histogram;
 
 use super::protobuf::{
-    bytes_field_len, double_field_len, integer_field_len, put_bytes, put_double, put_integer, put_message,
-    put_varint,
+    bytes_field_len, double_field_len, integer_field_len, put_bytes, put_double, put_integer,
+    put_message, put_varint,
 };
-use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series, write_request};
+use crate::proto::write_v1::{
+    exemplar, label, metric_metadata, sample, time_series, write_request,
+};
 use crate::protobuf::tag::{delimited, fixed64, varint};
 use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, Exemplar, Labels, LabelsRef, Metadata, Sample};
 use crate::wire::delimited_message;
@@ -72,7 +74,10 @@ pub struct Sends {
 
 impl Default for Sends {
     fn default() -> Self {
-        Sends { exemplars: true, native_histograms: false }
+        Sends {
+            exemplars: true,
+            native_histograms: false,
+        }
     }
 }
 
@@ -92,10 +97,16 @@ impl RemoteWriteEncoder {
             .map(|(name, value)| {
                 let mut encoded = Vec::new();
                 put_label(&mut encoded, name.as_bytes(), value.as_bytes());
-                ExternalLabel { name: name.to_owned(), encoded }
+                ExternalLabel {
+                    name: name.to_owned(),
+                    encoded,
+                }
             })
             .collect();
-        RemoteWriteEncoder { external, sends: Sends::default() }
+        RemoteWriteEncoder {
+            external,
+            sends: Sends::default(),
+        }
     }
 
     /// Returns the encoder with these settings for exemplars and native histograms.
@@ -106,7 +117,11 @@ impl RemoteWriteEncoder {
     /// Appends the samples to `piece`, in order: each becomes one time series with one sample, and
     /// labels sorted by name. Native histograms are left out if the endpoint does not want them or
     /// the protocol can't represent them. Returns the number of samples that were written.
-    pub fn encode<'a>(&self, samples: impl IntoIterator<Item = Sample<'a>>, piece: &mut Vec<u8>) -> u32 {
+    pub fn encode<'a>(
+        &self,
+        samples: impl IntoIterator<Item = Sample<'a>>,
+        piece: &mut Vec<u8>,
+    ) -> u32 {
         let mut items = 0;
         // The series of a batch have similar lengths, so the length of the last one is the best
         // guess for the next one.
@@ -162,10 +177,20 @@ impl RemoteWriteEncoder {
     /// Appends the metadata of families. It rarely changes, so an endpoint needs it far less often
     /// than samples (`metadata_config`).
     pub fn encode_metadata(metadata: &[Metadata], piece: &mut Vec<u8>) {
-        for Metadata { family, help, unit, metric_type } in metadata {
+        for Metadata {
+            family,
+            help,
+            unit,
+            metric_type,
+        } in metadata
+        {
             put_message(piece, REQUEST_METADATA, 128, |out| {
                 put_integer(out, METADATA_TYPE, *metric_type as i64);
-                for (tag, text) in [(METADATA_FAMILY, family), (METADATA_HELP, help), (METADATA_UNIT, unit)] {
+                for (tag, text) in [
+                    (METADATA_FAMILY, family),
+                    (METADATA_HELP, help),
+                    (METADATA_UNIT, unit),
+                ] {
                     if !text.is_empty() {
                         put_bytes(out, tag, text.as_bytes());
                     }
@@ -210,7 +235,10 @@ pub(super) fn labels_len(series: &[u8]) -> usize {
 
 pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     out.push(SERIES_LABELS);
-    put_varint(out, (bytes_field_len(name.len()) + bytes_field_len(value.len())) as u64);
+    put_varint(
+        out,
+        (bytes_field_len(name.len()) + bytes_field_len(value.len())) as u64,
+    );
     put_bytes(out, LABEL_NAME, name);
     put_bytes(out, LABEL_VALUE, value);
 }
@@ -218,7 +246,9 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
 /// Writes the exemplars of a sample as fields of its series.
 pub(super) fn put_exemplars(out: &mut Vec<u8>, exemplars: &[Exemplar], sample_ms: i64) {
     for exemplar in exemplars {
-        put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, sample_ms));
+        put_message(out, SERIES_EXEMPLARS, 64, |out| {
+            put_exemplar(out, exemplar, sample_ms)
+        });
     }
 }
 
@@ -227,7 +257,11 @@ fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64) {
         put_label(out, name, value);
     }
     put_double(out, EXEMPLAR_VALUE, exemplar.value);
-    put_integer(out, EXEMPLAR_TIMESTAMP, exemplar.timestamp_ms.unwrap_or(sample_ms));
+    put_integer(
+        out,
+        EXEMPLAR_TIMESTAMP,
+        exemplar.timestamp_ms.unwrap_or(sample_ms),
+    );
 }
 
 /// Returns the number of bytes that [`put_sample`] writes.
@@ -242,7 +276,10 @@ pub(super) fn put_sample(out: &mut Vec<u8>, sample: &Sample<'_>) {
 /// Writes a sample, which has no labels of its own.
 pub(super) fn put_point(out: &mut Vec<u8>, timestamp_ms: i64, value: f64) {
     out.push(SERIES_SAMPLES);
-    put_varint(out, (double_field_len(value) + integer_field_len(timestamp_ms)) as u64);
+    put_varint(
+        out,
+        (double_field_len(value) + integer_field_len(timestamp_ms)) as u64,
+    );
     put_double(out, SAMPLE_VALUE, value);
     put_integer(out, SAMPLE_TIMESTAMP, timestamp_ms);
 }
@@ -258,19 +295,38 @@ mod tests {
 
     #[test]
     fn exemplars_go_with_their_sample_if_they_are_wanted() {
-        let exemplar =
-            |timestamp_ms| Exemplar { labels: Labels::new([("id", "7")]), value: 0.5, timestamp_ms };
+        let exemplar = |timestamp_ms| Exemplar {
+            labels: Labels::new([("id", "7")]),
+            value: 0.5,
+            timestamp_ms,
+        };
         let mut batch = SampleBatch::new(0);
         batch.push([("__name__", "a")], 10, 1.0);
-        batch.add_extras(Extras { histogram: None, exemplars: vec![exemplar(Some(9)), exemplar(None)] });
+        batch.add_extras(Extras {
+            histogram: None,
+            exemplars: vec![exemplar(Some(9)), exemplar(None)],
+        });
         for (exemplars, expected) in [(true, vec![9, 10]), (false, vec![])] {
             let mut piece = Vec::new();
-            let sends = Sends { exemplars, native_histograms: false };
+            let sends = Sends {
+                exemplars,
+                native_histograms: false,
+            };
             let encoder = RemoteWriteEncoder::new(&Labels::new([("z", "1")])).sending(sends);
             encoder.encode(batch.iter(), &mut piece);
-            let series = WriteRequest::decode(piece.as_slice()).unwrap().timeseries.remove(0);
-            let times: Vec<i64> = series.exemplars.iter().map(|exemplar| exemplar.timestamp).collect();
-            assert_eq!((times, series.samples.len(), series.labels.len()), (expected, 1, 2));
+            let series = WriteRequest::decode(piece.as_slice())
+                .unwrap()
+                .timeseries
+                .remove(0);
+            let times: Vec<i64> = series
+                .exemplars
+                .iter()
+                .map(|exemplar| exemplar.timestamp)
+                .collect();
+            assert_eq!(
+                (times, series.samples.len(), series.labels.len()),
+                (expected, 1, 2)
+            );
             assert!(
                 series
                     .exemplars
@@ -293,9 +349,17 @@ mod tests {
         let decoded = WriteRequest::decode(piece.as_slice()).unwrap().metadata;
         let texts = |index: usize| {
             let one = &decoded[index];
-            (one.r#type, one.metric_family_name.as_str(), one.help.as_str(), one.unit.as_str())
+            (
+                one.r#type,
+                one.metric_family_name.as_str(),
+                one.help.as_str(),
+                one.unit.as_str(),
+            )
         };
-        assert_eq!((texts(0), texts(1)), ((7, "a_bytes", "h", "bytes"), (0, "", "", "")));
+        assert_eq!(
+            (texts(0), texts(1)),
+            ((7, "a_bytes", "h", "bytes"), (0, "", "", ""))
+        );
     }
 
     type Decoded = Vec<(Vec<(String, String)>, i64, u64)>;
@@ -306,15 +370,24 @@ mod tests {
         series
             .map(|series| {
                 assert_eq!(series.samples.len(), 1);
-                let labels = series.labels.into_iter().map(|label| (label.name, label.value)).collect();
-                (labels, series.samples[0].timestamp, series.samples[0].value.to_bits())
+                let labels = series
+                    .labels
+                    .into_iter()
+                    .map(|label| (label.name, label.value))
+                    .collect();
+                (
+                    labels,
+                    series.samples[0].timestamp,
+                    series.samples[0].value.to_bits(),
+                )
             })
             .collect()
     }
 
     fn encode(external: &[(&str, &str)], batch: &SampleBatch) -> Vec<u8> {
         let mut piece = Vec::new();
-        RemoteWriteEncoder::new(&Labels::new(external.iter().copied())).encode(batch.iter(), &mut piece);
+        RemoteWriteEncoder::new(&Labels::new(external.iter().copied()))
+            .encode(batch.iter(), &mut piece);
         piece
     }
 
@@ -328,32 +401,59 @@ mod tests {
 
     #[test]
     fn external_labels_are_merged_in_order_and_never_win() {
-        let check = |external: &[(&str, &str)], series: &[(&str, &str)], expected: &[(&str, &str)]| {
-            let mut batch = SampleBatch::new(0);
-            batch.push(series.iter().copied(), 5, 0.0);
-            let decoded = decode(&encode(external, &batch));
-            let labels: Vec<(&str, &str)> =
-                decoded[0].0.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-            assert_eq!(labels, expected);
-        };
+        let check =
+            |external: &[(&str, &str)], series: &[(&str, &str)], expected: &[(&str, &str)]| {
+                let mut batch = SampleBatch::new(0);
+                batch.push(series.iter().copied(), 5, 0.0);
+                let decoded = decode(&encode(external, &batch));
+                let labels: Vec<(&str, &str)> = decoded[0]
+                    .0
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.as_str()))
+                    .collect();
+                assert_eq!(labels, expected);
+            };
         check(&[], &[("a", "1"), ("c", "3")], &[("a", "1"), ("c", "3")]);
-        check(&[("b", "2")], &[("a", "1"), ("c", "3")], &[("a", "1"), ("b", "2"), ("c", "3")]);
-        check(&[("a", "x"), ("c", "y")], &[("a", "1"), ("c", "3")], &[("a", "1"), ("c", "3")]);
-        check(&[("0", "x"), ("d", "y")], &[("a", "1")], &[("0", "x"), ("a", "1"), ("d", "y")]);
+        check(
+            &[("b", "2")],
+            &[("a", "1"), ("c", "3")],
+            &[("a", "1"), ("b", "2"), ("c", "3")],
+        );
+        check(
+            &[("a", "x"), ("c", "y")],
+            &[("a", "1"), ("c", "3")],
+            &[("a", "1"), ("c", "3")],
+        );
+        check(
+            &[("0", "x"), ("d", "y")],
+            &[("a", "1")],
+            &[("0", "x"), ("a", "1"), ("d", "y")],
+        );
         check(&[("d", "y")], &[], &[("d", "y")]);
     }
 
     #[test]
     fn every_bit_of_a_value_arrives() {
-        let values =
-            [0.0, -0.0, 1.5, f64::NAN, STALE_NAN, f64::INFINITY, f64::NEG_INFINITY, f64::MIN_POSITIVE];
+        let values = [
+            0.0,
+            -0.0,
+            1.5,
+            f64::NAN,
+            STALE_NAN,
+            f64::INFINITY,
+            f64::NEG_INFINITY,
+            f64::MIN_POSITIVE,
+        ];
         let times = [0, 1, -1, i64::MAX, i64::MIN, 1_700_000_000_000];
         for value in values {
             for timestamp_ms in times {
                 let mut batch = SampleBatch::new(0);
                 batch.push([("__name__", "x")], timestamp_ms, value);
                 let decoded = decode(&encode(&[], &batch));
-                assert_eq!((decoded[0].1, decoded[0].2), (timestamp_ms, value.to_bits()));
+                assert_eq!(
+                    (decoded[0].1, decoded[0].2),
+                    (timestamp_ms, value.to_bits())
+                );
             }
         }
     }

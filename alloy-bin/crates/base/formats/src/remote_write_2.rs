@@ -10,7 +10,9 @@ mod symbols;
 
 use std::collections::HashMap;
 
-use super::protobuf::{bytes_field_len, put_bytes, put_double, put_integer, put_message, put_varint};
+use super::protobuf::{
+    bytes_field_len, put_bytes, put_double, put_integer, put_message, put_varint,
+};
 use super::remote_write::{Sends, histogram, put_sample, sample_field_len};
 use crate::proto::write_v2::{exemplar, metadata, request, time_series};
 use crate::protobuf::tag::{delimited, fixed64, varint};
@@ -32,7 +34,10 @@ const METADATA_UNIT: u8 = varint(metadata::UNIT_REF);
 
 /// The headers of a remote-write 2.0 request whose body is one raw snappy block.
 pub const REMOTE_WRITE_2_HEADERS: [(&str, &str); 3] = [
-    ("content-type", "application/x-protobuf;proto=io.prometheus.write.v2.Request"),
+    (
+        "content-type",
+        "application/x-protobuf;proto=io.prometheus.write.v2.Request",
+    ),
     ("content-encoding", "snappy"),
     ("x-prometheus-remote-write-version", "2.0.0"),
 ];
@@ -48,7 +53,10 @@ impl RemoteWrite2Encoder {
     /// Returns an encoder that adds these labels to each series, unless the series has a label with
     /// the same name.
     pub fn new(external_labels: &Labels, sends: Sends) -> Self {
-        RemoteWrite2Encoder { external: external_labels.clone(), sends }
+        RemoteWrite2Encoder {
+            external: external_labels.clone(),
+            sends,
+        }
     }
 
     /// Appends a request with the samples to `out`, in order: each becomes one series with one
@@ -85,11 +93,18 @@ impl RemoteWrite2Encoder {
         let mut request = Request::new(&self.external, &[]);
         for (labels, exemplars) in series {
             request.refer(labels.as_ref());
-            let Request { symbols, series, references, .. } = &mut request;
+            let Request {
+                symbols,
+                series,
+                references,
+                ..
+            } = &mut request;
             put_message(series, REQUEST_TIMESERIES, 128, |out| {
                 put_bytes(out, SERIES_LABELS, references);
                 for exemplar in exemplars {
-                    put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, 0, symbols));
+                    put_message(out, SERIES_EXEMPLARS, 64, |out| {
+                        put_exemplar(out, exemplar, 0, symbols)
+                    });
                 }
             });
         }
@@ -129,9 +144,20 @@ impl<'a, 'm> Request<'a, 'm> {
             references: (symbols.reference(name), symbols.reference(value)),
         };
         let external = external.as_ref().iter_bytes().map(known).collect();
-        let families = metadata.iter().map(|about| (about.family.as_bytes(), about)).collect();
+        let families = metadata
+            .iter()
+            .map(|about| (about.family.as_bytes(), about))
+            .collect();
         let (series, before, references) = (Vec::new(), Vec::new(), Vec::new());
-        Request { symbols, series, external, before, references, families, about: (b"", Vec::new()) }
+        Request {
+            symbols,
+            series,
+            external,
+            before,
+            references,
+            families,
+            about: (b"", Vec::new()),
+        }
     }
 
     fn push(&mut self, sample: &Sample<'a>, exemplars: bool) {
@@ -142,7 +168,8 @@ impl<'a, 'm> Request<'a, 'm> {
         if sample.extras.is_some() {
             return self.push_with_extras(sample, exemplars);
         }
-        let length = bytes_field_len(self.references.len()) + sample_field_len(sample) + self.about.1.len();
+        let length =
+            bytes_field_len(self.references.len()) + sample_field_len(sample) + self.about.1.len();
         self.series.push(REQUEST_TIMESERIES);
         put_varint(&mut self.series, length as u64);
         put_bytes(&mut self.series, SERIES_LABELS, &self.references);
@@ -151,12 +178,19 @@ impl<'a, 'm> Request<'a, 'm> {
     }
 
     fn push_with_extras(&mut self, sample: &Sample<'a>, exemplars: bool) {
-        let Request { symbols, series, references, about, .. } = self;
+        let Request {
+            symbols,
+            series,
+            references,
+            about,
+            ..
+        } = self;
         put_message(series, REQUEST_TIMESERIES, 128, |out| {
             put_bytes(out, SERIES_LABELS, references);
             match sample.histogram() {
                 Some(histogram) => {
-                    let put = |out: &mut Vec<u8>| histogram::put(out, histogram, sample.timestamp_ms);
+                    let put =
+                        |out: &mut Vec<u8>| histogram::put(out, histogram, sample.timestamp_ms);
                     put_message(out, SERIES_HISTOGRAMS, 128, put);
                 }
                 None => put_sample(out, sample),
@@ -174,7 +208,13 @@ impl<'a, 'm> Request<'a, 'm> {
     /// Writes the references of the labels, merged in order with the external ones. If both have a
     /// label, the series' own value is used.
     fn refer(&mut self, labels: LabelsRef<'a>) {
-        let Request { symbols, external, before, references, .. } = self;
+        let Request {
+            symbols,
+            external,
+            before,
+            references,
+            ..
+        } = self;
         references.clear();
         let mut put = |(name, value): (u32, u32)| {
             put_varint(references, name.into());
@@ -192,7 +232,11 @@ impl<'a, 'm> Request<'a, 'm> {
                 Some(known) if known.name == name => (known.references.0, symbols.reference(value)),
                 _ => (symbols.reference(name), symbols.reference(value)),
             };
-            let known = InternedLabel { name, value, references };
+            let known = InternedLabel {
+                name,
+                value,
+                references,
+            };
             match before.get_mut(count) {
                 Some(place) => *place = known,
                 None => before.push(known),
@@ -207,14 +251,24 @@ impl<'a, 'm> Request<'a, 'm> {
     /// Updates the encoded metadata for the family of the current series. Nothing changes if the
     /// metric's name is the same as before.
     fn describe(&mut self) {
-        let name =
-            self.before.iter().find(|label| label.name == b"__name__").map_or(&b""[..], |label| label.value);
+        let name = self
+            .before
+            .iter()
+            .find(|label| label.name == b"__name__")
+            .map_or(&b""[..], |label| label.value);
         if self.about.0 == name {
             return;
         }
         self.about = (name, Vec::new());
-        let Some(metadata) = family_of(name, &self.families) else { return };
-        if **metadata == (Metadata { family: metadata.family.clone(), ..Metadata::default() }) {
+        let Some(metadata) = family_of(name, &self.families) else {
+            return;
+        };
+        if **metadata
+            == (Metadata {
+                family: metadata.family.clone(),
+                ..Metadata::default()
+            })
+        {
             return;
         }
         let help = self.symbols.reference(metadata.help.as_bytes());
@@ -228,7 +282,10 @@ impl<'a, 'm> Request<'a, 'm> {
 }
 
 /// Returns the family with this name, or the family whose samples have such names with a suffix.
-fn family_of<'f, 'm>(name: &[u8], families: &'f HashMap<&'m [u8], &'m Metadata>) -> Option<&'f &'m Metadata> {
+fn family_of<'f, 'm>(
+    name: &[u8],
+    families: &'f HashMap<&'m [u8], &'m Metadata>,
+) -> Option<&'f &'m Metadata> {
     use MetricType::{Counter, GaugeHistogram, Histogram, Info, Summary};
     const SUFFIXES: [(&[u8], &[MetricType]); 8] = [
         (b"_bucket", &[Histogram, GaugeHistogram]),
@@ -257,7 +314,11 @@ fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64, symbols:
         }
     });
     put_double(out, EXEMPLAR_VALUE, exemplar.value);
-    put_integer(out, EXEMPLAR_TIMESTAMP, exemplar.timestamp_ms.unwrap_or(sample_ms));
+    put_integer(
+        out,
+        EXEMPLAR_TIMESTAMP,
+        exemplar.timestamp_ms.unwrap_or(sample_ms),
+    );
 }
 
 #[cfg(test)]

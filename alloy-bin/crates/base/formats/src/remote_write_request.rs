@@ -86,7 +86,12 @@ pub fn read_remote_write(
         written: Written::default(),
     };
     reader.read(plain)?;
-    let Reader { mut batches, apart, mut written, .. } = reader;
+    let Reader {
+        mut batches,
+        apart,
+        mut written,
+        ..
+    } = reader;
     attach(apart, &mut batches, &mut written);
     batches.retain(|batch| !batch.is_empty() || !batch.metadata().is_empty());
     Ok(Written { batches, ..written })
@@ -137,15 +142,24 @@ impl<'b> Reader<'b> {
 
     /// Adds the samples of a series. An invalid series is left out.
     fn series(&mut self, message: &'b [u8]) -> Result<(), RemoteWriteError> {
-        if message.len() > SMALL_SERIES_BYTES && Series::read_bytes(message, self.version) > self.left {
+        if message.len() > SMALL_SERIES_BYTES
+            && Series::read_bytes(message, self.version) > self.left
+        {
             return Err(RemoteWriteError::TooLarge(self.bytes_max));
         }
         let series = Series::read(message, self.version, &self.symbols)?;
         let label_bytes = series.label_bytes();
         let samples = series.samples.len() + series.histograms.len();
-        let encoded: usize =
-            series.histograms.iter().map(|histogram| EXTRA_BYTES + 8 * histogram.len()).sum();
-        self.take(samples.saturating_mul(SAMPLE_BYTES + label_bytes).saturating_add(label_bytes + encoded))?;
+        let encoded: usize = series
+            .histograms
+            .iter()
+            .map(|histogram| EXTRA_BYTES + 8 * histogram.len())
+            .sum();
+        self.take(
+            samples
+                .saturating_mul(SAMPLE_BYTES + label_bytes)
+                .saturating_add(label_bytes + encoded),
+        )?;
         let labels = match series.labels() {
             Ok(labels) => labels,
             Err(fault) => {
@@ -165,17 +179,31 @@ impl<'b> Reader<'b> {
                 self.written.exemplars += exemplars.len() as u64;
                 self.batches[lane].add_exemplars(after - 1, exemplars);
             } else {
-                self.apart.push(Apart { lane, labels: labels.clone(), exemplars });
+                self.apart.push(Apart {
+                    lane,
+                    labels: labels.clone(),
+                    exemplars,
+                });
             }
         }
-        match series.family.filter(|family| self.with_metadata && !family.is_empty()) {
+        match series
+            .family
+            .filter(|family| self.with_metadata && !family.is_empty())
+        {
             Some(family) => self.describe(lane, &labels, &family),
             None => Ok(()),
         }
     }
 
-    fn samples(&mut self, lane: usize, labels: &Labels, series: &Series<'b>) -> Result<(), RemoteWriteError> {
-        let Reader { batches, written, .. } = self;
+    fn samples(
+        &mut self,
+        lane: usize,
+        labels: &Labels,
+        series: &Series<'b>,
+    ) -> Result<(), RemoteWriteError> {
+        let Reader {
+            batches, written, ..
+        } = self;
         let batch = &mut batches[lane];
         for (timestamp_ms, value) in &series.samples {
             batch.push_labels(labels.as_ref());
@@ -187,7 +215,10 @@ impl<'b> Reader<'b> {
                 Ok((timestamp_ms, histogram)) => {
                     batch.push_labels(labels.as_ref());
                     batch.push_value(timestamp_ms, histogram.sum);
-                    batch.add_extras(Extras { histogram: Some(histogram), exemplars: Vec::new() });
+                    batch.add_extras(Extras {
+                        histogram: Some(histogram),
+                        exemplars: Vec::new(),
+                    });
                     written.histograms += 1;
                 }
                 Err(fault) => {
@@ -214,7 +245,10 @@ impl<'b> Reader<'b> {
     }
 
     fn take(&mut self, bytes: usize) -> Result<(), RemoteWriteError> {
-        self.left = self.left.checked_sub(bytes).ok_or(RemoteWriteError::TooLarge(self.bytes_max))?;
+        self.left = self
+            .left
+            .checked_sub(bytes)
+            .ok_or(RemoteWriteError::TooLarge(self.bytes_max))?;
         Ok(())
     }
 }
@@ -226,9 +260,20 @@ fn attach(apart: Vec<Apart>, batches: &mut [SampleBatch], written: &mut Written)
     }
     let last: Vec<HashMap<u64, usize>> = batches
         .iter()
-        .map(|batch| batch.iter().map(|sample| sample.labels.fingerprint()).zip(0..).collect())
+        .map(|batch| {
+            batch
+                .iter()
+                .map(|sample| sample.labels.fingerprint())
+                .zip(0..)
+                .collect()
+        })
         .collect();
-    for Apart { lane, labels, exemplars } in apart {
+    for Apart {
+        lane,
+        labels,
+        exemplars,
+    } in apart
+    {
         written.exemplars += exemplars.len() as u64;
         match last[lane].get(&labels.as_ref().fingerprint()) {
             Some(index) => batches[lane].add_exemplars(*index, exemplars),

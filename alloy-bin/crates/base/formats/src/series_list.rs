@@ -34,8 +34,13 @@ impl SeriesKey {
     /// Makes the key of a series of version 1.0, whose labels are its first fields.
     fn of(series: &[u8]) -> Self {
         let labels = &series[..labels_len(series)];
-        let mut pairs = Fields::of(labels).flatten().filter_map(|(_, label)| label.bytes().ok()).map(pair);
-        let name = pairs.find(|(name, _)| *name == b"__name__").map(|(_, value)| value);
+        let mut pairs = Fields::of(labels)
+            .flatten()
+            .filter_map(|(_, label)| label.bytes().ok())
+            .map(pair);
+        let name = pairs
+            .find(|(name, _)| *name == b"__name__")
+            .map(|(_, value)| value);
         SeriesKey {
             metric: XxHash64::oneshot(0, name.unwrap_or_default()),
             labels: XxHash64::oneshot(0, labels),
@@ -45,16 +50,24 @@ impl SeriesKey {
     /// Makes the key of a series of version 2.0.
     fn with_symbols(series: &[u8], symbols: &[&[u8]]) -> Option<Self> {
         let is_labels = |(number, _): &(u64, _)| *number == write_v2::time_series::LABELS_REFS;
-        let packed = Fields::of(series).flatten().find(is_labels).and_then(|(_, field)| field.bytes().ok());
+        let packed = Fields::of(series)
+            .flatten()
+            .find(is_labels)
+            .and_then(|(_, field)| field.bytes().ok());
         let mut texts = packed_varints(packed.unwrap_or_default())
             .map(|reference| symbols.get(usize::try_from(reference.ok()?).ok()?));
         let mut labels = Vec::new();
         while let Some(name) = texts.next() {
             let (name, value) = (name?, texts.next()??);
-            put_message(&mut labels, delimited(time_series::LABELS), name.len() + value.len(), |out| {
-                put_bytes(out, delimited(label::NAME), name);
-                put_bytes(out, delimited(label::VALUE), value);
-            });
+            put_message(
+                &mut labels,
+                delimited(time_series::LABELS),
+                name.len() + value.len(),
+                |out| {
+                    put_bytes(out, delimited(label::NAME), name);
+                    put_bytes(out, delimited(label::VALUE), value);
+                },
+            );
         }
         Some(SeriesKey::of(&labels))
     }
@@ -96,9 +109,17 @@ impl SeriesList {
                 write_v2::request::TIMESERIES => SeriesKey::with_symbols(content, &symbols)?,
                 _ => return None,
             };
-            series.push(Entry { key, items: items(field.number, &content[labels_len(content)..]), bytes });
+            series.push(Entry {
+                key,
+                items: items(field.number, &content[labels_len(content)..]),
+                bytes,
+            });
         }
-        Some(SeriesList { plain, symbols_bytes, series })
+        Some(SeriesList {
+            plain,
+            symbols_bytes,
+            series,
+        })
     }
 
     /// Returns the series in the order of the request. A series can occur several times.
@@ -117,6 +138,9 @@ impl SeriesList {
             plain.extend_from_slice(&self.plain[entry.bytes.clone()]);
             items += entry.items;
         }
-        Part { body: compress(&plain).into(), items }
+        Part {
+            body: compress(&plain).into(),
+            items,
+        }
     }
 }

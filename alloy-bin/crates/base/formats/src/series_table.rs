@@ -21,7 +21,12 @@ impl SeriesTable {
     /// Reads the labels of the group. `None`: their number is not that of its places.
     pub fn of(group: &KnownSamples) -> Option<Self> {
         let (numbers, starts) = (Vec::new(), vec![0]);
-        let mut table = SeriesTable { labels: Symbols::new(), numbers, starts, metadata: None };
+        let mut table = SeriesTable {
+            labels: Symbols::new(),
+            numbers,
+            starts,
+            metadata: None,
+        };
         let is_complete = group.for_each_part(&mut |part| {
             table.metadata = part.shared_metadata().cloned();
             part.iter().for_each(|series| table.push(series.labels));
@@ -31,15 +36,19 @@ impl SeriesTable {
 
     /// Returns the packed pairs of the series at this place.
     pub fn pairs(&self, place: u32) -> impl Iterator<Item = &[u8]> {
-        let numbers = self.starts[place as usize] as usize..self.starts[place as usize + 1] as usize;
-        self.numbers[numbers].iter().map(|number| self.labels.text(*number))
+        let numbers =
+            self.starts[place as usize] as usize..self.starts[place as usize + 1] as usize;
+        self.numbers[numbers]
+            .iter()
+            .map(|number| self.labels.text(*number))
     }
 
     /// Replaces the samples of the batch with one for each of these places. Their times and values are 0.
     pub fn fill(&self, batch: &mut SampleBatch, places: &[u32]) {
         batch.clear();
         for place in places {
-            self.pairs(*place).for_each(|pair| batch.push_labels(LabelsRef::from_packed(pair)));
+            self.pairs(*place)
+                .for_each(|pair| batch.push_labels(LabelsRef::from_packed(pair)));
             batch.push_value(0, 0.0);
         }
     }
@@ -50,7 +59,8 @@ impl SeriesTable {
     }
 
     fn push(&mut self, labels: LabelsRef<'_>) {
-        let mut before = self.starts[self.starts.len().saturating_sub(2)] as usize..self.numbers.len();
+        let mut before =
+            self.starts[self.starts.len().saturating_sub(2)] as usize..self.numbers.len();
         for (_, pair) in labels.packed_pairs() {
             // The series before has most labels at the same index.
             let same = before

@@ -16,7 +16,11 @@ pub struct SharedValues<V> {
 
 impl<V> Default for SharedValues<V> {
     fn default() -> Self {
-        SharedValues { values: HashMap::new(), hasher: RandomState::new(), kept: 0 }
+        SharedValues {
+            values: HashMap::new(),
+            hasher: RandomState::new(),
+            kept: 0,
+        }
     }
 }
 
@@ -32,7 +36,8 @@ impl<V> SharedValues<V> {
             self.values.retain(|_, value| value.strong_count() > 0);
             self.kept = self.values.len();
         }
-        self.values.insert(self.hasher.hash_one(key), Arc::downgrade(value));
+        self.values
+            .insert(self.hasher.hash_one(key), Arc::downgrade(value));
     }
 }
 
@@ -46,7 +51,11 @@ mod tests {
         let kept = Arc::new(0);
         values.insert(&0, &kept);
         (1..1000).for_each(|number| values.insert(&number, &Arc::new(number)));
-        assert!(values.get(&0).is_some_and(|found| Arc::ptr_eq(&found, &kept)));
+        assert!(
+            values
+                .get(&0)
+                .is_some_and(|found| Arc::ptr_eq(&found, &kept))
+        );
         assert_eq!(values.get(&1), None);
         assert!(values.values.len() < 200, "{} values", values.values.len());
     }

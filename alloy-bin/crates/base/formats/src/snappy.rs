@@ -36,7 +36,9 @@ pub fn compress(plain: &[u8]) -> Vec<u8> {
         if room.len() < most {
             room.resize(most, 0);
         }
-        let length = encoder.compress(plain, room).expect("a batch is limited far below 4 GiB");
+        let length = encoder
+            .compress(plain, room)
+            .expect("a batch is limited far below 4 GiB");
         let block = room[..length].to_vec();
         room.truncate(SCRATCH_BYTES_MAX);
         room.shrink_to(SCRATCH_BYTES_MAX);
@@ -96,7 +98,10 @@ impl Splice {
         if (plain_bytes == 0) != (block.len() == prefix_bytes) {
             return Err(SpliceError::Length);
         }
-        self.plain_bytes = self.plain_bytes.checked_add(plain_bytes).ok_or(SpliceError::TooLarge)?;
+        self.plain_bytes = self
+            .plain_bytes
+            .checked_add(plain_bytes)
+            .ok_or(SpliceError::TooLarge)?;
         self.elements_bytes += block.len() - prefix_bytes;
         self.elements.push(block.slice(prefix_bytes..));
         Ok(())
@@ -204,8 +209,9 @@ mod tests {
 
     #[test]
     fn joined_blocks_decode_to_the_concatenation() {
-        let text: Vec<u8> =
-            (0..40_000).flat_map(|n: u32| format!("series_{} ", n % 977).into_bytes()).collect();
+        let text: Vec<u8> = (0..40_000)
+            .flat_map(|n: u32| format!("series_{} ", n % 977).into_bytes())
+            .collect();
         assert!(text.len() > 4 * 65_536);
         check(&[]);
         check(&[vec![]]);
@@ -219,7 +225,12 @@ mod tests {
         let check = |block: &'static [u8], expected: SpliceError| {
             let mut splice = splice(&[b"before".to_vec()]);
             assert_eq!(splice.push(Bytes::from_static(block)), Err(expected));
-            assert_eq!(snap::raw::Decoder::new().decompress_vec(&splice.to_bytes()).unwrap(), b"before");
+            assert_eq!(
+                snap::raw::Decoder::new()
+                    .decompress_vec(&splice.to_bytes())
+                    .unwrap(),
+                b"before"
+            );
         };
         check(b"", SpliceError::Prefix);
         check(b"\x80", SpliceError::Prefix);

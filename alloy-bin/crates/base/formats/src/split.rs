@@ -50,10 +50,16 @@ pub fn split(block: &[u8]) -> Option<[Part; 2]> {
     }
     Some([left, right].map(|half| {
         let mut plain = shared.clone();
-        half.iter().for_each(|element| plain.extend_from_slice(element.whole));
-        let items =
-            half.iter().map(|element| items(element.number, element.content().unwrap_or_default())).sum();
-        Part { body: compress(&plain).into(), items }
+        half.iter()
+            .for_each(|element| plain.extend_from_slice(element.whole));
+        let items = half
+            .iter()
+            .map(|element| items(element.number, element.content().unwrap_or_default()))
+            .sum();
+        Part {
+            body: compress(&plain).into(),
+            items,
+        }
     }))
 }
 
@@ -77,20 +83,31 @@ fn split_series(series: &[u8]) -> Option<[Part; 2]> {
         let series = [labels.as_slice(), &half.concat(), &others].concat();
         let mut plain = Vec::with_capacity(series.len() + 8);
         put_bytes(&mut plain, delimited(write_request::TIMESERIES), &series);
-        Part { body: compress(&plain).into(), items: half.len() as u32 }
+        Part {
+            body: compress(&plain).into(),
+            items: half.len() as u32,
+        }
     }))
 }
 
 /// Counts the samples and histograms of a series, or the lines of a stream.
 pub(super) fn items(number: u64, element: &[u8]) -> u32 {
-    Fields::of(element).flatten().filter(|(field, _)| is_item(number, *field)).count() as u32
+    Fields::of(element)
+        .flatten()
+        .filter(|(field, _)| is_item(number, *field))
+        .count() as u32
 }
 
 fn is_item(element: u64, field: u64) -> bool {
     match element {
-        write_request::TIMESERIES => matches!(field, time_series::SAMPLES | time_series::HISTOGRAMS),
+        write_request::TIMESERIES => {
+            matches!(field, time_series::SAMPLES | time_series::HISTOGRAMS)
+        }
         write_v2::request::TIMESERIES => {
-            matches!(field, write_v2::time_series::SAMPLES | write_v2::time_series::HISTOGRAMS)
+            matches!(
+                field,
+                write_v2::time_series::SAMPLES | write_v2::time_series::HISTOGRAMS
+            )
         }
         _ => false,
     }

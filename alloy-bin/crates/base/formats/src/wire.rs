@@ -59,7 +59,11 @@ impl<'b> Fields<'b> {
             let start = fields.rest;
             let field = fields.next()?.ok();
             let whole = &start[..start.len() - fields.rest.len()];
-            Some(field.map(|(number, value)| WholeField { number, whole, value }))
+            Some(field.map(|(number, value)| WholeField {
+                number,
+                whole,
+                value,
+            }))
         })
     }
 
@@ -75,7 +79,11 @@ impl<'b> Fields<'b> {
             I32 => Field::Fixed32(u32::from_le_bytes(fixed(&mut self.rest)?)),
             _ => return Err((start, "a field's tag")),
         };
-        if tag >> 3 == 0 { Err((start, "a field's number")) } else { Ok((tag >> 3, field)) }
+        if tag >> 3 == 0 {
+            Err((start, "a field's number"))
+        } else {
+            Ok((tag >> 3, field))
+        }
     }
 }
 
@@ -98,17 +106,29 @@ impl<'b> Iterator for Fields<'b> {
 impl<'b> Field<'b> {
     /// Returns the value of a varint field.
     pub fn integer(self) -> Result<u64, Fault<'b>> {
-        if let Field::Varint(value) = self { Ok(value) } else { Err((&[], "a whole number")) }
+        if let Field::Varint(value) = self {
+            Ok(value)
+        } else {
+            Err((&[], "a whole number"))
+        }
     }
 
     /// Returns the value of a double field.
     pub fn double(self) -> Result<f64, Fault<'b>> {
-        if let Field::Fixed64(bits) = self { Ok(f64::from_bits(bits)) } else { Err((&[], "a double")) }
+        if let Field::Fixed64(bits) = self {
+            Ok(f64::from_bits(bits))
+        } else {
+            Err((&[], "a double"))
+        }
     }
 
     /// Returns the content of a length-delimited field.
     pub fn bytes(self) -> Result<&'b [u8], Fault<'b>> {
-        if let Field::Bytes(bytes) = self { Ok(bytes) } else { Err((&[], "bytes behind their length")) }
+        if let Field::Bytes(bytes) = self {
+            Ok(bytes)
+        } else {
+            Err((&[], "bytes behind their length"))
+        }
     }
 
     /// Returns the value of a string field.
@@ -179,7 +199,9 @@ fn long_pair(message: &[u8]) -> (&[u8], &[u8]) {
 #[inline]
 pub fn short_field(message: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     match message {
-        [first, length @ 0..0x80, behind @ ..] if *first == tag => behind.split_at_checked((*length).into()),
+        [first, length @ 0..0x80, behind @ ..] if *first == tag => {
+            behind.split_at_checked((*length).into())
+        }
         _ => None,
     }
 }
@@ -206,8 +228,11 @@ pub fn packed_varints(mut packed: &[u8]) -> impl Iterator<Item = Result<u64, Fau
 pub fn delimited_message<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Fault<'b>> {
     let start = *rest;
     let length = varint(rest)?;
-    let length = usize::try_from(length).ok().filter(|length| *length <= rest.len());
-    let (message, behind) = rest.split_at(length.ok_or((start, "as many bytes as the length says"))?);
+    let length = usize::try_from(length)
+        .ok()
+        .filter(|length| *length <= rest.len());
+    let (message, behind) =
+        rest.split_at(length.ok_or((start, "as many bytes as the length says"))?);
     *rest = behind;
     Ok(message)
 }
@@ -243,7 +268,9 @@ fn long_varint<'b>(rest: &mut &'b [u8]) -> Result<u64, Fault<'b>> {
 
 #[inline]
 fn fixed<'b, const LENGTH: usize>(rest: &mut &'b [u8]) -> Result<[u8; LENGTH], Fault<'b>> {
-    let (bytes, behind) = rest.split_first_chunk().ok_or((*rest, "a number of fixed length"))?;
+    let (bytes, behind) = rest
+        .split_first_chunk()
+        .ok_or((*rest, "a number of fixed length"))?;
     *rest = behind;
     Ok(*bytes)
 }
@@ -259,25 +286,52 @@ mod tests {
         put_integer(&mut message, varint(1), 300);
         put_double(&mut message, fixed64(2), 1.5);
         put_bytes(&mut message, delimited(3), b"text");
-        let fields: Vec<_> = Fields::whole(&message).map(|field| field.expect("it is sound")).collect();
-        let seen: Vec<_> = fields.iter().map(|field| (field.number, field.whole.len())).collect();
+        let fields: Vec<_> = Fields::whole(&message)
+            .map(|field| field.expect("it is sound"))
+            .collect();
+        let seen: Vec<_> = fields
+            .iter()
+            .map(|field| (field.number, field.whole.len()))
+            .collect();
         assert_eq!(seen, [(1, 3), (2, 9), (3, 6)]);
-        assert_eq!((fields[0].content(), fields[2].content()), (None, Some(b"text".as_slice())));
-        assert_eq!(fields.iter().map(|field| field.whole).collect::<Vec<_>>().concat(), message);
+        assert_eq!(
+            (fields[0].content(), fields[2].content()),
+            (None, Some(b"text".as_slice()))
+        );
+        assert_eq!(
+            fields
+                .iter()
+                .map(|field| field.whole)
+                .collect::<Vec<_>>()
+                .concat(),
+            message
+        );
         for cut in 1..message.len() {
-            let sound = Fields::whole(&message[..cut]).take_while(Option::is_some).count();
+            let sound = Fields::whole(&message[..cut])
+                .take_while(Option::is_some)
+                .count();
             let whole = [3, 12, 18].iter().filter(|end| **end <= cut).count();
             assert_eq!(sound, whole, "cut at {cut}");
-            assert_eq!(Fields::whole(&message[..cut]).any(|field| field.is_none()), ![3, 12].contains(&cut));
+            assert_eq!(
+                Fields::whole(&message[..cut]).any(|field| field.is_none()),
+                ![3, 12].contains(&cut)
+            );
         }
-        assert!(Fields::whole(&[0xff; 12]).next().expect("something").is_none());
+        assert!(
+            Fields::whole(&[0xff; 12])
+                .next()
+                .expect("something")
+                .is_none()
+        );
     }
 
     #[test]
     fn a_pair_is_read_whatever_its_lengths_and_its_order_are() {
         let check = |fields: &[(u8, &[u8])], expected: (&[u8], &[u8])| {
             let mut message = Vec::new();
-            fields.iter().for_each(|(number, bytes)| put_bytes(&mut message, delimited(*number), bytes));
+            fields
+                .iter()
+                .for_each(|(number, bytes)| put_bytes(&mut message, delimited(*number), bytes));
             assert!(pair(&message) == expected, "{fields:?}");
         };
         let long = [b'x'; 300];
@@ -285,8 +339,14 @@ mod tests {
         check(&[(1, b"name"), (2, &long)], (b"name", &long));
         check(&[(1, &long), (2, b"")], (&long, b""));
         check(&[(2, b"value"), (1, b"name")], (b"name", b"value"));
-        check(&[(1, b"old"), (2, b"value"), (1, b"new")], (b"new", b"value"));
-        check(&[(1, b"name"), (2, b"value"), (3, b"unknown")], (b"name", b"value"));
+        check(
+            &[(1, b"old"), (2, b"value"), (1, b"new")],
+            (b"new", b"value"),
+        );
+        check(
+            &[(1, b"name"), (2, b"value"), (3, b"unknown")],
+            (b"name", b"value"),
+        );
         check(&[(2, b"value")], (b"", b"value"));
         check(&[(1, b"name")], (b"name", b""));
         check(&[], (b"", b""));

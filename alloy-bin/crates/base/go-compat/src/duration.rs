@@ -7,7 +7,9 @@ use crate::quantity::sum;
 /// Reads a duration: a sequence of numbers with units such as `1h30m`, `1.5s`, `250ms`, or `0`. The
 /// maximum is 584 years; a duration is never negative.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    u64::try_from(nanoseconds(text)?).ok().map(Duration::from_nanos)
+    u64::try_from(nanoseconds(text)?)
+        .ok()
+        .map(Duration::from_nanos)
 }
 
 /// Reads a duration that may be negative, and returns its nanoseconds. The maximum is 292 years.
@@ -22,8 +24,12 @@ pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.subsec_nanos();
     if seconds == 0 && nanos > 0 {
         let units = [(1_000_000, "ms"), (1_000, "us"), (1, "ns")];
-        let unit = units.into_iter().find(|(unit, _)| nanos.is_multiple_of(*unit));
-        return unit.map(|(unit, name)| format!("{}{name}", nanos / unit)).unwrap_or_default();
+        let unit = units
+            .into_iter()
+            .find(|(unit, _)| nanos.is_multiple_of(*unit));
+        return unit
+            .map(|(unit, name)| format!("{}{name}", nanos / unit))
+            .unwrap_or_default();
     }
     let mut out = String::new();
     for (count, name) in [(seconds / 3600, "h"), (seconds / 60 % 60, "m")] {
@@ -41,8 +47,16 @@ pub fn format_duration(duration: Duration) -> String {
 
 fn nanoseconds(text: &str) -> Option<i128> {
     let size = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let nanoseconds = if size == "0" { 0 } else { i128::from(sum(size, unit_ns)?) };
-    Some(if text.starts_with('-') { -nanoseconds } else { nanoseconds })
+    let nanoseconds = if size == "0" {
+        0
+    } else {
+        i128::from(sum(size, unit_ns)?)
+    };
+    Some(if text.starts_with('-') {
+        -nanoseconds
+    } else {
+        nanoseconds
+    })
 }
 
 fn unit_ns(unit: &str) -> Option<u64> {
@@ -65,9 +79,10 @@ mod tests {
     /// A row has a text, and its nanoseconds unless Go refuses it.
     #[test]
     fn durations_are_read_as_in_go() {
-        tables::check(include_str!("../fixtures/duration.jsonl"), |(text, go): (String, Option<i64>)| {
-            (parse_signed_duration(&text), go)
-        });
+        tables::check(
+            include_str!("../fixtures/duration.jsonl"),
+            |(text, go): (String, Option<i64>)| (parse_signed_duration(&text), go),
+        );
     }
 
     fn check_duration(text: &str, expected: Option<&str>) {
@@ -77,7 +92,17 @@ mod tests {
 
     #[test]
     fn durations_of_a_configuration_are_not_negative() {
-        for text in ["1m30s", "250ms", "1h", "1.5s", "24h", "1h0.000000001s", "3us", "7ns", "0s"] {
+        for text in [
+            "1m30s",
+            "250ms",
+            "1h",
+            "1.5s",
+            "24h",
+            "1h0.000000001s",
+            "3us",
+            "7ns",
+            "0s",
+        ] {
             check_duration(text, Some(text));
         }
         check_duration("0", Some("0s"));
@@ -87,7 +112,18 @@ mod tests {
         check_duration("1h90m", Some("2h30m"));
         check_duration("1500ms", Some("1.5s"));
         check_duration("2\u{b5}s", Some("2us"));
-        for text in ["", "1", "s", "1d", "-1s", "1s ", "1..5s", "1.s2", "99999999h", "\u{e4}"] {
+        for text in [
+            "",
+            "1",
+            "s",
+            "1d",
+            "-1s",
+            "1s ",
+            "1..5s",
+            "1.s2",
+            "99999999h",
+            "\u{e4}",
+        ] {
             check_duration(text, None);
         }
     }

@@ -40,7 +40,9 @@ pub(crate) fn significant(number: f64, digits: usize) -> String {
     let decimals = digits.saturating_sub(1);
     let mut text = format!("{number:.decimals$e}");
     let exponent = pop_exponent(&mut text);
-    let plain_decimals = decimals.checked_add_signed(-exponent).filter(|_| exponent >= -4);
+    let plain_decimals = decimals
+        .checked_add_signed(-exponent)
+        .filter(|_| exponent >= -4);
     if let Some(decimals) = plain_decimals {
         text = format!("{number:.decimals$}");
     }

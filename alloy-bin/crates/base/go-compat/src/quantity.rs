@@ -20,11 +20,18 @@ pub(crate) fn multiply(number: &str, unit: u64) -> Option<u64> {
     // A `u64` holds 18 digits for certain, and further ones are too small to count.
     const FRACTION_DIGITS_MAX: usize = 18;
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let is_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    let is_digits = whole
+        .bytes()
+        .chain(fraction.bytes())
+        .all(|byte| byte.is_ascii_digit());
     if !is_digits || whole.len() + fraction.len() == 0 {
         return None;
     }
-    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+    let whole: u64 = if whole.is_empty() {
+        0
+    } else {
+        whole.parse().ok()?
+    };
     let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS_MAX)];
     let scale = 10_u64.pow(fraction.len() as u32) as f64;
     let part = fraction.parse::<u64>().unwrap_or(0) as f64 * (unit as f64 / scale);

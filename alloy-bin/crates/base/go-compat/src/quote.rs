@@ -75,25 +75,50 @@ pub struct BadEscape {
 /// need not be valid UTF-8. Unlike Go, it accepts both `\"` and `\'` whatever the quotes around the text are.
 pub fn unescape(text: &str, out: &mut Vec<u8>) -> Result<usize, BadEscape> {
     const UNKNOWN: &str = "unknown escape sequence";
-    let Some(kind) = text.chars().nth(1) else { return Err(BadEscape { length: 1, message: UNKNOWN }) };
+    let Some(kind) = text.chars().nth(1) else {
+        return Err(BadEscape {
+            length: 1,
+            message: UNKNOWN,
+        });
+    };
     let (digits, radix, message) = match kind {
         'x' => (2..4, 16, "\\x needs two hexadecimal digits"),
         '0'..='7' => (1..4, 8, "an octal escape needs three digits up to \\377"),
         'u' => (2..6, 16, "escape is not a Unicode code point"),
         'U' => (2..10, 16, "escape is not a Unicode code point"),
         _ => {
-            let known =
-                LETTERS.iter().chain(&[(b'\'', b'\'')]).find(|(_, letter)| char::from(*letter) == kind);
-            out.push(known.ok_or(BadEscape { length: 1 + kind.len_utf8(), message: UNKNOWN })?.0);
+            let known = LETTERS
+                .iter()
+                .chain(&[(b'\'', b'\'')])
+                .find(|(_, letter)| char::from(*letter) == kind);
+            out.push(
+                known
+                    .ok_or(BadEscape {
+                        length: 1 + kind.len_utf8(),
+                        message: UNKNOWN,
+                    })?
+                    .0,
+            );
             return Ok(2);
         }
     };
-    let bad = BadEscape { length: digits.end, message };
+    let bad = BadEscape {
+        length: digits.end,
+        message,
+    };
     // `from_str_radix` would also accept a sign.
-    let digits = text.get(digits).filter(|digits| !digits.starts_with('+')).ok_or(bad)?;
+    let digits = text
+        .get(digits)
+        .filter(|digits| !digits.starts_with('+'))
+        .ok_or(bad)?;
     let code = u32::from_str_radix(digits, radix).map_err(|_| bad)?;
     if matches!(kind, 'u' | 'U') {
-        out.extend_from_slice(char::from_u32(code).ok_or(bad)?.encode_utf8(&mut [0; 4]).as_bytes());
+        out.extend_from_slice(
+            char::from_u32(code)
+                .ok_or(bad)?
+                .encode_utf8(&mut [0; 4])
+                .as_bytes(),
+        );
     } else {
         out.push(u8::try_from(code).map_err(|_| bad)?);
     }
@@ -107,9 +132,10 @@ mod tests {
 
     #[test]
     fn texts_are_quoted_as_in_go() {
-        tables::check(include_str!("../fixtures/quote.jsonl"), |(text, go): (String, String)| {
-            (quote(&text), go)
-        });
+        tables::check(
+            include_str!("../fixtures/quote.jsonl"),
+            |(text, go): (String, String)| (quote(&text), go),
+        );
     }
 
     /// A row has a text that begins with an escape and, unless Go refuses it, its bytes and its length.
@@ -118,7 +144,12 @@ mod tests {
         let table = include_str!("../fixtures/escape.jsonl");
         tables::check(table, |(text, go): (String, Option<(Vec<u8>, usize)>)| {
             let mut bytes = Vec::new();
-            (unescape(&text, &mut bytes).ok().map(|length| (bytes, length)), go)
+            (
+                unescape(&text, &mut bytes)
+                    .ok()
+                    .map(|length| (bytes, length)),
+                go,
+            )
         });
     }
 }

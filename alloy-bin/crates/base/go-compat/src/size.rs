@@ -16,7 +16,9 @@ impl ByteSize {
     pub fn parse(text: &str) -> Option<ByteSize> {
         let text = text.trim();
         let text = text.strip_prefix('+').unwrap_or(text);
-        multiply(text, 1).or_else(|| sum(text, unit_bytes)).map(ByteSize)
+        multiply(text, 1)
+            .or_else(|| sum(text, unit_bytes))
+            .map(ByteSize)
     }
 }
 
@@ -50,9 +52,10 @@ mod tests {
     /// A row has a text, and its bytes unless Go refuses it.
     #[test]
     fn sizes_are_read_as_in_go() {
-        tables::check(include_str!("../fixtures/size.jsonl"), |(text, go): (String, Option<u64>)| {
-            (ByteSize::parse(&text), go.map(ByteSize))
-        });
+        tables::check(
+            include_str!("../fixtures/size.jsonl"),
+            |(text, go): (String, Option<u64>)| (ByteSize::parse(&text), go.map(ByteSize)),
+        );
     }
 
     #[test]
@@ -66,7 +69,13 @@ mod tests {
     }
 
     fn check_size(text: &str, expected: Option<&str>) {
-        assert_eq!(ByteSize::parse(text).map(|size| size.to_string()).as_deref(), expected, "{text}");
+        assert_eq!(
+            ByteSize::parse(text)
+                .map(|size| size.to_string())
+                .as_deref(),
+            expected,
+            "{text}"
+        );
     }
 
     #[test]

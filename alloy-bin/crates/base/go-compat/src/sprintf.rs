@@ -54,7 +54,11 @@ impl Argument<'_> {
 
 /// Formats the arguments. It fails if [`Verb::check`] does, or if the verbs make the result longer than `bytes_max`.
 /// The error is human-readable.
-pub fn sprintf(format: &str, arguments: &[Argument<'_>], bytes_max: usize) -> Result<String, String> {
+pub fn sprintf(
+    format: &str,
+    arguments: &[Argument<'_>],
+    bytes_max: usize,
+) -> Result<String, String> {
     let mut out = String::new();
     let mut arguments = arguments.iter();
     for piece in pieces(format) {
@@ -171,25 +175,40 @@ impl Verb {
     /// 10,000.
     pub fn write(&self, argument: &Argument<'_>, out: &mut String) {
         let precision = self.precision.map(|precision| precision.min(WIDTH_MAX));
-        Verb { width: self.width.min(WIDTH_MAX), precision, ..*self }.write_argument(argument, out);
+        Verb {
+            width: self.width.min(WIDTH_MAX),
+            precision,
+            ..*self
+        }
+        .write_argument(argument, out);
     }
 
     fn write_argument(&self, argument: &Argument<'_>, out: &mut String) {
         match (self.letter, argument) {
             ('v' | 'T', Argument::Nil) => self.pad("<nil>", out),
             ('T', _) => self.pad(self.cut(argument.type_name()), out),
-            ('v' | 't', Argument::Bool(value)) => self.pad(if *value { "true" } else { "false" }, out),
-            ('v' | 'd' | 'b' | 'o' | 'x' | 'X', Argument::Int(number) | Argument::Int64(number)) => {
+            ('v' | 't', Argument::Bool(value)) => {
+                self.pad(if *value { "true" } else { "false" }, out)
+            }
+            (
+                'v' | 'd' | 'b' | 'o' | 'x' | 'X',
+                Argument::Int(number) | Argument::Int64(number),
+            ) => {
                 self.write_integer(*number, out);
             }
             ('c', Argument::Int(code) | Argument::Int64(code)) => {
-                let c = u32::try_from(*code).ok().and_then(char::from_u32).unwrap_or('\u{fffd}');
+                let c = u32::try_from(*code)
+                    .ok()
+                    .and_then(char::from_u32)
+                    .unwrap_or('\u{fffd}');
                 self.pad(c.encode_utf8(&mut [0; 4]), out);
             }
             ('v' | 'e' | 'E' | 'f' | 'F' | 'g' | 'G', Argument::Float(number)) => {
                 self.write_float(*number, out)
             }
-            ('v' | 's', Argument::Text(text) | Argument::Other(text)) => self.pad(self.cut(text), out),
+            ('v' | 's', Argument::Text(text) | Argument::Other(text)) => {
+                self.pad(self.cut(text), out)
+            }
             ('q', Argument::Text(text)) if self.plus => {
                 self.pad(&quote_if(self.cut(text), |c| !matches!(c, ' '..='~')), out);
             }
@@ -234,12 +253,19 @@ impl Verb {
         out.push_str(argument.type_name());
         if !matches!(argument, Argument::Nil) {
             out.push('=');
-            Verb { letter: 'v', ..*self }.write_argument(argument, out);
+            Verb {
+                letter: 'v',
+                ..*self
+            }
+            .write_argument(argument, out);
         }
     }
 
     fn write_integer(&self, number: i64, out: &mut String) {
-        let spaced = Verb { zeros: false, ..*self };
+        let spaced = Verb {
+            zeros: false,
+            ..*self
+        };
         if number == 0 && self.precision == Some(0) {
             return spaced.pad("", out);
         }
@@ -252,20 +278,34 @@ impl Verb {
             _ => ("", size.to_string()),
         };
         let sign = self.sign(number < 0);
-        let least =
-            self.precision.unwrap_or(if self.zeros { self.width.saturating_sub(sign.len()) } else { 0 });
+        let least = self.precision.unwrap_or(if self.zeros {
+            self.width.saturating_sub(sign.len())
+        } else {
+            0
+        });
         let digits = format!("{digits:0>least$}");
         // An octal number needs no second zero.
         let has_prefix = self.sharp && !(self.letter == 'o' && digits.starts_with('0'));
-        spaced.pad(&[sign, if has_prefix { prefix } else { "" }, &digits].concat(), out);
+        spaced.pad(
+            &[sign, if has_prefix { prefix } else { "" }, &digits].concat(),
+            out,
+        );
     }
 
     fn write_float(&self, number: f64, out: &mut String) {
         let sign = self.sign(number.is_sign_negative() && !number.is_nan());
         if !number.is_finite() {
-            let sign = if sign.is_empty() && number.is_infinite() { "+" } else { sign };
+            let sign = if sign.is_empty() && number.is_infinite() {
+                "+"
+            } else {
+                sign
+            };
             let name = if number.is_nan() { "NaN" } else { "Inf" };
-            return Verb { zeros: false, ..*self }.pad(&[sign, name].concat(), out);
+            return Verb {
+                zeros: false,
+                ..*self
+            }
+            .pad(&[sign, name].concat(), out);
         }
         let size = number.abs();
         let mut digits = match (self.letter, self.precision) {
@@ -279,7 +319,11 @@ impl Verb {
         }
         if self.zeros {
             out.push_str(sign);
-            Verb { width: self.width.saturating_sub(sign.len()), ..*self }.pad(&digits, out);
+            Verb {
+                width: self.width.saturating_sub(sign.len()),
+                ..*self
+            }
+            .pad(&digits, out);
         } else {
             self.pad(&[sign, &digits].concat(), out);
         }
@@ -288,7 +332,11 @@ impl Verb {
     /// Appends the bytes of a text as hexadecimal digits. The flag ` ` separates them.
     fn write_hexadecimal(&self, text: &str, out: &mut String) {
         let mut digits = String::new();
-        for (index, byte) in text.bytes().take(self.precision.unwrap_or(usize::MAX)).enumerate() {
+        for (index, byte) in text
+            .bytes()
+            .take(self.precision.unwrap_or(usize::MAX))
+            .enumerate()
+        {
             if self.blank && index > 0 {
                 digits.push(' ');
             }
@@ -296,7 +344,8 @@ impl Verb {
                 digits.push_str("0x");
             }
             digits.extend(
-                [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])),
+                [byte >> 4, byte & 15]
+                    .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])),
             );
         }
         if self.letter == 'X' {
@@ -316,7 +365,9 @@ impl Verb {
 
     /// Cuts a text to as many characters as the precision says.
     fn cut<'t>(&self, text: &'t str) -> &'t str {
-        let end = self.precision.and_then(|count| text.char_indices().nth(count));
+        let end = self
+            .precision
+            .and_then(|count| text.char_indices().nth(count));
         end.map_or(text, |(end, _)| &text[..end])
     }
 
@@ -337,7 +388,11 @@ impl Verb {
 /// Reads a width or a precision.
 fn count(rest: &mut &str) -> usize {
     let digits = take_while(rest, |c| c.is_ascii_digit());
-    if digits.is_empty() { 0 } else { digits.parse().unwrap_or(usize::MAX) }
+    if digits.is_empty() {
+        0
+    } else {
+        digits.parse().unwrap_or(usize::MAX)
+    }
 }
 
 fn take_while<'t>(rest: &mut &'t str, is_taken: impl Fn(char) -> bool) -> &'t str {
@@ -363,9 +418,12 @@ mod tests {
             Json::Array(elements) => Argument::List(elements.iter().map(argument).collect()),
             Json::Object(fields) => match fields.get("float") {
                 Some(text) => Argument::Float(text.as_str().unwrap().parse().unwrap()),
-                None => {
-                    Argument::Map(fields.iter().map(|(key, json)| (key.as_str(), argument(json))).collect())
-                }
+                None => Argument::Map(
+                    fields
+                        .iter()
+                        .map(|(key, json)| (key.as_str(), argument(json)))
+                        .collect(),
+                ),
             },
         }
     }
@@ -373,10 +431,13 @@ mod tests {
     #[test]
     fn arguments_are_formatted_as_in_go() {
         let table = include_str!("../fixtures/sprintf.jsonl");
-        tables::check(table, |(format, arguments, go): (String, Vec<Json>, String)| {
-            let arguments: Vec<_> = arguments.iter().map(argument).collect();
-            (sprintf(&format, &arguments, usize::MAX), Ok(go))
-        });
+        tables::check(
+            table,
+            |(format, arguments, go): (String, Vec<Json>, String)| {
+                let arguments: Vec<_> = arguments.iter().map(argument).collect();
+                (sprintf(&format, &arguments, usize::MAX), Ok(go))
+            },
+        );
     }
 
     #[test]
@@ -392,16 +453,40 @@ mod tests {
             ("%O", Argument::Int(65), Ok("%!O(int=65)")),
             ("%x", Argument::Float(1.5), Ok("%!x(float64=1.5)")),
             ("%b", Argument::Float(1.5), Ok("%!b(float64=1.5)")),
-            ("%[1]d", Argument::Int(1), Err("a format supports no * and [n] here")),
-            ("%*d", Argument::Int(1), Err("a format supports no * and [n] here")),
+            (
+                "%[1]d",
+                Argument::Int(1),
+                Err("a format supports no * and [n] here"),
+            ),
+            (
+                "%*d",
+                Argument::Int(1),
+                Err("a format supports no * and [n] here"),
+            ),
             // A format cannot ask for much memory.
-            ("%10001d", Argument::Int(1), Err("a width above 10,000 is not supported")),
-            ("%.99999999999999999999f", Argument::Float(1.0), Err("a width above 10,000 is not supported")),
-            ("%101d", Argument::Int(1), Err("the result is longer than 100 bytes")),
+            (
+                "%10001d",
+                Argument::Int(1),
+                Err("a width above 10,000 is not supported"),
+            ),
+            (
+                "%.99999999999999999999f",
+                Argument::Float(1.0),
+                Err("a width above 10,000 is not supported"),
+            ),
+            (
+                "%101d",
+                Argument::Int(1),
+                Err("the result is longer than 100 bytes"),
+            ),
         ];
         for (format, argument, expected) in cases {
             let result = sprintf(format, &[argument], 100);
-            assert_eq!(result.as_deref().map_err(String::as_str), expected, "{format}");
+            assert_eq!(
+                result.as_deref().map_err(String::as_str),
+                expected,
+                "{format}"
+            );
         }
     }
 }

@@ -19,5 +19,9 @@ pub(crate) fn check<Row: DeserializeOwned, T: PartialEq + Debug>(
     assert!(table.lines().count() >= 100, "the table is cut short");
     let count = differences.len();
     differences.truncate(25);
-    assert!(count == 0, "{count} rows differ:\n{}", differences.join("\n"));
+    assert!(
+        count == 0,
+        "{count} rows differ:\n{}",
+        differences.join("\n")
+    );
 }

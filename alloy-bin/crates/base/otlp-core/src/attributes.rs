@@ -35,7 +35,11 @@ impl<'b> AnyValue<'b> {
     pub fn of(value: Scalar<'_>) -> AnyValue<'static> {
         let mut out = Vec::new();
         match value {
-            Scalar::Text(text) => put_bytes(&mut out, delimited(any_value::STRING_VALUE), text.as_bytes()),
+            Scalar::Text(text) => put_bytes(
+                &mut out,
+                delimited(any_value::STRING_VALUE),
+                text.as_bytes(),
+            ),
             Scalar::Bool(value) => out.extend([varint(any_value::BOOL_VALUE), u8::from(value)]),
             Scalar::Int(value) => {
                 out.push(varint(any_value::INT_VALUE));
@@ -66,18 +70,22 @@ impl<'b> AnyValue<'b> {
     pub fn list<'v>(members: impl IntoIterator<Item = AnyValue<'v>>) -> AnyValue<'static> {
         let mut out = Vec::new();
         put_message(&mut out, delimited(any_value::ARRAY_VALUE), 0, |out| {
-            members.into_iter().for_each(|member| put_bytes(out, delimited(array_value::VALUES), &member.0));
+            members
+                .into_iter()
+                .for_each(|member| put_bytes(out, delimited(array_value::VALUES), &member.0));
         });
         AnyValue(out.into())
     }
 
     /// Encodes an object.
-    pub fn object<'v>(members: impl IntoIterator<Item = (&'v str, AnyValue<'v>)>) -> AnyValue<'static> {
+    pub fn object<'v>(
+        members: impl IntoIterator<Item = (&'v str, AnyValue<'v>)>,
+    ) -> AnyValue<'static> {
         let mut out = Vec::new();
         put_message(&mut out, delimited(any_value::KVLIST_VALUE), 0, |out| {
-            members
-                .into_iter()
-                .for_each(|(name, value)| put_pair(out, delimited(key_value_list::VALUES), name, &value));
+            members.into_iter().for_each(|(name, value)| {
+                put_pair(out, delimited(key_value_list::VALUES), name, &value)
+            });
         });
         AnyValue(out.into())
     }
@@ -146,9 +154,15 @@ fn is_same(one: Value<'_>, other: Value<'_>) -> bool {
         (Value::Double(one), Value::Double(other)) => one == other,
         (Value::Bytes(one), Value::Bytes(other)) => one == other,
         (Value::List(one), Value::List(other)) => {
-            let (one, other): (Vec<_>, Vec<_>) =
-                (Value::members(one).collect(), Value::members(other).collect());
-            one.len() == other.len() && one.into_iter().zip(other).all(|(one, other)| is_same(one, other))
+            let (one, other): (Vec<_>, Vec<_>) = (
+                Value::members(one).collect(),
+                Value::members(other).collect(),
+            );
+            one.len() == other.len()
+                && one
+                    .into_iter()
+                    .zip(other)
+                    .all(|(one, other)| is_same(one, other))
         }
         (Value::Object(one), Value::Object(other)) => {
             let sorted = |object| {
@@ -191,12 +205,18 @@ impl<'b> Attributes<'b> {
         let mut all = self.pairs;
         all.clear();
         all.extend(pairs.map(Pair::read));
-        Attributes { pairs: all, is_changed: false }
+        Attributes {
+            pairs: all,
+            is_changed: false,
+        }
     }
 
     /// Returns the value of an attribute.
     pub fn get(&self, name: &str) -> Option<&AnyValue<'b>> {
-        self.pairs.iter().find(|pair| pair.has(name)).map(|pair| &pair.value)
+        self.pairs
+            .iter()
+            .find(|pair| pair.has(name))
+            .map(|pair| &pair.value)
     }
 
     /// Returns the text of an attribute, or `None` if it does not exist.
@@ -206,7 +226,9 @@ impl<'b> Attributes<'b> {
 
     /// Returns names and values in their order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &AnyValue<'b>)> {
-        self.pairs.iter().map(|pair| (text(&pair.name), &pair.value))
+        self.pairs
+            .iter()
+            .map(|pair| (text(&pair.name), &pair.value))
     }
 
     /// Returns true if there are no attributes.
@@ -224,7 +246,11 @@ impl<'b> Attributes<'b> {
         match self.pairs.iter_mut().find(|pair| pair.has(name)) {
             Some(pair) if *pair.value.0 == *value.0 => return,
             Some(pair) => (pair.value, pair.received) = (value, &[]),
-            None => self.pairs.push(Pair { name: Content::copy(name.as_bytes()), value, received: &[] }),
+            None => self.pairs.push(Pair {
+                name: Content::copy(name.as_bytes()),
+                value,
+                received: &[],
+            }),
         }
         self.is_changed = true;
     }
@@ -237,11 +263,18 @@ impl<'b> Attributes<'b> {
             return pairs.for_each(|(name, value)| self.set(name, value));
         }
         let known = self.pairs.iter().enumerate().rev();
-        let mut places: HashMap<Cow<'n, [u8]>, usize> =
-            known.map(|(at, pair)| (pair.name.to_vec().into(), at)).collect();
+        let mut places: HashMap<Cow<'n, [u8]>, usize> = known
+            .map(|(at, pair)| (pair.name.to_vec().into(), at))
+            .collect();
         for (name, value) in pairs {
-            let pair = Pair { name: Content::copy(name.as_bytes()), value, received: &[] };
-            let at = *places.entry(name.as_bytes().into()).or_insert(self.pairs.len());
+            let pair = Pair {
+                name: Content::copy(name.as_bytes()),
+                value,
+                received: &[],
+            };
+            let at = *places
+                .entry(name.as_bytes().into())
+                .or_insert(self.pairs.len());
             match self.pairs.get_mut(at) {
                 Some(known) => *known = pair,
                 None => self.pairs.push(pair),
@@ -288,7 +321,11 @@ impl<'b> Pair<'b> {
     /// Reads a `KeyValue` message.
     fn read(received: &'b [u8]) -> Self {
         let (name, value) = pair(received);
-        Pair { name: Content::Received(name), value: AnyValue::encoded(value), received }
+        Pair {
+            name: Content::Received(name),
+            value: AnyValue::encoded(value),
+            received,
+        }
     }
 
     fn has(&self, name: &str) -> bool {

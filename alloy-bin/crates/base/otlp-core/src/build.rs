@@ -3,8 +3,8 @@
 use super::attributes::{AnyValue, put_pair};
 use alloy_formats::proto::otlp::{
     any_value, buckets, data_point, data_point_flags, exemplar, exponential_point, export_request,
-    histogram_point, log_record, metric, metric_data, number_point, resource, resource_items, scope,
-    scope_items, summary_point, temporality, value_at_quantile,
+    histogram_point, log_record, metric, metric_data, number_point, resource, resource_items,
+    scope, scope_items, summary_point, temporality, value_at_quantile,
 };
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_message, put_varint, zigzag};
@@ -170,27 +170,34 @@ pub struct NewExemplar<'m> {
 pub fn new_otlp_metrics(resources: &[NewResource<'_>]) -> OtlpBatch {
     let (mut out, mut items) = (Vec::new(), 0);
     for resource in resources {
-        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-            if !resource.attributes.is_empty() {
-                put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
-                    put_attributes(out, delimited(resource::ATTRIBUTES), &resource.attributes)
-                });
-            }
-            for scope in &resource.scopes {
-                put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-                    put_message(out, delimited(scope_items::SCOPE), 100, |out| {
-                        put_text(out, delimited(scope::NAME), scope.name);
-                        put_text(out, delimited(scope::VERSION), scope.version);
-                        put_attributes(out, delimited(scope::ATTRIBUTES), &scope.attributes);
+        put_message(
+            &mut out,
+            delimited(export_request::RESOURCES),
+            1 << 14,
+            |out| {
+                if !resource.attributes.is_empty() {
+                    put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+                        put_attributes(out, delimited(resource::ATTRIBUTES), &resource.attributes)
                     });
-                    for metric in &scope.metrics {
-                        items += metric.points.len() as u32;
-                        put_message(out, delimited(scope_items::ITEMS), 200, |out| put_metric(out, metric));
-                    }
-                    put_text(out, delimited(scope_items::SCHEMA_URL), scope.schema_url);
-                });
-            }
-        });
+                }
+                for scope in &resource.scopes {
+                    put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                        put_message(out, delimited(scope_items::SCOPE), 100, |out| {
+                            put_text(out, delimited(scope::NAME), scope.name);
+                            put_text(out, delimited(scope::VERSION), scope.version);
+                            put_attributes(out, delimited(scope::ATTRIBUTES), &scope.attributes);
+                        });
+                        for metric in &scope.metrics {
+                            items += metric.points.len() as u32;
+                            put_message(out, delimited(scope_items::ITEMS), 200, |out| {
+                                put_metric(out, metric)
+                            });
+                        }
+                        put_text(out, delimited(scope_items::SCHEMA_URL), scope.schema_url);
+                    });
+                }
+            },
+        );
     }
     OtlpBatch::new(Signal::Metrics, out.into(), items)
 }
@@ -207,24 +214,49 @@ pub struct NewRecord<'m> {
 /// Returns a message with these log records, which were made at the given time.
 pub fn new_otlp_logs(records: &[NewRecord<'_>], observed_ns: u64) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-        put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-            for record in records {
-                put_message(out, delimited(scope_items::ITEMS), record.body.len() + 100, |out| {
-                    put_message(out, delimited(log_record::BODY), record.body.len() + 4, |out| {
-                        put_bytes(out, delimited(any_value::STRING_VALUE), record.body.as_bytes());
-                    });
-                    put_attributes(out, delimited(log_record::ATTRIBUTES), &record.attributes);
-                    put_count(out, log_record::OBSERVED_TIME_UNIX_NANO, observed_ns);
-                });
-            }
-        });
-    });
+    put_message(
+        &mut out,
+        delimited(export_request::RESOURCES),
+        1 << 14,
+        |out| {
+            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                for record in records {
+                    put_message(
+                        out,
+                        delimited(scope_items::ITEMS),
+                        record.body.len() + 100,
+                        |out| {
+                            put_message(
+                                out,
+                                delimited(log_record::BODY),
+                                record.body.len() + 4,
+                                |out| {
+                                    put_bytes(
+                                        out,
+                                        delimited(any_value::STRING_VALUE),
+                                        record.body.as_bytes(),
+                                    );
+                                },
+                            );
+                            put_attributes(
+                                out,
+                                delimited(log_record::ATTRIBUTES),
+                                &record.attributes,
+                            );
+                            put_count(out, log_record::OBSERVED_TIME_UNIX_NANO, observed_ns);
+                        },
+                    );
+                }
+            });
+        },
+    );
     OtlpBatch::new(Signal::Logs, out.into(), records.len() as u32)
 }
 
 fn put_attributes(out: &mut Vec<u8>, tag: u8, attributes: &NewAttributes<'_>) {
-    attributes.iter().for_each(|(name, value)| put_pair(out, tag, name, value));
+    attributes
+        .iter()
+        .for_each(|(name, value)| put_pair(out, tag, name, value));
 }
 
 /// Writes a text field, unless the text is empty.
@@ -256,18 +288,35 @@ fn put_metric(out: &mut Vec<u8>, metric: &NewMetric<'_>) {
         MetricKind::Gauge => (metric::GAUGE, None),
         MetricKind::Sum { is_delta, .. } => (metric::SUM, Some(is_delta)),
         MetricKind::Histogram { is_delta } => (metric::HISTOGRAM, Some(is_delta)),
-        MetricKind::ExponentialHistogram { is_delta } => (metric::EXPONENTIAL_HISTOGRAM, Some(is_delta)),
+        MetricKind::ExponentialHistogram { is_delta } => {
+            (metric::EXPONENTIAL_HISTOGRAM, Some(is_delta))
+        }
         MetricKind::Summary => (metric::SUMMARY, None),
     };
     put_message(out, delimited(field), 100 * metric.points.len(), |out| {
         for point in &metric.points {
-            put_message(out, delimited(metric_data::DATA_POINTS), 100, |out| put_point(out, point));
+            put_message(out, delimited(metric_data::DATA_POINTS), 100, |out| {
+                put_point(out, point)
+            });
         }
         if let Some(is_delta) = is_delta {
-            let temporality = if is_delta { temporality::DELTA } else { temporality::CUMULATIVE };
-            out.extend([varint(metric_data::AGGREGATION_TEMPORALITY), temporality as u8]);
+            let temporality = if is_delta {
+                temporality::DELTA
+            } else {
+                temporality::CUMULATIVE
+            };
+            out.extend([
+                varint(metric_data::AGGREGATION_TEMPORALITY),
+                temporality as u8,
+            ]);
         }
-        if matches!(metric.kind, MetricKind::Sum { is_monotonic: true, .. }) {
+        if matches!(
+            metric.kind,
+            MetricKind::Sum {
+                is_monotonic: true,
+                ..
+            }
+        ) {
             out.extend([varint(metric_data::IS_MONOTONIC), 1]);
         }
     });
@@ -276,16 +325,22 @@ fn put_metric(out: &mut Vec<u8>, metric: &NewMetric<'_>) {
 
 fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
     let (attributes_at, exemplars_at, flags_at) = match point.value {
-        NewValue::Histogram { .. } => {
-            (histogram_point::ATTRIBUTES, Some(histogram_point::EXEMPLARS), histogram_point::FLAGS)
-        }
-        NewValue::Exponential(_) => {
-            (exponential_point::ATTRIBUTES, Some(exponential_point::EXEMPLARS), exponential_point::FLAGS)
-        }
+        NewValue::Histogram { .. } => (
+            histogram_point::ATTRIBUTES,
+            Some(histogram_point::EXEMPLARS),
+            histogram_point::FLAGS,
+        ),
+        NewValue::Exponential(_) => (
+            exponential_point::ATTRIBUTES,
+            Some(exponential_point::EXEMPLARS),
+            exponential_point::FLAGS,
+        ),
         NewValue::Summary { .. } => (summary_point::ATTRIBUTES, None, summary_point::FLAGS),
-        NewValue::Double(_) | NewValue::Int(_) => {
-            (number_point::ATTRIBUTES, Some(number_point::EXEMPLARS), number_point::FLAGS)
-        }
+        NewValue::Double(_) | NewValue::Int(_) => (
+            number_point::ATTRIBUTES,
+            Some(number_point::EXEMPLARS),
+            number_point::FLAGS,
+        ),
     };
     put_count(out, data_point::START_TIME_UNIX_NANO, point.start_ns);
     put_count(out, data_point::TIME_UNIX_NANO, point.time_ns);
@@ -293,15 +348,30 @@ fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
         NewValue::Double(_) | NewValue::Int(_) if point.is_end => {}
         NewValue::Double(value) => put_fixed(out, number_point::AS_DOUBLE, value.to_bits()),
         NewValue::Int(value) => put_fixed(out, number_point::AS_INT, *value as u64),
-        NewValue::Histogram { count, sum, bounds, counts, range } => {
+        NewValue::Histogram {
+            count,
+            sum,
+            bounds,
+            counts,
+            range,
+        } => {
             put_count(out, data_point::COUNT, *count);
-            sum.iter().for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
+            sum.iter()
+                .for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
             put_packed(out, histogram_point::BUCKET_COUNTS, counts.iter().copied());
-            put_packed(out, histogram_point::EXPLICIT_BOUNDS, bounds.iter().map(|bound| bound.to_bits()));
+            put_packed(
+                out,
+                histogram_point::EXPLICIT_BOUNDS,
+                bounds.iter().map(|bound| bound.to_bits()),
+            );
             put_range(out, [histogram_point::MIN, histogram_point::MAX], *range);
         }
         NewValue::Exponential(value) => put_exponential(out, value),
-        NewValue::Summary { count, sum, quantiles } => {
+        NewValue::Summary {
+            count,
+            sum,
+            quantiles,
+        } => {
             put_count(out, data_point::COUNT, *count);
             put_count(out, data_point::SUM, sum.to_bits());
             for (quantile, value) in quantiles {
@@ -314,18 +384,28 @@ fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
     }
     put_attributes(out, delimited(attributes_at), &point.attributes);
     for exemplar in exemplars_at.iter().flat_map(|_| &point.exemplars) {
-        put_message(out, delimited(exemplars_at.unwrap_or_default()), 80, |out| {
-            put_count(out, exemplar::TIME_UNIX_NANO, exemplar.time_ns);
-            put_fixed(out, exemplar::AS_DOUBLE, exemplar.value.to_bits());
-            for (field, id) in
-                [(exemplar::SPAN_ID, &exemplar.span_id), (exemplar::TRACE_ID, &exemplar.trace_id)]
-            {
-                if !id.is_empty() {
-                    put_bytes(out, delimited(field), id);
+        put_message(
+            out,
+            delimited(exemplars_at.unwrap_or_default()),
+            80,
+            |out| {
+                put_count(out, exemplar::TIME_UNIX_NANO, exemplar.time_ns);
+                put_fixed(out, exemplar::AS_DOUBLE, exemplar.value.to_bits());
+                for (field, id) in [
+                    (exemplar::SPAN_ID, &exemplar.span_id),
+                    (exemplar::TRACE_ID, &exemplar.trace_id),
+                ] {
+                    if !id.is_empty() {
+                        put_bytes(out, delimited(field), id);
+                    }
                 }
-            }
-            put_attributes(out, delimited(exemplar::FILTERED_ATTRIBUTES), &exemplar.attributes);
-        });
+                put_attributes(
+                    out,
+                    delimited(exemplar::FILTERED_ATTRIBUTES),
+                    &exemplar.attributes,
+                );
+            },
+        );
     }
     if point.is_end {
         out.extend([varint(flags_at), data_point_flags::NO_RECORDED_VALUE as u8]);
@@ -334,15 +414,19 @@ fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
 
 fn put_exponential(out: &mut Vec<u8>, value: &ExponentialValue) {
     put_count(out, data_point::COUNT, value.count);
-    value.sum.iter().for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
+    value
+        .sum
+        .iter()
+        .for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
     if value.scale != 0 {
         out.push(varint(exponential_point::SCALE));
         put_varint(out, zigzag(value.scale.into()));
     }
     put_count(out, exponential_point::ZERO_COUNT, value.zero_count);
-    for (field, (offset, counts)) in
-        [(exponential_point::POSITIVE, &value.positive), (exponential_point::NEGATIVE, &value.negative)]
-    {
+    for (field, (offset, counts)) in [
+        (exponential_point::POSITIVE, &value.positive),
+        (exponential_point::NEGATIVE, &value.negative),
+    ] {
         if counts.is_empty() {
             continue;
         }
@@ -351,13 +435,26 @@ fn put_exponential(out: &mut Vec<u8>, value: &ExponentialValue) {
                 out.push(varint(buckets::OFFSET));
                 put_varint(out, zigzag((*offset).into()));
             }
-            put_message(out, delimited(buckets::BUCKET_COUNTS), counts.len(), |out| {
-                counts.iter().for_each(|count| put_varint(out, *count));
-            });
+            put_message(
+                out,
+                delimited(buckets::BUCKET_COUNTS),
+                counts.len(),
+                |out| {
+                    counts.iter().for_each(|count| put_varint(out, *count));
+                },
+            );
         });
     }
-    put_range(out, [exponential_point::MIN, exponential_point::MAX], value.range);
-    put_count(out, exponential_point::ZERO_THRESHOLD, value.zero_threshold.to_bits());
+    put_range(
+        out,
+        [exponential_point::MIN, exponential_point::MAX],
+        value.range,
+    );
+    put_count(
+        out,
+        exponential_point::ZERO_THRESHOLD,
+        value.zero_threshold.to_bits(),
+    );
 }
 
 fn put_range(out: &mut Vec<u8>, [min_at, max_at]: [u64; 2], range: Option<(f64, f64)>) {
@@ -413,7 +510,11 @@ mod tests {
             counts: vec![1, 1],
             range: None,
         };
-        let summary = NewValue::Summary { count: 2, sum: 1.0, quantiles: vec![(0.5, 1.0)] };
+        let summary = NewValue::Summary {
+            count: 2,
+            sum: 1.0,
+            quantiles: vec![(0.5, 1.0)],
+        };
         let exemplar = NewExemplar {
             attributes: Vec::new(),
             time_ns: 5,
@@ -426,18 +527,40 @@ mod tests {
         let metrics = vec![
             metric(
                 MetricKind::Gauge,
-                vec![point(NewValue::Double(0.0)), NewPoint { is_end: true, ..point(NewValue::Double(1.0)) }],
+                vec![
+                    point(NewValue::Double(0.0)),
+                    NewPoint {
+                        is_end: true,
+                        ..point(NewValue::Double(1.0))
+                    },
+                ],
             ),
-            metric(MetricKind::Sum { is_monotonic: true, is_delta: false }, vec![counter]),
-            metric(MetricKind::Histogram { is_delta: true }, vec![point(histogram)]),
+            metric(
+                MetricKind::Sum {
+                    is_monotonic: true,
+                    is_delta: false,
+                },
+                vec![counter],
+            ),
+            metric(
+                MetricKind::Histogram { is_delta: true },
+                vec![point(histogram)],
+            ),
             metric(
                 MetricKind::ExponentialHistogram { is_delta: false },
                 vec![point(NewValue::Exponential(exponential))],
             ),
             metric(MetricKind::Summary, vec![point(summary)]),
         ];
-        let scope = NewScope { name: "s", metrics, ..NewScope::default() };
-        let resource = NewResource { attributes: vec![("r", AnyValue::text("x"))], scopes: vec![scope] };
+        let scope = NewScope {
+            name: "s",
+            metrics,
+            ..NewScope::default()
+        };
+        let resource = NewResource {
+            attributes: vec![("r", AnyValue::text("x"))],
+            scopes: vec![scope],
+        };
         let seen = new_otlp_metrics(&[resource]);
         let common = r#""startTimeUnixNano":"1","timeUnixNano":"2""#;
         let attributes = r#""attributes":[{"key":"a","value":{"stringValue":"b"}}]"#;
@@ -454,9 +577,15 @@ mod tests {
               {{{head},"summary":{{"dataPoints":[{{{common},"count":"2","sum":1,"quantileValues":[{{"quantile":0.5,"value":1}}],{attributes}}}]}}}}
             ]}}]}}]}}"#
         );
-        let expected = otlp_from_json(Signal::Metrics, expected.as_bytes(), 1 << 20).expect("valid");
+        let expected =
+            otlp_from_json(Signal::Metrics, expected.as_bytes(), 1 << 20).expect("valid");
         assert_eq!(values(&seen), values(&expected));
-        assert_eq!(check_otlp(Signal::Metrics, seen.body.clone()).expect("sound").items, seen.items);
+        assert_eq!(
+            check_otlp(Signal::Metrics, seen.body.clone())
+                .expect("sound")
+                .items,
+            seen.items
+        );
     }
 
     /// Returns the printed values. The reader of JSON does not pack repeated fields, so their names are

@@ -37,7 +37,11 @@ impl Content<'_> {
 
 impl From<Vec<u8>> for Content<'_> {
     fn from(bytes: Vec<u8>) -> Self {
-        if bytes.len() <= SHORT_BYTES { Content::copy(&bytes) } else { Content::Long(bytes) }
+        if bytes.len() <= SHORT_BYTES {
+            Content::copy(&bytes)
+        } else {
+            Content::Long(bytes)
+        }
     }
 }
 
@@ -63,7 +67,11 @@ mod tests {
             let bytes: Vec<u8> = (0..length).map(|index| index as u8).collect();
             let received = Content::Received(&bytes);
             assert_eq!(*received.clone().into_owned(), bytes[..], "{length}");
-            assert_eq!(*Content::from(bytes.clone()).into_owned(), bytes[..], "{length}");
+            assert_eq!(
+                *Content::from(bytes.clone()).into_owned(),
+                bytes[..],
+                "{length}"
+            );
         }
         assert_eq!(size_of::<Content<'_>>(), 32);
     }

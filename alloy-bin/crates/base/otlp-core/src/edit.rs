@@ -7,8 +7,8 @@ use super::attributes::{Attributes, read_attributes};
 use super::item::OtlpItem;
 use super::value::{all, fields, last, text};
 use alloy_formats::proto::otlp::{
-    exponential_point, export_request, histogram_point, log_record, metric, metric_data, number_point,
-    resource, resource_items, scope_items, span, summary_point,
+    exponential_point, export_request, histogram_point, log_record, metric, metric_data,
+    number_point, resource, resource_items, scope_items, span, summary_point,
 };
 use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::protobuf::{put_bytes, put_message};
@@ -41,11 +41,24 @@ pub struct OtlpResource<'b> {
 /// Returns the message with the changes that the editor makes. Items that the consumers of the new
 /// message drop are reported to the sender of the old one.
 pub fn edit_otlp(batch: &OtlpBatch, editor: &mut impl OtlpEditor) -> OtlpBatch {
-    let mut edit = Edit { signal: batch.signal, editor, is_changed: false, kept: 0, left_out: 0 };
+    let mut edit = Edit {
+        signal: batch.signal,
+        editor,
+        is_changed: false,
+        kept: 0,
+        left_out: 0,
+    };
     let mut out = Vec::with_capacity(batch.body.len() + batch.body.len() / 8);
-    for WholeField { number, whole, value } in Fields::whole(&batch.body).flatten() {
+    for WholeField {
+        number,
+        whole,
+        value,
+    } in Fields::whole(&batch.body).flatten()
+    {
         match (number, value) {
-            (export_request::RESOURCES, Field::Bytes(resource)) => edit.resource(resource, &mut out),
+            (export_request::RESOURCES, Field::Bytes(resource)) => {
+                edit.resource(resource, &mut out)
+            }
             _ => out.extend_from_slice(whole),
         }
     }
@@ -53,7 +66,11 @@ pub fn edit_otlp(batch: &OtlpBatch, editor: &mut impl OtlpEditor) -> OtlpBatch {
         return batch.clone();
     }
     let items = batch.items.saturating_sub(edit.left_out);
-    OtlpBatch { body: out.into(), items, ..batch.clone() }
+    OtlpBatch {
+        body: out.into(),
+        items,
+        ..batch.clone()
+    }
 }
 
 /// Calls `look` for every resource.
@@ -72,14 +89,24 @@ pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, 
                     let attributes = read_attributes(bytes, number);
                     let (resource, signal) = (&resource.attributes, batch.signal);
                     let new_trace_state = None;
-                    look(&OtlpItem { attributes, resource, signal, scope, metric, bytes, new_trace_state });
+                    look(&OtlpItem {
+                        attributes,
+                        resource,
+                        signal,
+                        scope,
+                        metric,
+                        bytes,
+                        new_trace_state,
+                    });
                 };
                 match batch.signal {
                     Signal::Logs => look_at(inner, &[][..], log_record::ATTRIBUTES),
                     Signal::Traces => look_at(inner, &[], span::ATTRIBUTES),
                     Signal::Metrics => {
                         for (number, data) in fields(inner) {
-                            if let (Some(attributes_at), Field::Bytes(data)) = (attributes_at(number), data) {
+                            if let (Some(attributes_at), Field::Bytes(data)) =
+                                (attributes_at(number), data)
+                            {
                                 all(data, metric_data::DATA_POINTS)
                                     .for_each(|point| look_at(point, inner, attributes_at));
                             }
@@ -107,9 +134,13 @@ fn attributes_at(data: u64) -> Option<u64> {
 fn resource_of(message: &[u8]) -> OtlpResource<'_> {
     // A message field that occurs twice is one message in two parts.
     let attributes = Attributes::read(
-        all(message, resource_items::RESOURCE).flat_map(|resource| all(resource, resource::ATTRIBUTES)),
+        all(message, resource_items::RESOURCE)
+            .flat_map(|resource| all(resource, resource::ATTRIBUTES)),
     );
-    OtlpResource { attributes, schema_url: text(last(message, resource_items::SCHEMA_URL)).into() }
+    OtlpResource {
+        attributes,
+        schema_url: text(last(message, resource_items::SCHEMA_URL)).into(),
+    }
 }
 
 struct Edit<'e, E> {
@@ -130,58 +161,86 @@ impl<E: OtlpEditor> Edit<'_, E> {
         let has_new_resource = resource.attributes.is_changed();
         self.is_changed |= has_new_url || has_new_resource;
         self.unless_emptied(out, |edit, out| {
-            put_message(out, delimited(export_request::RESOURCES), message.len(), |out| {
-                if has_new_resource {
-                    put_resource(message, &resource.attributes, out);
-                }
-                for WholeField { number, whole, value } in Fields::whole(message).flatten() {
-                    match (number, value) {
-                        (resource_items::RESOURCE, _) if has_new_resource => {}
-                        (resource_items::SCHEMA_URL, _) if has_new_url => {}
-                        (resource_items::SCOPES, Field::Bytes(items)) if E::READS_ITEMS => {
-                            edit.scope(&resource.attributes, items, out)
-                        }
-                        _ => out.extend_from_slice(whole),
+            put_message(
+                out,
+                delimited(export_request::RESOURCES),
+                message.len(),
+                |out| {
+                    if has_new_resource {
+                        put_resource(message, &resource.attributes, out);
                     }
-                }
-                if has_new_url {
-                    put_bytes(out, delimited(resource_items::SCHEMA_URL), resource.schema_url.as_bytes());
-                }
-            });
+                    for WholeField {
+                        number,
+                        whole,
+                        value,
+                    } in Fields::whole(message).flatten()
+                    {
+                        match (number, value) {
+                            (resource_items::RESOURCE, _) if has_new_resource => {}
+                            (resource_items::SCHEMA_URL, _) if has_new_url => {}
+                            (resource_items::SCOPES, Field::Bytes(items)) if E::READS_ITEMS => {
+                                edit.scope(&resource.attributes, items, out)
+                            }
+                            _ => out.extend_from_slice(whole),
+                        }
+                    }
+                    if has_new_url {
+                        put_bytes(
+                            out,
+                            delimited(resource_items::SCHEMA_URL),
+                            resource.schema_url.as_bytes(),
+                        );
+                    }
+                },
+            );
         });
     }
 
     /// Edits a `ScopeSpans`, `ScopeLogs` or `ScopeMetrics` message.
     fn scope<'b>(&mut self, resource: &Attributes<'b>, message: &'b [u8], out: &mut Vec<u8>) {
         let scope = last(message, scope_items::SCOPE);
-        let attributes_at =
-            if self.signal == Signal::Logs { log_record::ATTRIBUTES } else { span::ATTRIBUTES };
+        let attributes_at = if self.signal == Signal::Logs {
+            log_record::ATTRIBUTES
+        } else {
+            span::ATTRIBUTES
+        };
         let mut attributes = Attributes::default();
         self.unless_emptied(out, |edit, out| {
-            put_message(out, delimited(resource_items::SCOPES), message.len(), |out| {
-                for WholeField { number, whole, value } in Fields::whole(message).flatten() {
-                    match (number, value, edit.signal) {
-                        (scope_items::ITEMS, Field::Bytes(bytes), Signal::Metrics) => {
-                            edit.metric(resource, scope, bytes, out)
+            put_message(
+                out,
+                delimited(resource_items::SCOPES),
+                message.len(),
+                |out| {
+                    for WholeField {
+                        number,
+                        whole,
+                        value,
+                    } in Fields::whole(message).flatten()
+                    {
+                        match (number, value, edit.signal) {
+                            (scope_items::ITEMS, Field::Bytes(bytes), Signal::Metrics) => {
+                                edit.metric(resource, scope, bytes, out)
+                            }
+                            (scope_items::ITEMS, Field::Bytes(bytes), signal) => {
+                                let of_item = std::mem::take(&mut attributes);
+                                let item = OtlpItem {
+                                    attributes: of_item.read_next(all(bytes, attributes_at)),
+                                    resource,
+                                    signal,
+                                    scope,
+                                    metric: &[],
+                                    bytes,
+                                    new_trace_state: None,
+                                };
+                                let tags =
+                                    [delimited(scope_items::ITEMS), delimited(attributes_at)];
+                                attributes = edit.item(item, tags, whole, out);
+                            }
+                            _ => out.extend_from_slice(whole),
                         }
-                        (scope_items::ITEMS, Field::Bytes(bytes), signal) => {
-                            let of_item = std::mem::take(&mut attributes);
-                            let item = OtlpItem {
-                                attributes: of_item.read_next(all(bytes, attributes_at)),
-                                resource,
-                                signal,
-                                scope,
-                                metric: &[],
-                                bytes,
-                                new_trace_state: None,
-                            };
-                            let tags = [delimited(scope_items::ITEMS), delimited(attributes_at)];
-                            attributes = edit.item(item, tags, whole, out);
-                        }
-                        _ => out.extend_from_slice(whole),
                     }
-                }
-            });
+                },
+            );
         });
     }
 
@@ -196,14 +255,26 @@ impl<E: OtlpEditor> Edit<'_, E> {
         let mut attributes = Attributes::default();
         self.unless_emptied(out, |edit, out| {
             put_message(out, delimited(scope_items::ITEMS), metric.len(), |out| {
-                for WholeField { number, whole, value } in Fields::whole(metric).flatten() {
-                    let (Some(attributes_at), Field::Bytes(data)) = (attributes_at(number), value) else {
+                for WholeField {
+                    number,
+                    whole,
+                    value,
+                } in Fields::whole(metric).flatten()
+                {
+                    let (Some(attributes_at), Field::Bytes(data)) = (attributes_at(number), value)
+                    else {
                         out.extend_from_slice(whole);
                         continue;
                     };
                     put_message(out, delimited(number), data.len(), |out| {
-                        for WholeField { number, whole, value } in Fields::whole(data).flatten() {
-                            let (metric_data::DATA_POINTS, Field::Bytes(bytes)) = (number, value) else {
+                        for WholeField {
+                            number,
+                            whole,
+                            value,
+                        } in Fields::whole(data).flatten()
+                        {
+                            let (metric_data::DATA_POINTS, Field::Bytes(bytes)) = (number, value)
+                            else {
                                 out.extend_from_slice(whole);
                                 continue;
                             };
@@ -217,7 +288,10 @@ impl<E: OtlpEditor> Edit<'_, E> {
                                 bytes,
                                 new_trace_state: None,
                             };
-                            let tags = [delimited(metric_data::DATA_POINTS), delimited(attributes_at)];
+                            let tags = [
+                                delimited(metric_data::DATA_POINTS),
+                                delimited(attributes_at),
+                            ];
                             attributes = edit.item(item, tags, whole, out);
                         }
                     });
@@ -240,7 +314,12 @@ impl<E: OtlpEditor> Edit<'_, E> {
             return item.attributes;
         }
         self.kept += 1;
-        let OtlpItem { attributes, new_trace_state, bytes, .. } = item;
+        let OtlpItem {
+            attributes,
+            new_trace_state,
+            bytes,
+            ..
+        } = item;
         let has_new_attributes = attributes.is_changed();
         if !has_new_attributes && new_trace_state.is_none() {
             out.extend_from_slice(whole);
@@ -290,8 +369,8 @@ impl<E: OtlpEditor> Edit<'_, E> {
 fn put_resource(message: &[u8], attributes: &Attributes<'_>, out: &mut Vec<u8>) {
     put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
         attributes.write(out, delimited(resource::ATTRIBUTES));
-        let fields =
-            all(message, resource_items::RESOURCE).flat_map(|resource| Fields::whole(resource).flatten());
+        let fields = all(message, resource_items::RESOURCE)
+            .flat_map(|resource| Fields::whole(resource).flatten());
         fields
             .filter(|field| field.number != resource::ATTRIBUTES)
             .for_each(|field| out.extend_from_slice(field.whole));
@@ -348,14 +427,20 @@ mod tests {
         const READS_ITEMS: bool = true;
 
         fn resource(&mut self, resource: &mut OtlpResource<'_>) {
-            resource.attributes.set("new", AnyValue::of(Scalar::Bool(true)));
+            resource
+                .attributes
+                .set("new", AnyValue::of(Scalar::Bool(true)));
             resource.attributes.remove(|name| name == "a");
             resource.schema_url = Cow::Owned("t".to_owned());
         }
 
         fn item(&mut self, item: &mut OtlpItem<'_, '_>) -> bool {
             if item.name() == "x" {
-                let text = format!("{}{}", item.scope_name(), item.resource.get("new").is_some());
+                let text = format!(
+                    "{}{}",
+                    item.scope_name(),
+                    item.resource.get("new").is_some()
+                );
                 item.attributes.set("k", AnyValue::text(&text));
             }
             if !item.trace_state().is_empty() {
@@ -374,26 +459,38 @@ mod tests {
                 {"scope":{"name":"two"},"spans":[{"name":"x","attributes":[{"key":"k","value":{"stringValue":"twotrue"}}],"traceState":"c=d"}]}],"schemaUrl":"t"},
             {"resource":{"attributes":[{"key":"new","value":{"boolValue":true}}]},
                 "scopeSpans":[{"spans":[{"name":"x","attributes":[{"key":"k","value":{"stringValue":"true"}}]}]}],"schemaUrl":"t"}]}"#;
-        assert_eq!(print_otlp(&after), print_otlp(&batch(Signal::Traces, expected)));
+        assert_eq!(
+            print_otlp(&after),
+            print_otlp(&batch(Signal::Traces, expected))
+        );
     }
 
     #[test]
     fn data_points_of_every_type_have_attributes() {
-        let point =
-            r#"{"dataPoints":[{"timeUnixNano":"1","attributes":[{"key":"k","value":{"stringValue":"v"}}]}]}"#;
-        let metrics: Vec<String> = ["gauge", "sum", "histogram", "exponentialHistogram", "summary"]
-            .iter()
-            .map(|name| format!(r#"{{"name":"x","{name}":{point}}}"#))
-            .collect();
-        let text =
-            format!(r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{}]}}]}}]}}"#, metrics.join(","));
+        let point = r#"{"dataPoints":[{"timeUnixNano":"1","attributes":[{"key":"k","value":{"stringValue":"v"}}]}]}"#;
+        let metrics: Vec<String> = [
+            "gauge",
+            "sum",
+            "histogram",
+            "exponentialHistogram",
+            "summary",
+        ]
+        .iter()
+        .map(|name| format!(r#"{{"name":"x","{name}":{point}}}"#))
+        .collect();
+        let text = format!(
+            r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{}]}}]}}]}}"#,
+            metrics.join(",")
+        );
         let before = batch(Signal::Metrics, &text);
         let mut seen = 0;
         for_each_otlp_item(&before, |item| {
             seen += usize::from(item.attributes.text("k").as_deref() == Some("v"))
         });
         let after = edit_otlp(&before, &mut Marks);
-        let changed = print_otlp(&after).matches("string_value: \"false\"").count();
+        let changed = print_otlp(&after)
+            .matches("string_value: \"false\"")
+            .count();
         let changed = changed + print_otlp(&after).matches("string_value: \"true\"").count();
         assert_eq!((seen, changed, after.items), (5, 5, 5));
         assert!(crate::check_otlp(Signal::Metrics, after.body).is_ok());

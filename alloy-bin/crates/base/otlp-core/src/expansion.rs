@@ -30,16 +30,33 @@ pub fn otlp_expands_beyond(signal: Signal, body: &[u8], bytes_max: usize) -> boo
 fn expanded(signal: Signal, body: &[u8], bytes_max: usize) -> usize {
     let mut largest = 0;
     let (_, bytes) = measure(schema::request(signal), body, bytes_max, &mut largest);
-    bytes.saturating_add(body.len() * COPIES).saturating_add(largest * ELEMENT_BYTES)
+    bytes
+        .saturating_add(body.len() * COPIES)
+        .saturating_add(largest * ELEMENT_BYTES)
 }
 
 /// Returns the number of items in a message, and the memory for them. `largest` becomes the highest number of elements in an
 /// item and in what it shares.
-fn measure(message: &'static Message, bytes: &[u8], bytes_max: usize, largest: &mut usize) -> (usize, usize) {
-    let elements =
-        |bytes: &[u8]| if bytes.len() > SMALL_BYTES { protobuf_elements(bytes, super::DEPTH_MAX) } else { 0 };
+fn measure(
+    message: &'static Message,
+    bytes: &[u8],
+    bytes_max: usize,
+    largest: &mut usize,
+) -> (usize, usize) {
+    let elements = |bytes: &[u8]| {
+        if bytes.len() > SMALL_BYTES {
+            protobuf_elements(bytes, super::DEPTH_MAX)
+        } else {
+            0
+        }
+    };
     let (mut items, mut memory, mut shared, mut shared_elements) = (0, ITEM_BYTES, 0, 0);
-    for WholeField { number, whole, value } in Fields::whole(bytes).map_while(|field| field) {
+    for WholeField {
+        number,
+        whole,
+        value,
+    } in Fields::whole(bytes).map_while(|field| field)
+    {
         if memory > bytes_max {
             break;
         }
@@ -52,11 +69,23 @@ fn measure(message: &'static Message, bytes: &[u8], bytes_max: usize, largest: &
                 let (more, more_memory) = measure(inner, inside, bytes_max, largest);
                 (items, memory) = (items + more, memory.saturating_add(more_memory));
             }
-            _ => (shared, shared_elements) = (shared + whole.len(), shared_elements + elements(whole).max(1)),
+            _ => {
+                (shared, shared_elements) = (
+                    shared + whole.len(),
+                    shared_elements + elements(whole).max(1),
+                )
+            }
         }
     }
     *largest = shared_elements.max(*largest);
-    (items, memory.saturating_add(items.saturating_sub(1).saturating_mul(shared * SHARED_COPIES)))
+    (
+        items,
+        memory.saturating_add(
+            items
+                .saturating_sub(1)
+                .saturating_mul(shared * SHARED_COPIES),
+        ),
+    )
 }
 
 #[cfg(test)]
@@ -82,10 +111,20 @@ mod tests {
         for signal in [Signal::Logs, Signal::Traces] {
             assert!(expanded(signal, &field(0x0a, &long), b"\x12\x00") < 50_000);
             assert!(expanded(signal, &field(0x0a, &long), &b"\x12\x00".repeat(1000)) > 10_000_000);
-            assert!((100_000..1_000_000).contains(&expanded(signal, b"", &b"\x12\x00".repeat(1000))));
+            assert!((100_000..1_000_000).contains(&expanded(
+                signal,
+                b"",
+                &b"\x12\x00".repeat(1000)
+            )));
         }
         let metric = [long, field(0x2a, &b"\x0a\x00".repeat(1000))].concat();
         assert!(expanded(Signal::Metrics, b"", &field(0x12, &metric)) > 10_000_000);
-        assert!(expanded(Signal::Logs, b"", &field(0x12, &b"\x32\x00".repeat(100_000))) > 10_000_000);
+        assert!(
+            expanded(
+                Signal::Logs,
+                b"",
+                &field(0x12, &b"\x32\x00".repeat(100_000))
+            ) > 10_000_000
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! Converts log lines to OTLP logs: the opposite direction of `loki.rs`.
 
 use super::attributes::{AnyValue, put_pair};
-use alloy_formats::proto::otlp::{any_value, export_request, log_record, resource_items, scope_items};
+use alloy_formats::proto::otlp::{
+    any_value, export_request, log_record, resource_items, scope_items,
+};
 use alloy_formats::protobuf::tag::{delimited, fixed64};
 use alloy_formats::protobuf::{put_bytes, put_message};
 use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, OtlpBatch, Signal};
@@ -16,23 +18,28 @@ const ATTRIBUTE: u8 = delimited(log_record::ATTRIBUTES);
 /// Converts lines to a message. Labels and structured metadata become attributes of the record.
 pub fn loki_to_otlp(batch: &LogBatch) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-        put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-            for stream in &batch.streams {
-                let shared = Shared::of(stream);
-                for entry in &stream.entries {
-                    put_message(
-                        out,
-                        delimited(scope_items::ITEMS),
-                        shared.all.len() + entry.line.len() + 64,
-                        |out| {
-                            put_record(out, stream, &shared, entry, batch.taken_ns);
-                        },
-                    );
+    put_message(
+        &mut out,
+        delimited(export_request::RESOURCES),
+        1 << 14,
+        |out| {
+            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                for stream in &batch.streams {
+                    let shared = Shared::of(stream);
+                    for entry in &stream.entries {
+                        put_message(
+                            out,
+                            delimited(scope_items::ITEMS),
+                            shared.all.len() + entry.line.len() + 64,
+                            |out| {
+                                put_record(out, stream, &shared, entry, batch.taken_ns);
+                            },
+                        );
+                    }
                 }
-            }
-        });
-    });
+            });
+        },
+    );
     OtlpBatch::new(Signal::Logs, out.into(), batch.len() as u32)
 }
 
@@ -47,10 +54,17 @@ struct Shared {
 impl Shared {
     fn of(stream: &LogStream) -> Self {
         let mut all = Vec::new();
-        let mut put = |name: &str, value: &str| put_pair(&mut all, ATTRIBUTE, name, &AnyValue::text(value));
+        let mut put =
+            |name: &str, value: &str| put_pair(&mut all, ATTRIBUTE, name, &AnyValue::text(value));
         if let Some(path) = stream.labels.get(FILENAME) {
             put("log.file.path", path);
-            put("log.file.name", path.trim_end_matches('/').rsplit('/').next().unwrap_or_default());
+            put(
+                "log.file.name",
+                path.trim_end_matches('/')
+                    .rsplit('/')
+                    .next()
+                    .unwrap_or_default(),
+            );
         }
         let names: Vec<&str> = stream.labels.iter().map(|(name, _)| name).collect();
         if !names.is_empty() {
@@ -64,18 +78,37 @@ impl Shared {
     }
 }
 
-fn put_record(out: &mut Vec<u8>, stream: &LogStream, shared: &Shared, entry: &LogEntry, taken_ns: i64) {
-    let time_ns = if entry.timestamp_ns == 0 { taken_ns } else { entry.timestamp_ns };
-    for (field, time_ns) in
-        [(log_record::TIME_UNIX_NANO, time_ns), (log_record::OBSERVED_TIME_UNIX_NANO, taken_ns)]
-    {
+fn put_record(
+    out: &mut Vec<u8>,
+    stream: &LogStream,
+    shared: &Shared,
+    entry: &LogEntry,
+    taken_ns: i64,
+) {
+    let time_ns = if entry.timestamp_ns == 0 {
+        taken_ns
+    } else {
+        entry.timestamp_ns
+    };
+    for (field, time_ns) in [
+        (log_record::TIME_UNIX_NANO, time_ns),
+        (log_record::OBSERVED_TIME_UNIX_NANO, taken_ns),
+    ] {
         out.push(fixed64(field));
         out.extend_from_slice(&time_ns.to_le_bytes());
     }
-    put_message(out, delimited(log_record::BODY), entry.line.len() + 8, |out| {
-        put_bytes(out, delimited(any_value::STRING_VALUE), &entry.line)
-    });
-    let own = |name: &str| entry.metadata.as_ref().is_some_and(|metadata| metadata.get(name).is_some());
+    put_message(
+        out,
+        delimited(log_record::BODY),
+        entry.line.len() + 8,
+        |out| put_bytes(out, delimited(any_value::STRING_VALUE), &entry.line),
+    );
+    let own = |name: &str| {
+        entry
+            .metadata
+            .as_ref()
+            .is_some_and(|metadata| metadata.get(name).is_some())
+    };
     if stream.labels.iter().any(|(name, _)| own(name)) {
         // The line's own value replaces that of the stream.
         out.extend_from_slice(&shared.all[..shared.hints]);
@@ -98,9 +131,23 @@ mod tests {
 
     fn batch(labels: &[(&str, &str)], metadata: &[(&str, &str)]) -> LogBatch {
         let metadata = (!metadata.is_empty()).then(|| Labels::new(metadata.iter().copied()));
-        let entries = vec![LogEntry { metadata, ..LogEntry::new(5, "a line") }, LogEntry::new(0, "")];
-        let stream = LogStream { labels: Labels::new(labels.iter().copied()), entries };
-        LogBatch { streams: vec![stream], lane: 1, taken_ns: 9, origin: None }
+        let entries = vec![
+            LogEntry {
+                metadata,
+                ..LogEntry::new(5, "a line")
+            },
+            LogEntry::new(0, ""),
+        ];
+        let stream = LogStream {
+            labels: Labels::new(labels.iter().copied()),
+            entries,
+        };
+        LogBatch {
+            streams: vec![stream],
+            lane: 1,
+            taken_ns: 9,
+            origin: None,
+        }
     }
 
     #[test]
@@ -109,8 +156,9 @@ mod tests {
             &[("filename", "/var/log/a.log"), ("job", "x")],
             &[("job", "y"), ("id", "7")],
         ));
-        let pair =
-            |name: &str, value: &str| format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#);
+        let pair = |name: &str, value: &str| {
+            format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#)
+        };
         let hints = [
             pair("log.file.path", "/var/log/a.log"),
             pair("log.file.name", "a.log"),
@@ -136,6 +184,9 @@ mod tests {
         let before = batch(&[("app", "shop"), ("env", "eu")], &[]);
         let (after, dropped, _) = otlp_to_loki(&loki_to_otlp(&before), 1, 9);
         let labels = after.streams[0].labels.as_ref().to_string();
-        assert_eq!((labels.as_str(), dropped), (r#"{app="shop", env="eu", exporter="OTLP"}"#, 0));
+        assert_eq!(
+            (labels.as_str(), dropped),
+            (r#"{app="shop", env="eu", exporter="OTLP"}"#, 0)
+        );
     }
 }

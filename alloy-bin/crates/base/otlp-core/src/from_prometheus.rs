@@ -49,7 +49,12 @@ pub fn prometheus_to_otlp(batch: &SampleBatch, version: &str) -> (OtlpBatch, u64
         let of = |name| labels.get(name).unwrap_or_default();
         let (job, instance) = (of("job"), of("instance"));
         let place = *places.entry((job, instance)).or_insert_with(|| {
-            resources.push(Resource { job, instance, more: Vec::new(), scopes: Vec::new() });
+            resources.push(Resource {
+                job,
+                instance,
+                more: Vec::new(),
+                scopes: Vec::new(),
+            });
             resources.len() - 1
         });
         let resource = &mut resources[place];
@@ -71,14 +76,19 @@ pub fn prometheus_to_otlp(batch: &SampleBatch, version: &str) -> (OtlpBatch, u64
             }
         }
     }
-    let resources: Vec<NewResource<'_>> =
-        resources.iter().filter_map(|resource| resource.finish(version, &mut dropped)).collect();
+    let resources: Vec<NewResource<'_>> = resources
+        .iter()
+        .filter_map(|resource| resource.finish(version, &mut dropped))
+        .collect();
     (new_otlp_metrics(&resources), dropped)
 }
 
 /// Returns the labels of an information metric that describe something.
 fn described(labels: LabelsRef<'_>) -> Vec<(&str, &str)> {
-    labels.iter().filter(|(name, _)| !NOT_ATTRIBUTES.contains(name)).collect()
+    labels
+        .iter()
+        .filter(|(name, _)| !NOT_ATTRIBUTES.contains(name))
+        .collect()
 }
 
 struct Resource<'b> {
@@ -106,26 +116,60 @@ struct Scope<'b> {
 
 impl<'b> Resource<'b> {
     fn scope(&mut self, id: ScopeId<'b>) -> &mut Scope<'b> {
-        let place = self.scopes.iter().position(|scope| scope.id == id).unwrap_or_else(|| {
-            let (attributes, families, places) = (Vec::new(), Vec::new(), HashMap::new());
-            self.scopes.push(Scope { id, attributes, families, places });
-            self.scopes.len() - 1
-        });
+        let place = self
+            .scopes
+            .iter()
+            .position(|scope| scope.id == id)
+            .unwrap_or_else(|| {
+                let (attributes, families, places) = (Vec::new(), Vec::new(), HashMap::new());
+                self.scopes.push(Scope {
+                    id,
+                    attributes,
+                    families,
+                    places,
+                });
+                self.scopes.len() - 1
+            });
         &mut self.scopes[place]
     }
 
     /// Returns the resource if it has metrics.
     fn finish(&self, version: &'b str, dropped: &mut u64) -> Option<NewResource<'_>> {
         let scopes = self.scopes.iter().filter_map(|scope| {
-            let metrics: Vec<_> = scope.families.iter().filter_map(|family| family.finish(dropped)).collect();
-            let is_named = scope.id != ScopeId { name: "", version: "", schema_url: "" };
-            let (name, version) = if is_named { (scope.id.name, scope.id.version) } else { (SCOPE, version) };
-            let attributes = scope.attributes.iter().map(|(name, value)| (*name, AnyValue::text(value)));
+            let metrics: Vec<_> = scope
+                .families
+                .iter()
+                .filter_map(|family| family.finish(dropped))
+                .collect();
+            let is_named = scope.id
+                != ScopeId {
+                    name: "",
+                    version: "",
+                    schema_url: "",
+                };
+            let (name, version) = if is_named {
+                (scope.id.name, scope.id.version)
+            } else {
+                (SCOPE, version)
+            };
+            let attributes = scope
+                .attributes
+                .iter()
+                .map(|(name, value)| (*name, AnyValue::text(value)));
             let (attributes, schema_url) = (attributes.collect(), scope.id.schema_url);
-            (!metrics.is_empty()).then_some(NewScope { name, version, attributes, schema_url, metrics })
+            (!metrics.is_empty()).then_some(NewScope {
+                name,
+                version,
+                attributes,
+                schema_url,
+                metrics,
+            })
         });
         let scopes: Vec<NewScope<'_>> = scopes.collect();
-        (!scopes.is_empty()).then(|| NewResource { attributes: self.attributes(), scopes })
+        (!scopes.is_empty()).then(|| NewResource {
+            attributes: self.attributes(),
+            scopes,
+        })
     }
 
     fn attributes(&self) -> NewAttributes<'_> {
@@ -159,10 +203,13 @@ impl<'b> Scope<'b> {
         sample: &alloy_formats::telemetry::Sample<'b>,
     ) -> bool {
         let found = known.family(name, sample);
-        let place = *self.places.entry((found.name, found.shape)).or_insert_with(|| {
-            self.families.push(Family::new(&found));
-            self.families.len() - 1
-        });
+        let place = *self
+            .places
+            .entry((found.name, found.shape))
+            .or_insert_with(|| {
+                self.families.push(Family::new(&found));
+                self.families.len() - 1
+            });
         let family = &mut self.families[place];
         let (series, bound) = (series(sample.labels, found.shape), found.shape.bound());
         let point = family.point(series, || Point::new(sample, bound));
@@ -185,7 +232,10 @@ fn series(labels: LabelsRef<'_>, shape: Shape) -> u64 {
 
 /// Takes an address apart. Without a port, all of it is the host.
 fn host_and_port(address: &str) -> (&str, &str) {
-    if let Some((host, port)) = address.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
+    if let Some((host, port)) = address
+        .strip_prefix('[')
+        .and_then(|rest| rest.split_once("]:"))
+    {
         return (host, port);
     }
     match address.rsplit_once(':') {

@@ -8,7 +8,9 @@ use twox_hash::XxHash3_64;
 use super::attributes::Attributes;
 use super::value::{all, last};
 use super::{Resource, count_otlp_items};
-use alloy_formats::proto::otlp::{export_request, log_record, resource, resource_items, scope_items, span};
+use alloy_formats::proto::otlp::{
+    export_request, log_record, resource, resource_items, scope_items, span,
+};
 use alloy_formats::protobuf::put_message;
 use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
@@ -40,8 +42,10 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
         Signal::Traces => span::TRACE_ID,
         Signal::Logs => log_record::TRACE_ID,
         Signal::Metrics => {
-            let attributes =
-                all(&batch.body, export_request::RESOURCES).next().map(attributes_of).unwrap_or_default();
+            let attributes = all(&batch.body, export_request::RESOURCES)
+                .next()
+                .map(attributes_of)
+                .unwrap_or_default();
             return vec![(key(&attributes, &[]), batch.clone())];
         }
     };
@@ -52,8 +56,15 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
         let mut with_scopes = Vec::new();
         for scope in all(resource, resource_items::SCOPES) {
             let mut with_items = Vec::new();
-            for WholeField { number, whole, value } in Fields::whole(scope).flatten() {
-                let (scope_items::ITEMS, Field::Bytes(item)) = (number, value) else { continue };
+            for WholeField {
+                number,
+                whole,
+                value,
+            } in Fields::whole(scope).flatten()
+            {
+                let (scope_items::ITEMS, Field::Bytes(item)) = (number, value) else {
+                    continue;
+                };
                 let key = key(&attributes, last(item, trace_id_at));
                 let place = *places.entry(key).or_insert_with_key(|key| {
                     parts.push((key.clone(), Part::default()));
@@ -71,19 +82,38 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
                 if scopes.is_empty() {
                     with_scopes.push(place);
                 }
-                put_around(scopes, resource_items::SCOPES, scope, scope_items::ITEMS, items);
+                put_around(
+                    scopes,
+                    resource_items::SCOPES,
+                    scope,
+                    scope_items::ITEMS,
+                    items,
+                );
             }
         }
         for place in with_scopes {
             let Part { out, scopes, .. } = &mut parts[place].1;
-            put_around(out, export_request::RESOURCES, resource, resource_items::SCOPES, scopes);
+            put_around(
+                out,
+                export_request::RESOURCES,
+                resource,
+                resource_items::SCOPES,
+                scopes,
+            );
         }
     }
     if let [(key, _)] = &parts[..] {
         return vec![(key.clone(), batch.clone())];
     }
     let finish = |(key, part): (K, Part)| {
-        (key, OtlpBatch { body: part.out.into(), items: part.count, ..batch.clone() })
+        (
+            key,
+            OtlpBatch {
+                body: part.out.into(),
+                items: part.count,
+                ..batch.clone()
+            },
+        )
     };
     parts.into_iter().map(finish).collect()
 }
@@ -95,9 +125,17 @@ pub fn group_otlp_metrics<K: Eq + Hash>(
     key: impl Fn(&Resource<'_>) -> K,
 ) -> Vec<(K, OtlpBatch)> {
     let mut groups: HashMap<K, Vec<&[u8]>> = HashMap::new();
-    for WholeField { number, whole, value } in Fields::whole(&batch.body).flatten() {
+    for WholeField {
+        number,
+        whole,
+        value,
+    } in Fields::whole(&batch.body).flatten()
+    {
         if let (export_request::RESOURCES, Field::Bytes(resource)) = (number, value) {
-            groups.entry(key(&Resource::of(resource))).or_default().push(whole);
+            groups
+                .entry(key(&Resource::of(resource)))
+                .or_default()
+                .push(whole);
         }
     }
     if groups.len() == 1 {
@@ -107,7 +145,14 @@ pub fn group_otlp_metrics<K: Eq + Hash>(
     for (key, resources) in groups {
         let body = resources.concat();
         let items = count_otlp_items(Signal::Metrics, &body);
-        parts.push((key, OtlpBatch { body: body.into(), items, ..batch.clone() }));
+        parts.push((
+            key,
+            OtlpBatch {
+                body: body.into(),
+                items,
+                ..batch.clone()
+            },
+        ));
     }
     parts
 }
@@ -116,11 +161,13 @@ pub fn group_otlp_metrics<K: Eq + Hash>(
 /// none, because it cannot be told from another span with the same content.
 pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
     let mut hashes = Vec::with_capacity(batch.items as usize);
-    for scope in
-        all(&batch.body, export_request::RESOURCES).flat_map(|resource| all(resource, resource_items::SCOPES))
+    for scope in all(&batch.body, export_request::RESOURCES)
+        .flat_map(|resource| all(resource, resource_items::SCOPES))
     {
         for span in all(scope, scope_items::ITEMS) {
-            let has_id = all(span, span::SPAN_ID).next().is_some_and(|id| id.iter().any(|byte| *byte != 0));
+            let has_id = all(span, span::SPAN_ID)
+                .next()
+                .is_some_and(|id| id.iter().any(|byte| *byte != 0));
             hashes.push(has_id.then(|| XxHash3_64::oneshot(span)));
         }
     }
@@ -129,7 +176,8 @@ pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
 
 fn attributes_of(resource: &[u8]) -> Attributes<'_> {
     Attributes::read(
-        all(resource, resource_items::RESOURCE).flat_map(|resource| all(resource, resource::ATTRIBUTES)),
+        all(resource, resource_items::RESOURCE)
+            .flat_map(|resource| all(resource, resource::ATTRIBUTES)),
     )
 }
 
@@ -161,7 +209,10 @@ mod tests {
     #[test]
     fn each_trace_keeps_its_resources_and_scopes() {
         let scope = |name: &str, spans: &[String]| {
-            format!(r#"{{"scope":{{"name":"{name}"}},"schemaUrl":"u","spans":[{}]}}"#, spans.join(","))
+            format!(
+                r#"{{"scope":{{"name":"{name}"}},"schemaUrl":"u","spans":[{}]}}"#,
+                spans.join(",")
+            )
         };
         let resource = |name: &str, scopes: &[String]| {
             format!(
@@ -170,29 +221,47 @@ mod tests {
             )
         };
         let request = |resources: &[String]| {
-            message(Signal::Traces, &format!(r#"{{"resourceSpans":[{}]}}"#, resources.join(",")))
+            message(
+                Signal::Traces,
+                &format!(r#"{{"resourceSpans":[{}]}}"#, resources.join(",")),
+            )
         };
         let mixed = request(&[
             resource(
                 "a",
-                &[scope("one", &[span(1, "x"), span(2, "y"), span(1, "z")]), scope("two", &[span(2, "v")])],
+                &[
+                    scope("one", &[span(1, "x"), span(2, "y"), span(1, "z")]),
+                    scope("two", &[span(2, "v")]),
+                ],
             ),
             resource("b", &[scope("one", &[span(1, "w")])]),
         ]);
         let parts = group_otlp(&mixed, |_, trace| trace[15]);
-        assert_eq!(parts.iter().map(|(key, part)| (*key, part.items)).collect::<Vec<_>>(), [(1, 3), (2, 2)]);
+        assert_eq!(
+            parts
+                .iter()
+                .map(|(key, part)| (*key, part.items))
+                .collect::<Vec<_>>(),
+            [(1, 3), (2, 2)]
+        );
         let first = request(&[
             resource("a", &[scope("one", &[span(1, "x"), span(1, "z")])]),
             resource("b", &[scope("one", &[span(1, "w")])]),
         ]);
-        let second =
-            request(&[resource("a", &[scope("one", &[span(2, "y")]), scope("two", &[span(2, "v")])])]);
+        let second = request(&[resource(
+            "a",
+            &[scope("one", &[span(2, "y")]), scope("two", &[span(2, "v")])],
+        )]);
         assert_eq!(print_otlp(&parts[0].1), print_otlp(&first));
         assert_eq!(print_otlp(&parts[1].1), print_otlp(&second));
 
-        let by_service =
-            group_otlp(&mixed, |resource, _| resource.text("service.name").unwrap().into_owned());
-        let sizes = by_service.iter().map(|(key, part)| (key.as_str(), part.items)).collect::<Vec<_>>();
+        let by_service = group_otlp(&mixed, |resource, _| {
+            resource.text("service.name").unwrap().into_owned()
+        });
+        let sizes = by_service
+            .iter()
+            .map(|(key, part)| (key.as_str(), part.items))
+            .collect::<Vec<_>>();
         assert_eq!(sizes, [("a", 4), ("b", 1)]);
     }
 
@@ -200,7 +269,10 @@ mod tests {
     fn a_message_with_one_key_is_not_copied() {
         let one = message(
             Signal::Traces,
-            &format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#, span(7, "x")),
+            &format!(
+                r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
+                span(7, "x")
+            ),
         );
         let parts = group_otlp(&one, |_, trace| trace.to_vec());
         assert_eq!(parts.len(), 1);
@@ -209,15 +281,24 @@ mod tests {
 
     #[test]
     fn log_records_have_a_trace_too() {
-        let record = |trace: u8| format!(r#"{{"traceId":"{trace:032x}","body":{{"stringValue":"x"}}}}"#);
-        let records = [record(1), record(2), r#"{"body":{"stringValue":"none"}}"#.to_owned()].join(",");
+        let record =
+            |trace: u8| format!(r#"{{"traceId":"{trace:032x}","body":{{"stringValue":"x"}}}}"#);
+        let records = [
+            record(1),
+            record(2),
+            r#"{"body":{"stringValue":"none"}}"#.to_owned(),
+        ]
+        .join(",");
         let logs = message(
             Signal::Logs,
             &format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{records}]}}]}}]}}"#),
         );
         let parts = group_otlp(&logs, |_, trace| trace.last().copied());
         assert_eq!(
-            parts.iter().map(|(key, part)| (*key, part.items)).collect::<Vec<_>>(),
+            parts
+                .iter()
+                .map(|(key, part)| (*key, part.items))
+                .collect::<Vec<_>>(),
             [(Some(1), 1), (Some(2), 1), (None, 1)]
         );
     }

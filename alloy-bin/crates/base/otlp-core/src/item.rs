@@ -61,12 +61,20 @@ impl<'b> OtlpItem<'_, 'b> {
 
     /// Returns the ID of a span's parent, or an empty slice.
     pub fn parent_span_id(&self) -> &'b [u8] {
-        if self.signal == Signal::Traces { last(self.bytes, span::PARENT_SPAN_ID) } else { &[] }
+        if self.signal == Signal::Traces {
+            last(self.bytes, span::PARENT_SPAN_ID)
+        } else {
+            &[]
+        }
     }
 
     /// Returns the W3C trace state of a span.
     pub fn trace_state(&self) -> &'b str {
-        if self.signal == Signal::Traces { text(last(self.bytes, span::TRACE_STATE)) } else { "" }
+        if self.signal == Signal::Traces {
+            text(last(self.bytes, span::TRACE_STATE))
+        } else {
+            ""
+        }
     }
 
     /// Replaces the W3C trace state of a span.
@@ -77,13 +85,20 @@ impl<'b> OtlpItem<'_, 'b> {
 
     /// Returns the number of a span's kind.
     pub fn span_kind(&self) -> u64 {
-        if self.signal == Signal::Traces { self.number(span::KIND) } else { 0 }
+        if self.signal == Signal::Traces {
+            self.number(span::KIND)
+        } else {
+            0
+        }
     }
 
     /// Returns the start and the end of a span, in nanoseconds since the Unix epoch.
     pub fn span_times(&self) -> (u64, u64) {
         if self.signal == Signal::Traces {
-            (self.number(span::START_TIME_UNIX_NANO), self.number(span::END_TIME_UNIX_NANO))
+            (
+                self.number(span::START_TIME_UNIX_NANO),
+                self.number(span::END_TIME_UNIX_NANO),
+            )
         } else {
             (0, 0)
         }
@@ -95,7 +110,11 @@ impl<'b> OtlpItem<'_, 'b> {
             Field::Fixed32(flags) if number == span::FLAGS => Some(flags as u8),
             _ => None,
         };
-        let span = if self.signal == Signal::Traces { self.bytes } else { &[] };
+        let span = if self.signal == Signal::Traces {
+            self.bytes
+        } else {
+            &[]
+        };
         fields(span).filter_map(flags).last().unwrap_or_default()
     }
 
@@ -105,20 +124,34 @@ impl<'b> OtlpItem<'_, 'b> {
             return (0, "");
         }
         let status = last(self.bytes, span::STATUS);
-        (number(status, status::CODE), text(last(status, status::MESSAGE)))
+        (
+            number(status, status::CODE),
+            text(last(status, status::MESSAGE)),
+        )
     }
 
     /// Returns the names and attributes of a span's events.
     pub fn span_events(&self) -> impl Iterator<Item = (&'b str, Attributes<'b>)> + use<'b> {
-        let events = if self.signal == Signal::Traces { self.bytes } else { &[] };
-        all(events, span::EVENTS)
-            .map(|event| (text(last(event, event::NAME)), read_attributes(event, event::ATTRIBUTES)))
+        let events = if self.signal == Signal::Traces {
+            self.bytes
+        } else {
+            &[]
+        };
+        all(events, span::EVENTS).map(|event| {
+            (
+                text(last(event, event::NAME)),
+                read_attributes(event, event::ATTRIBUTES),
+            )
+        })
     }
 
     /// Returns the severity number and the severity text of a log record.
     pub fn severity(&self) -> (u64, &'b str) {
         if self.signal == Signal::Logs {
-            (self.number(log_record::SEVERITY_NUMBER), text(last(self.bytes, log_record::SEVERITY_TEXT)))
+            (
+                self.number(log_record::SEVERITY_NUMBER),
+                text(last(self.bytes, log_record::SEVERITY_TEXT)),
+            )
         } else {
             (0, "")
         }
@@ -126,7 +159,11 @@ impl<'b> OtlpItem<'_, 'b> {
 
     /// Returns the body of a log record.
     pub fn body(&self) -> AnyValue<'b> {
-        AnyValue::encoded(if self.signal == Signal::Logs { last(self.bytes, log_record::BODY) } else { &[] })
+        AnyValue::encoded(if self.signal == Signal::Logs {
+            last(self.bytes, log_record::BODY)
+        } else {
+            &[]
+        })
     }
 
     fn number(&self, wanted: u64) -> u64 {

@@ -42,7 +42,11 @@ pub enum OtlpJsonError {
 /// Reads a request from JSON. Invalid UTF-8 becomes U+FFFD. A JSON error names line and column. The
 /// message must not be larger than `bytes_max` in protobuf, because a number with two characters in
 /// JSON can become eight bytes.
-pub fn otlp_from_json(signal: Signal, text: &[u8], bytes_max: usize) -> Result<OtlpBatch, OtlpJsonError> {
+pub fn otlp_from_json(
+    signal: Signal,
+    text: &[u8],
+    bytes_max: usize,
+) -> Result<OtlpBatch, OtlpJsonError> {
     match read_sound(signal, text, bytes_max) {
         Err(OtlpJsonError::Json(error)) => match mended_json(text) {
             Some(mended) => read_sound(signal, &mended, bytes_max),
@@ -55,7 +59,12 @@ pub fn otlp_from_json(signal: Signal, text: &[u8], bytes_max: usize) -> Result<O
 fn read_sound(signal: Signal, text: &[u8], bytes_max: usize) -> Result<OtlpBatch, OtlpJsonError> {
     let mut out = Vec::with_capacity(text.len() / 2);
     let mut json = serde_json::Deserializer::from_slice(text);
-    MessageSeed { message: schema::request(signal), out: &mut out, bytes_max }.deserialize(&mut json)?;
+    MessageSeed {
+        message: schema::request(signal),
+        out: &mut out,
+        bytes_max,
+    }
+    .deserialize(&mut json)?;
     json.end()?;
     Ok(check_otlp(signal, Bytes::from(out))?)
 }
@@ -87,7 +96,12 @@ impl<'de> Visitor<'de> for MessageSeed<'_> {
             match field {
                 Some(field) => {
                     let (out, bytes_max) = (&mut *self.out, self.bytes_max);
-                    map.next_value_seed(ValueSeed { field, in_list: false, out, bytes_max })?;
+                    map.next_value_seed(ValueSeed {
+                        field,
+                        in_list: false,
+                        out,
+                        bytes_max,
+                    })?;
                 }
                 None => drop(map.next_value::<IgnoredAny>()?),
             }
@@ -132,9 +146,10 @@ impl ValueSeed<'_> {
         put_varint(self.out, tag::of(self.field.number, wire_type));
         write(self.out);
         match self.out.len() > self.bytes_max {
-            true => {
-                Err(E::custom(format!("the message is larger than {} bytes in protobuf", self.bytes_max)))
-            }
+            true => Err(E::custom(format!(
+                "the message is larger than {} bytes in protobuf",
+                self.bytes_max
+            ))),
             false => Ok(()),
         }
     }
@@ -148,8 +163,12 @@ impl ValueSeed<'_> {
 
     /// Writes a whole number to a field of any numeric type.
     fn whole<E: Error>(self, value: i128) -> Result<(), E> {
-        let out_of_range =
-            || E::custom(format!("{value} is out of the range of the field {}", self.field.name));
+        let out_of_range = || {
+            E::custom(format!(
+                "{value} is out of the range of the field {}",
+                self.field.name
+            ))
+        };
         match self.field.kind {
             Kind::Int => {
                 let value = i64::try_from(value).map_err(|_| out_of_range())?;
@@ -165,7 +184,9 @@ impl ValueSeed<'_> {
             }
             Kind::Sint => {
                 let value = i32::try_from(value).map_err(|_| out_of_range())?;
-                self.put(tag::VARINT, |out| put_varint(out, u64::from((value << 1 ^ value >> 31) as u32)))
+                self.put(tag::VARINT, |out| {
+                    put_varint(out, u64::from((value << 1 ^ value >> 31) as u32))
+                })
             }
             Kind::Fixed32 => {
                 let value = u32::try_from(value).map_err(|_| out_of_range())?;
@@ -188,7 +209,9 @@ impl ValueSeed<'_> {
         match self.field.kind {
             Kind::Double => self.put(tag::I64, |out| out.extend_from_slice(&value.to_le_bytes())),
             // `1e3` and `5.0` are whole numbers, too.
-            _ if value.fract() == 0.0 && value.abs() < (1_u64 << 53) as f64 => self.whole(value as i128),
+            _ if value.fract() == 0.0 && value.abs() < (1_u64 << 53) as f64 => {
+                self.whole(value as i128)
+            }
             _ => Err(self.mismatch("a number with a fraction")),
         }
     }
@@ -214,7 +237,11 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_unit<E: Error>(self) -> Result<(), E> {
-        if self.in_list { Err(self.mismatch("null in a list")) } else { Ok(()) }
+        if self.in_list {
+            Err(self.mismatch("null in a list"))
+        } else {
+            Ok(())
+        }
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
@@ -273,7 +300,11 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
             | Kind::Fixed32
             | Kind::Fixed64
             | Kind::Sfixed64 => {
-                match text.parse::<i64>().map(i128::from).or_else(|_| text.parse::<u64>().map(i128::from)) {
+                match text
+                    .parse::<i64>()
+                    .map(i128::from)
+                    .or_else(|_| text.parse::<u64>().map(i128::from))
+                {
                     Ok(value) => self.whole(value),
                     Err(_) => Err(self.mismatch("text that is not a whole number")),
                 }
@@ -288,14 +319,21 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         }
         let (field, bytes_max) = (self.field, self.bytes_max);
         while list
-            .next_element_seed(ValueSeed { field, in_list: true, out: &mut *self.out, bytes_max })?
+            .next_element_seed(ValueSeed {
+                field,
+                in_list: true,
+                out: &mut *self.out,
+                bytes_max,
+            })?
             .is_some()
         {}
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<(), A::Error> {
-        let Kind::Message(message) = self.field.kind else { return Err(self.mismatch("an object")) };
+        let Kind::Message(message) = self.field.kind else {
+            return Err(self.mismatch("an object"));
+        };
         if self.field.is_repeated && !self.in_list {
             return Err(self.mismatch("an object that is not in a list"));
         }
@@ -304,7 +342,12 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         // longer message is moved to make room for a longer length.
         let length_at = self.out.len();
         self.out.push(0);
-        MessageSeed { message, out: &mut *self.out, bytes_max: self.bytes_max }.visit_map(map)?;
+        MessageSeed {
+            message,
+            out: &mut *self.out,
+            bytes_max: self.bytes_max,
+        }
+        .visit_map(map)?;
         let length = self.out.len() - length_at - 1;
         let mut prefix = Vec::with_capacity(10);
         put_varint(&mut prefix, length as u64);

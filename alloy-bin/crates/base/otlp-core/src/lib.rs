@@ -50,8 +50,8 @@ use alloy_formats::wire::{Fault, Field, Fields, packed_varints, short_field};
 
 pub use attributes::{AnyValue, Attributes, Scalar};
 pub use build::{
-    ExponentialValue, MetricKind, NewAttributes, NewExemplar, NewMetric, NewPoint, NewRecord, NewResource,
-    NewScope, NewValue, new_otlp_logs, new_otlp_metrics,
+    ExponentialValue, MetricKind, NewAttributes, NewExemplar, NewMetric, NewPoint, NewRecord,
+    NewResource, NewScope, NewValue, new_otlp_logs, new_otlp_metrics,
 };
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
 pub use expansion::{expanded_otlp_bytes, otlp_expands_beyond};
@@ -64,7 +64,9 @@ pub use loki::otlp_to_loki;
 pub use packing::{PackedRequest, Packing, join_packed, packed_plain_bytes, split_packed};
 pub use part::{count_otlp_items, first_resource, join_otlp, otlp_part};
 pub use print::{print_otlp, print_start_of_otlp};
-pub use prometheus::{Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer};
+pub use prometheus::{
+    Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
+};
 pub use records::{FullRecord, RecordGroup, new_otlp_records};
 pub use reply::{export_response, rejected_by_response, retry_delay, status};
 pub use to_json::otlp_to_json;
@@ -117,7 +119,12 @@ fn check_sound(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
             // The place is a slice of the body, or an empty slice that is not part of it.
             let at = (place.as_ptr() as usize).wrapping_sub(body.as_ptr() as usize);
             let at = if at <= body.len() { at } else { body.len() };
-            Err(OtlpError { request: request.name, at, message: message.name, expected })
+            Err(OtlpError {
+                request: request.name,
+                at,
+                message: message.name,
+                expected,
+            })
         }
     }
 }
@@ -137,10 +144,15 @@ fn walk<'b>(
     *items += u32::from(message.is_item);
     for field in Fields::of(bytes) {
         let (number, value) = field.map_err(|fault| (message, fault))?;
-        let Some(field) = message.field(number) else { continue };
+        let Some(field) = message.field(number) else {
+            continue;
+        };
         let fits = match (field.kind, value) {
             (Kind::Message(inner), Field::Bytes(inside)) => {
-                if !(depth > 2 && std::ptr::eq(inner, schema::attribute()) && is_plain_attribute(inside)) {
+                if !(depth > 2
+                    && std::ptr::eq(inner, schema::attribute())
+                    && is_plain_attribute(inside))
+                {
                     walk(inner, inside, depth - 1, items)?;
                 }
                 true
@@ -167,7 +179,11 @@ fn walk<'b>(
             _ => false,
         };
         if !fits {
-            let place = if let Field::Bytes(inside) = value { inside } else { &[] };
+            let place = if let Field::Bytes(inside) = value {
+                inside
+            } else {
+                &[]
+            };
             return Err((message, (place, "another type of field")));
         }
     }
@@ -178,8 +194,12 @@ fn walk<'b>(
 /// may be sound, too.
 fn is_plain_attribute(message: &[u8]) -> bool {
     let text = |bytes| std::str::from_utf8(bytes).is_ok();
-    let Some((name, rest)) = short_field(message, delimited(key_value::KEY)) else { return false };
-    let Some((value, [])) = short_field(rest, delimited(key_value::VALUE)) else { return false };
+    let Some((name, rest)) = short_field(message, delimited(key_value::KEY)) else {
+        return false;
+    };
+    let Some((value, [])) = short_field(rest, delimited(key_value::VALUE)) else {
+        return false;
+    };
     matches!(short_field(value, delimited(any_value::STRING_VALUE)), Some((value, [])) if text(name) && text(value))
 }
 

@@ -38,7 +38,11 @@ pub fn otlp_to_loki(batch: &OtlpBatch, lane: u64, now_ns: i64) -> (LogBatch, u64
     let mut room = Vec::new();
     for resource_logs in all(&batch.body, export_request::RESOURCES) {
         let resource = Resource::of(
-            attributes(last(resource_logs, resource_items::RESOURCE), resource::ATTRIBUTES).collect(),
+            attributes(
+                last(resource_logs, resource_items::RESOURCE),
+                resource::ATTRIBUTES,
+            )
+            .collect(),
         );
         // Most records of a resource have the same labels.
         let mut known: HashMap<Named, usize> = HashMap::new();
@@ -58,7 +62,10 @@ pub fn otlp_to_loki(batch: &OtlpBatch, lane: u64, now_ns: i64) -> (LogBatch, u64
                     let named = resource.labels.iter().chain(&record.labels);
                     let labels = Labels::new(named.map(|(name, value)| (label_name(name), value)));
                     let place = *places.entry(labels.clone()).or_insert_with(|| {
-                        streams.push(LogStream { labels, entries: Vec::new() });
+                        streams.push(LogStream {
+                            labels,
+                            entries: Vec::new(),
+                        });
                         streams.len() - 1
                     });
                     known.insert(record.labels, place);
@@ -68,13 +75,25 @@ pub fn otlp_to_loki(batch: &OtlpBatch, lane: u64, now_ns: i64) -> (LogBatch, u64
             }
         }
     }
-    (LogBatch { streams, lane, taken_ns: now_ns, origin: None }, dropped, reason)
+    (
+        LogBatch {
+            streams,
+            lane,
+            taken_ns: now_ns,
+            origin: None,
+        },
+        dropped,
+        reason,
+    )
 }
 
 type Attributes<'b> = Vec<(&'b str, Value<'b>)>;
 
 fn find<'b>(attributes: &Attributes<'b>, wanted: &str) -> Option<Value<'b>> {
-    attributes.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value)
+    attributes
+        .iter()
+        .find(|(name, _)| *name == wanted)
+        .map(|(_, value)| *value)
 }
 
 /// Returns the attribute with this name. If there is none, the part of the name before the first
@@ -82,7 +101,9 @@ fn find<'b>(attributes: &Attributes<'b>, wanted: &str) -> Option<Value<'b>> {
 fn find_inside<'b>(all: &Attributes<'b>, wanted: &str) -> Option<Value<'b>> {
     find(all, wanted).or_else(|| {
         let (outer, inner) = wanted.split_once('.')?;
-        let Some(Value::Object(object)) = find(all, outer) else { return None };
+        let Some(Value::Object(object)) = find(all, outer) else {
+            return None;
+        };
         find_inside(&attributes(object, key_value_list::VALUES).collect(), inner)
     })
 }
@@ -101,10 +122,14 @@ struct Resource<'b> {
 impl<'b> Resource<'b> {
     fn of(attributes: Attributes<'b>) -> Self {
         let mut labels: Named<'b> = vec![("exporter".into(), "OTLP".into())];
-        let [namespace, name] = ["service.namespace", "service.name"].map(|wanted| find(&attributes, wanted));
+        let [namespace, name] =
+            ["service.namespace", "service.name"].map(|wanted| find(&attributes, wanted));
         match (namespace, name) {
             (Some(namespace), Some(name)) => {
-                labels.push(("job".into(), format!("{}/{}", namespace.text(), name.text()).into()));
+                labels.push((
+                    "job".into(),
+                    format!("{}/{}", namespace.text(), name.text()).into(),
+                ));
             }
             (_, Some(name)) => labels.push(("job".into(), name.text())),
             _ => {}
@@ -116,7 +141,11 @@ impl<'b> Resource<'b> {
             promote(&mut labels, &attributes, names);
         }
         let json = json(left(&attributes, &[&labels]));
-        Resource { attributes, labels, json }
+        Resource {
+            attributes,
+            labels,
+            json,
+        }
     }
 }
 
@@ -124,8 +153,10 @@ impl<'b> Resource<'b> {
 fn promote<'b>(labels: &mut Named<'b>, from: &Attributes<'b>, names: Value<'b>) {
     // The sender chooses the names. Each is searched in all attributes, and copies a value.
     let mut seen = HashSet::new();
-    for name in
-        listed(names).into_iter().take(PROMOTED_MAX).filter(|name| seen.insert(name.trim().to_owned()))
+    for name in listed(names)
+        .into_iter()
+        .take(PROMOTED_MAX)
+        .filter(|name| seen.insert(name.trim().to_owned()))
     {
         if let Some(value) = find_inside(from, name.trim()) {
             labels.push((name.trim().to_owned().into(), value.text()));
@@ -136,8 +167,15 @@ fn promote<'b>(labels: &mut Named<'b>, from: &Attributes<'b>, names: Value<'b>) 
 /// Returns the attributes that are neither labels nor hints.
 fn left<'b>(of: &Attributes<'b>, labels: &[&Named<'_>]) -> Attributes<'b> {
     let is_hint = |name: &str| [ATTRIBUTE_LABELS, RESOURCE_LABELS, TENANT, FORMAT].contains(&name);
-    let is_label = |name: &str| labels.iter().any(|labels| labels.iter().any(|(label, _)| label == name));
-    of.iter().copied().filter(|(name, _)| !is_hint(name) && !is_label(name)).collect()
+    let is_label = |name: &str| {
+        labels
+            .iter()
+            .any(|labels| labels.iter().any(|(label, _)| label == name))
+    };
+    of.iter()
+        .copied()
+        .filter(|(name, _)| !is_hint(name) && !is_label(name))
+        .collect()
 }
 
 /// Returns the attributes as a JSON object, or nothing if there are none.
@@ -161,9 +199,19 @@ impl<'b> Scope<'b> {
     fn of(bytes: &'b [u8]) -> Self {
         let [name, version] = [scope::NAME, scope::VERSION].map(|number| text(last(bytes, number)));
         let members = [("name", name), ("version", version)];
-        let members = members.into_iter().filter(|(_, text)| !name.is_empty() && !text.is_empty());
-        let json = json(members.map(|(name, text)| (name, Value::Text(text))).collect());
-        Scope { name, version, json }
+        let members = members
+            .into_iter()
+            .filter(|(_, text)| !name.is_empty() && !text.is_empty());
+        let json = json(
+            members
+                .map(|(name, text)| (name, Value::Text(text)))
+                .collect(),
+        );
+        Scope {
+            name,
+            version,
+            json,
+        }
     }
 }
 
@@ -185,7 +233,8 @@ struct Record<'s, 'b> {
 impl<'s, 'b> Record<'s, 'b> {
     fn of(bytes: &'b [u8], resource: &'s Resource<'b>, scope: &'s Scope<'b>) -> Self {
         let (mut times, mut severity, mut flags) = ([0; 2], 0, 0);
-        let [mut body, mut severity_text, mut trace_id, mut span_id]: [&[u8]; 4] = Default::default();
+        let [mut body, mut severity_text, mut trace_id, mut span_id]: [&[u8]; 4] =
+            Default::default();
         for (number, field) in fields(bytes) {
             match (number, field) {
                 (log_record::TIME_UNIX_NANO, Field::Fixed64(time)) => times[0] = time,
@@ -205,14 +254,18 @@ impl<'s, 'b> Record<'s, 'b> {
             attributes.push((LEVEL, Value::Text(level)));
         }
         let own = &attributes;
-        let tenant =
-            [&resource.attributes, own].into_iter().find_map(|from| Some((from, find(from, TENANT)?)));
+        let tenant = [&resource.attributes, own]
+            .into_iter()
+            .find_map(|from| Some((from, find(from, TENANT)?)));
         let hints = [
             find(own, RESOURCE_LABELS).map(|names| (&resource.attributes, names)),
             find(own, ATTRIBUTE_LABELS).map(|names| (own, names)),
         ];
         let mut labels = Named::new();
-        hints.into_iter().flatten().for_each(|(from, names)| promote(&mut labels, from, names));
+        hints
+            .into_iter()
+            .flatten()
+            .for_each(|(from, names)| promote(&mut labels, from, names));
         if let Some(level) = find(own, LEVEL).filter(|_| level.is_some()) {
             labels.push((LEVEL.into(), level.text()));
         }
@@ -235,7 +288,8 @@ impl<'s, 'b> Record<'s, 'b> {
 
     /// Returns the record as a line. `room` is for work in between: lines take no more memory than they need.
     fn line(&self, room: &mut Vec<u8>) -> Result<Bytes, &'static str> {
-        let format = find(&self.resource.attributes, FORMAT).or_else(|| find(&self.attributes, FORMAT));
+        let format =
+            find(&self.resource.attributes, FORMAT).or_else(|| find(&self.attributes, FORMAT));
         match format.map_or("json".into(), Value::text).as_ref() {
             "json" => {
                 room.clear();
@@ -269,10 +323,16 @@ impl<'s, 'b> Record<'s, 'b> {
         if !own.is_empty() {
             write_json_object(member(line, "attributes"), own);
         }
-        let has_fewer = self.labels.iter().any(|(name, _)| find(&resource.attributes, name).is_some());
+        let has_fewer = self
+            .labels
+            .iter()
+            .any(|(name, _)| find(&resource.attributes, name).is_some());
         let fewer = has_fewer.then(|| json(left(&resource.attributes, &labels)));
         let resources = fewer.as_ref().unwrap_or(&resource.json);
-        for (name, json) in [("resources", resources), ("instrumentation_scope", &self.scope.json)] {
+        for (name, json) in [
+            ("resources", resources),
+            ("instrumentation_scope", &self.scope.json),
+        ] {
             if !json.is_empty() {
                 member(line, name).extend_from_slice(json);
             }
@@ -290,23 +350,34 @@ impl<'s, 'b> Record<'s, 'b> {
             _ => pairs(&mut line, "msg", self.body),
         }
         let [trace, span] = [self.trace_id, self.span_id].map(id_text);
-        let flags = if self.flags == 0 { String::new() } else { self.flags.to_string() };
-        for (name, value) in
-            [("traceID", trace.as_str()), ("spanID", &span), ("severity", self.severity), ("flags", &flags)]
-        {
+        let flags = if self.flags == 0 {
+            String::new()
+        } else {
+            self.flags.to_string()
+        };
+        for (name, value) in [
+            ("traceID", trace.as_str()),
+            ("spanID", &span),
+            ("severity", self.severity),
+            ("flags", &flags),
+        ] {
             if !value.is_empty() {
                 pairs(&mut line, name, Value::Text(value));
             }
         }
-        for (prefix, of) in [("attribute_", &self.attributes), ("resource_", &self.resource.attributes)] {
+        for (prefix, of) in [
+            ("attribute_", &self.attributes),
+            ("resource_", &self.resource.attributes),
+        ] {
             for (name, value) in left(of, &[&self.resource.labels, &self.labels]) {
                 pairs(&mut line, &format!("{prefix}{name}"), value);
             }
         }
         let Scope { name, version, .. } = self.scope;
-        for (name, value) in
-            [("instrumentation_scope_name", name), ("instrumentation_scope_version", version)]
-        {
+        for (name, value) in [
+            ("instrumentation_scope_name", name),
+            ("instrumentation_scope_version", version),
+        ] {
             if !value.is_empty() {
                 pairs(&mut line, name, Value::Text(value));
             }
@@ -325,20 +396,32 @@ fn member<'l>(object: &'l mut Vec<u8>, name: &str) -> &'l mut Vec<u8> {
 
 /// Returns the ID in hexadecimal, or an empty string if it is all zeros.
 fn id_text(id: &[u8]) -> String {
-    if id.iter().all(|byte| *byte == 0) { String::new() } else { hex(id) }
+    if id.iter().all(|byte| *byte == 0) {
+        String::new()
+    } else {
+        hex(id)
+    }
 }
 
 /// Returns the names in a hint, which is a list or a comma-separated string.
 fn listed(names: Value<'_>) -> Vec<String> {
     match names {
-        Value::List(list) => Value::members(list).map(|name| name.text().into_owned()).collect(),
+        Value::List(list) => Value::members(list)
+            .map(|name| name.text().into_owned())
+            .collect(),
         names => names.text().split(',').map(str::to_owned).collect(),
     }
 }
 
 /// Appends `key=value` to the line. For nested values, the keys are joined with `_`.
 pub(super) fn pairs(line: &mut String, key: &str, value: Value<'_>) {
-    let inside = |name: &str| if key.is_empty() { name.to_owned() } else { format!("{key}_{name}") };
+    let inside = |name: &str| {
+        if key.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{key}_{name}")
+        }
+    };
     match value {
         Value::Nothing => {}
         Value::Object(object) => {
@@ -385,14 +468,26 @@ mod tests {
                 let texts: Vec<_> = stream
                     .entries
                     .iter()
-                    .map(|entry| format!("{} {}", entry.timestamp_ns, String::from_utf8_lossy(&entry.line)))
+                    .map(|entry| {
+                        format!(
+                            "{} {}",
+                            entry.timestamp_ns,
+                            String::from_utf8_lossy(&entry.line)
+                        )
+                    })
                     .collect();
                 (stream.labels.as_ref().to_string(), texts.join("\n"))
             })
             .collect();
-        let expected: Vec<_> =
-            (!line.is_empty()).then(|| (labels.to_owned(), line.to_owned())).into_iter().collect();
-        assert_eq!((seen, dropped > 0), (expected, !reason.is_empty()), "{record}");
+        let expected: Vec<_> = (!line.is_empty())
+            .then(|| (labels.to_owned(), line.to_owned()))
+            .into_iter()
+            .collect();
+        assert_eq!(
+            (seen, dropped > 0),
+            (expected, !reason.is_empty()),
+            "{record}"
+        );
     }
 
     const SHOP: &str = r#"{"key":"service.name","value":{"stringValue":"shop"}},{"key":"service.namespace","value":{"stringValue":"web"}},
@@ -413,7 +508,12 @@ mod tests {
             r#"{exporter="OTLP"}"#,
             r#"6 {"instrumentation_scope":{"name":"lib","version":"1"}}"#,
         );
-        check("", "", r#"{exporter="OTLP"}"#, r#"7 {"instrumentation_scope":{"name":"lib","version":"1"}}"#);
+        check(
+            "",
+            "",
+            r#"{exporter="OTLP"}"#,
+            r#"7 {"instrumentation_scope":{"name":"lib","version":"1"}}"#,
+        );
         let body = r#"{"kvlistValue":{"values":[{"key":"b","value":{"intValue":1}},{"key":"b","value":{"doubleValue":"Infinity"}},
             {"key":"a","value":{"arrayValue":{"values":[{"boolValue":true},{"doubleValue":0.5},{"stringValue":"\"\n"},{}]}}},
             {"key":"c","value":{"kvlistValue":{}}}]}}"#;
@@ -434,7 +534,10 @@ mod tests {
         let nested = r#"{"key":"http","value":{"kvlistValue":{"values":[{"key":"status","value":{"intValue":200}}]}}}"#;
         let raw = hint("format", "raw");
         check(
-            &format!("{host},{raw},{}", hint("resource.labels", "host.name, gone")),
+            &format!(
+                "{host},{raw},{}",
+                hint("resource.labels", "host.name, gone")
+            ),
             &format!(
                 r#""body":{{"stringValue":"x"}},"attributes":[{nested},{}]"#,
                 hint("attribute.labels", "http.status")
@@ -453,7 +556,12 @@ mod tests {
             r#"{exporter="OTLP", host_name="h", level="bad", t="me"}"#,
             "7 ",
         );
-        check("", &format!(r#""attributes":[{}]"#, hint("format", "xml")), "", "");
+        check(
+            "",
+            &format!(r#""attributes":[{}]"#, hint("format", "xml")),
+            "",
+            "",
+        );
         // An attribute that one record uses as a label is missing from this record's line, but not
         // from the next record's line.
         check(
@@ -486,7 +594,12 @@ mod tests {
             ),
             (r#"{"arrayValue":{"values":[{"intValue":3}]}}"#, "body_0=3"),
         ] {
-            check(host, &with(body), r#"{exporter="OTLP"}"#, &format!("7 {begin} {rest}"));
+            check(
+                host,
+                &with(body),
+                r#"{exporter="OTLP"}"#,
+                &format!("7 {begin} {rest}"),
+            );
         }
     }
 
@@ -495,7 +608,11 @@ mod tests {
         let text = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"severityNumber":9},{"severityNumber":17},{"severityNumber":9}]}]}]}"#;
         let batch = otlp_from_json(Signal::Logs, text.as_bytes(), 1 << 20).expect("valid");
         let (lines, ..) = otlp_to_loki(&batch, 3, 7);
-        let lengths: Vec<_> = lines.streams.iter().map(|stream| stream.entries.len()).collect();
+        let lengths: Vec<_> = lines
+            .streams
+            .iter()
+            .map(|stream| stream.entries.len())
+            .collect();
         assert_eq!((lengths, lines.lane, lines.taken_ns), (vec![2, 1], 3, 7));
     }
 }

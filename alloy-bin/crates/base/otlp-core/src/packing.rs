@@ -67,7 +67,11 @@ impl Packing {
         let mut out = Vec::with_capacity(PIECE_BYTES + message.len() / 3 + 64);
         out.extend_from_slice(&[self.method(), signal as u8, 0, 0]);
         out.extend_from_slice(&(message.len() as u32).to_le_bytes());
-        let checksum = if let Packing::Gzip(_) = self { crc32fast::hash(message) } else { 0 };
+        let checksum = if let Packing::Gzip(_) = self {
+            crc32fast::hash(message)
+        } else {
+            0
+        };
         out.extend_from_slice(&checksum.to_le_bytes());
         match self {
             Packing::None => out.extend_from_slice(message),
@@ -104,7 +108,9 @@ fn deflate(message: &[u8], level: u32, out: &mut Vec<u8>) {
         loop {
             let rest = &message[deflate.total_in() as usize..];
             out.reserve(rest.len() / 3 + 64);
-            deflate.compress_vec(rest, out, FlushCompress::Sync).expect("deflating has no errors");
+            deflate
+                .compress_vec(rest, out, FlushCompress::Sync)
+                .expect("deflating has no errors");
             // If the buffer has room left, the flush is complete.
             if deflate.total_in() as usize == message.len() && out.len() < out.capacity() {
                 return;
@@ -115,7 +121,9 @@ fn deflate(message: &[u8], level: u32, out: &mut Vec<u8>) {
 
 /// Returns the uncompressed length of a piece's message, which is the length that receivers limit.
 pub fn packed_plain_bytes(piece: &Bytes) -> usize {
-    piece.get(4..8).map_or(0, |length| u32::from_le_bytes(length.try_into().expect("four bytes")) as usize)
+    piece.get(4..8).map_or(0, |length| {
+        u32::from_le_bytes(length.try_into().expect("four bytes")) as usize
+    })
 }
 
 /// Splits a piece into two halves between two of its items. Returns `None` if it has only one item
@@ -134,18 +142,27 @@ pub fn split_packed(piece: &[u8]) -> Option<[Part; 2]> {
     let request = PackedRequest::of(&join_packed(std::slice::from_ref(&piece)).ok()?);
     let compression = Compression::named(request.encoding.unwrap_or_default())?;
     let plain = unpack(request.http, compression, packed_plain_bytes(&piece)).ok()?;
-    let whole = check_otlp(signal, plain).ok().filter(|whole| whole.items > 1)?;
+    let whole = check_otlp(signal, plain)
+        .ok()
+        .filter(|whole| whole.items > 1)?;
     let halves = [(0, whole.items / 2), (whole.items / 2, whole.items)];
     Some(halves.map(|(from, to)| {
         let half = otlp_part(&whole, from, to);
-        Part { body: packing.pack(signal, &half.body), items: half.items }
+        Part {
+            body: packing.pack(signal, &half.body),
+            items: half.items,
+        }
     }))
 }
 
 /// Joins several pieces to one request. Pieces with different compressions can't be joined, but
 /// each of them can be sent alone.
 pub fn join_packed(pieces: &[Bytes]) -> Result<Bytes, SpliceError> {
-    let method = pieces.first().and_then(|piece| piece.first()).copied().ok_or(SpliceError::Prefix)?;
+    let method = pieces
+        .first()
+        .and_then(|piece| piece.first())
+        .copied()
+        .ok_or(SpliceError::Prefix)?;
     let is_alike = |piece: &Bytes| piece.len() >= PIECE_BYTES && piece[0] == method;
     if !pieces.iter().all(is_alike) {
         return Err(SpliceError::Mixed);
@@ -176,7 +193,9 @@ pub fn join_packed(pieces: &[Bytes]) -> Result<Bytes, SpliceError> {
             }
             out.put_slice(&splice.to_bytes());
         }
-        _ => pieces.iter().for_each(|piece| out.put_slice(&piece[PIECE_BYTES..])),
+        _ => pieces
+            .iter()
+            .for_each(|piece| out.put_slice(&piece[PIECE_BYTES..])),
     }
     let length = u32::try_from(out.len() - REQUEST_BYTES).map_err(|_| SpliceError::TooLarge)?;
     out[2..REQUEST_BYTES].copy_from_slice(&length.to_be_bytes());
@@ -197,10 +216,23 @@ pub struct PackedRequest {
 impl PackedRequest {
     /// Reads the result of [`join_packed`].
     pub fn of(joined: &Bytes) -> Self {
-        let names = [None, Some("gzip"), Some("zstd"), Some("snappy"), Some("snappy")];
-        let encoding = joined.first().and_then(|method| names.get(usize::from(*method)).copied()).flatten();
+        let names = [
+            None,
+            Some("gzip"),
+            Some("zstd"),
+            Some("snappy"),
+            Some("snappy"),
+        ];
+        let encoding = joined
+            .first()
+            .and_then(|method| names.get(usize::from(*method)).copied())
+            .flatten();
         let from = |start: usize| joined.slice(start.min(joined.len())..);
-        PackedRequest { encoding, http: from(REQUEST_BYTES), grpc: from(1) }
+        PackedRequest {
+            encoding,
+            http: from(REQUEST_BYTES),
+            grpc: from(1),
+        }
     }
 }
 
@@ -224,15 +256,28 @@ mod tests {
     ];
 
     fn check(packing: Packing, messages: &[Vec<u8>]) {
-        let pieces: Vec<Bytes> = messages.iter().map(|message| packing.pack(Signal::Logs, message)).collect();
+        let pieces: Vec<Bytes> = messages
+            .iter()
+            .map(|message| packing.pack(Signal::Logs, message))
+            .collect();
         let plain = messages.concat();
-        assert_eq!(pieces.iter().map(packed_plain_bytes).sum::<usize>(), plain.len());
+        assert_eq!(
+            pieces.iter().map(packed_plain_bytes).sum::<usize>(),
+            plain.len()
+        );
         let request = PackedRequest::of(&join_packed(&pieces).expect("all alike"));
         let compression = Compression::named(request.encoding.unwrap_or_default()).expect("known");
         let unpacked = unpack(request.http.clone(), compression, plain.len()).expect("it unpacks");
-        assert!(unpacked == plain, "{packing:?} of {} messages", messages.len());
-        let prefix =
-            [&[u8::from(packing != Packing::None)][..], &(request.http.len() as u32).to_be_bytes()].concat();
+        assert!(
+            unpacked == plain,
+            "{packing:?} of {} messages",
+            messages.len()
+        );
+        let prefix = [
+            &[u8::from(packing != Packing::None)][..],
+            &(request.http.len() as u32).to_be_bytes(),
+        ]
+        .concat();
         assert!(request.grpc == [&prefix[..], &request.http].concat());
         if let Packing::Gzip(_) = packing {
             // The request has only one member, so decoders that read only the first one get
@@ -246,9 +291,12 @@ mod tests {
 
     #[test]
     fn joined_pieces_are_one_message_for_every_decoder() {
-        let text: Vec<u8> =
-            (0..60_000).flat_map(|n: u32| format!("point_{} ", n % 977).into_bytes()).collect();
-        let chance: Vec<u8> = (0..100_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
+        let text: Vec<u8> = (0..60_000)
+            .flat_map(|n: u32| format!("point_{} ", n % 977).into_bytes())
+            .collect();
+        let chance: Vec<u8> = (0..100_000_u32)
+            .map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8)
+            .collect();
         for packing in ALL {
             check(packing, &[b"one".to_vec()]);
             check(packing, &[vec![]]);
@@ -259,7 +307,10 @@ mod tests {
 
     #[test]
     fn pieces_of_two_kinds_are_not_joined() {
-        let pieces = [Packing::Gzip(1).pack(Signal::Logs, b"a"), Packing::Zstd(1).pack(Signal::Logs, b"b")];
+        let pieces = [
+            Packing::Gzip(1).pack(Signal::Logs, b"a"),
+            Packing::Zstd(1).pack(Signal::Logs, b"b"),
+        ];
         assert_eq!(join_packed(&pieces), Err(SpliceError::Mixed));
         assert!(join_packed(&pieces[..1]).is_ok());
         assert!(join_packed(&[]).is_err() && join_packed(&[Bytes::from_static(b"\x01")]).is_err());
@@ -273,17 +324,25 @@ mod tests {
         );
         let batch = otlp_from_json(Signal::Logs, text.as_bytes(), 1000).expect("valid");
         for packing in ALL {
-            let [one, two] = split_packed(&packing.pack(Signal::Logs, &batch.body)).expect("three items");
+            let [one, two] =
+                split_packed(&packing.pack(Signal::Logs, &batch.body)).expect("three items");
             assert_eq!((one.items, two.items), (1, 2), "{packing:?}");
             assert!(split_packed(&one.body).is_none());
             let [two, three] = split_packed(&two.body).expect("two items");
             assert_eq!(two.body, one.body);
-            let whole = PackedRequest::of(&join_packed(&[one.body, two.body, three.body]).expect("alike"));
-            let compression = Compression::named(whole.encoding.unwrap_or_default()).expect("known");
+            let whole =
+                PackedRequest::of(&join_packed(&[one.body, two.body, three.body]).expect("alike"));
+            let compression =
+                Compression::named(whole.encoding.unwrap_or_default()).expect("known");
             let plain = unpack(whole.http, compression, 1000).expect("it unpacks");
             assert_eq!(check_otlp(Signal::Logs, plain).expect("a message").items, 3);
         }
-        for damaged in [&b""[..], b"\x01", b"\x09\0\0\0\0\0\0\0\0\0\0\0", b"\x01\x09\0\0\0\0\0\0\0\0\0\0"] {
+        for damaged in [
+            &b""[..],
+            b"\x01",
+            b"\x09\0\0\0\0\0\0\0\0\0\0\0",
+            b"\x01\x09\0\0\0\0\0\0\0\0\0\0",
+        ] {
             assert!(split_packed(damaged).is_none(), "{damaged:?}");
         }
     }

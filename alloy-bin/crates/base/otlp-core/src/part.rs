@@ -20,7 +20,9 @@ pub fn join_otlp(batches: &[OtlpBatch]) -> Option<OtlpBatch> {
         return Some(first.clone());
     }
     let mut body = Vec::with_capacity(batches.iter().map(|batch| batch.body.len()).sum());
-    batches.iter().for_each(|batch| body.extend_from_slice(&batch.body));
+    batches
+        .iter()
+        .for_each(|batch| body.extend_from_slice(&batch.body));
     let items = batches.iter().map(|batch| batch.items).sum();
     Some(OtlpBatch::new(first.signal, body.into(), items))
 }
@@ -32,7 +34,11 @@ pub fn otlp_part(batch: &OtlpBatch, from: u32, to: u32) -> OtlpBatch {
     let mut out = Vec::with_capacity((batch.body.len() as f64 * part) as usize + ROOM_BYTES);
     let mut window = Window { from, to, at: 0 };
     window.copy(schema::request(batch.signal), &batch.body, &mut out);
-    OtlpBatch::new(batch.signal, Bytes::from(out), to.min(batch.items).saturating_sub(from))
+    OtlpBatch::new(
+        batch.signal,
+        Bytes::from(out),
+        to.min(batch.items).saturating_sub(from),
+    )
 }
 
 /// Returns the number of items in a message that was checked before.
@@ -42,8 +48,12 @@ pub fn count_otlp_items(signal: Signal, body: &[u8]) -> u32 {
 
 /// Returns the first resource of a message, which usually identifies the sender.
 pub fn first_resource(batch: &OtlpBatch) -> &[u8] {
-    let items = all(&batch.body, export_request::RESOURCES).next().unwrap_or_default();
-    all(items, resource_items::RESOURCE).next().unwrap_or_default()
+    let items = all(&batch.body, export_request::RESOURCES)
+        .next()
+        .unwrap_or_default();
+    all(items, resource_items::RESOURCE)
+        .next()
+        .unwrap_or_default()
 }
 
 /// The range of wanted items, and the number of items that were passed so far.
@@ -57,7 +67,12 @@ impl Window {
     /// Copies a message that was checked before, without the items outside the range.
     fn copy(&mut self, message: &'static Message, bytes: &[u8], out: &mut Vec<u8>) {
         // Errors are impossible here: the message was checked when it was received.
-        for WholeField { number, whole, value } in Fields::whole(bytes).flatten() {
+        for WholeField {
+            number,
+            whole,
+            value,
+        } in Fields::whole(bytes).flatten()
+        {
             match (message.field(number).map(|field| field.kind), value) {
                 (Some(Kind::Message(inner)), Field::Bytes(inside)) => {
                     let count = items_in(inner, inside);

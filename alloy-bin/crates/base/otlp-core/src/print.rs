@@ -14,14 +14,22 @@ pub fn print_otlp(batch: &OtlpBatch) -> String {
 /// Prints the fields of a batch until the text has at least `enough` bytes.
 pub fn print_start_of_otlp(batch: &OtlpBatch, enough: usize) -> String {
     let mut out = String::new();
-    print(schema::request(batch.signal), &batch.body, 0, enough, &mut out);
+    print(
+        schema::request(batch.signal),
+        &batch.body,
+        0,
+        enough,
+        &mut out,
+    );
     out
 }
 
 fn print(message: &'static Message, bytes: &[u8], depth: usize, enough: usize, out: &mut String) {
     // Errors are impossible here: the message was checked when it was received.
     for (number, value) in Fields::of(bytes).flatten() {
-        let Some(field) = message.field(number) else { continue };
+        let Some(field) = message.field(number) else {
+            continue;
+        };
         if out.len() >= enough {
             return;
         }

@@ -32,8 +32,9 @@ use self::names::{Kind, metric_name, unit_name};
 use self::series::{Label, labels};
 use super::value::{all, attributes, fields, last, text};
 use alloy_formats::proto::otlp::{
-    data_point, data_point_flags, exponential_point, histogram_point, metric, metric_data, number_point,
-    resource, resource_items, scope, scope_items, summary_point, temporality, value_at_quantile,
+    data_point, data_point_flags, exponential_point, histogram_point, metric, metric_data,
+    number_point, resource, resource_items, scope, scope_items, summary_point, temporality,
+    value_at_quantile,
 };
 use alloy_formats::telemetry::{
     Exemplar, Extras, Metadata, MetricType, NativeHistogram, STALE_NAN, SampleBatch,
@@ -82,7 +83,12 @@ const BYTES_MAX: usize = 128 << 20;
 
 impl Resource<'_> {
     /// Translates all metrics of the resource. `deltas` holds the totals so far.
-    pub fn translate(&self, options: PrometheusOptions, deltas: &Deltas, now: Instant) -> Translated {
+    pub fn translate(
+        &self,
+        options: PrometheusOptions,
+        deltas: &Deltas,
+        now: Instant,
+    ) -> Translated {
         self.translate_as(Writer::Single, options, deltas, now)
     }
 
@@ -95,9 +101,20 @@ impl Resource<'_> {
         now: Instant,
     ) -> Translated {
         let samples = SampleBatch::new(self.lane);
-        let out = Translated { samples, ..Translated::default() };
+        let out = Translated {
+            samples,
+            ..Translated::default()
+        };
         let bounds = BoundTexts::default();
-        let mut translation = Translation { writer, deltas, now, out, bytes: 0, latest_ms: 0, bounds };
+        let mut translation = Translation {
+            writer,
+            deltas,
+            now,
+            out,
+            bytes: 0,
+            latest_ms: 0,
+            bounds,
+        };
         let mut latest_ms = 0;
         for scope_metrics in all(self.metrics, resource_items::SCOPES) {
             let scope = last(scope_metrics, scope_items::SCOPE);
@@ -163,8 +180,8 @@ struct Point<'p> {
 
 impl Translation<'_> {
     fn metric<'m>(&mut self, metric: &'m [u8], layout: &mut Layout<'m>, suffixes: bool) {
-        let [name, help, unit] =
-            [metric::NAME, metric::DESCRIPTION, metric::UNIT].map(|number| text(last(metric, number)));
+        let [name, help, unit] = [metric::NAME, metric::DESCRIPTION, metric::UNIT]
+            .map(|number| text(last(metric, number)));
         let Some((data, points)) = fields(metric)
             .filter_map(|(number, field)| match field {
                 Field::Bytes(data)
@@ -200,16 +217,20 @@ impl Translation<'_> {
             metric::SUMMARY => (Kind::Other, MetricType::Summary),
             _ => (Kind::Other, MetricType::Histogram),
         };
-        let is_delta = matches!(data, metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM)
-            && temporality == temporality::DELTA;
+        let is_delta = matches!(
+            data,
+            metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM
+        ) && temporality == temporality::DELTA;
         let family = metric_name(name, unit, kind, suffixes);
         let fault = match &family {
             None => Some("nothing is left of a metric's name"),
             _ if is_delta && data == metric::SUM && !is_monotonic => {
                 Some("deltas of a sum that may fall can't be added up: nobody knows where it began")
             }
-            _ if matches!(data, metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM)
-                && !is_delta
+            _ if matches!(
+                data,
+                metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM
+            ) && !is_delta
                 && temporality != temporality::CUMULATIVE =>
             {
                 Some("a metric has no temporality")
@@ -218,8 +239,20 @@ impl Translation<'_> {
         };
         let family = family.as_deref().unwrap_or_default();
         let has_parts = matches!(data, metric::HISTOGRAM | metric::SUMMARY);
-        let part = |suffix| if has_parts { format!("{family}{suffix}") } else { String::new() };
-        let metric = Metric { data, family, parts: ["_sum", "_count", "_bucket"].map(part), kind, is_delta };
+        let part = |suffix| {
+            if has_parts {
+                format!("{family}{suffix}")
+            } else {
+                String::new()
+            }
+        };
+        let metric = Metric {
+            data,
+            family,
+            parts: ["_sum", "_count", "_bucket"].map(part),
+            kind,
+            is_delta,
+        };
         let before = self.out.samples.len();
         for point in all(points, metric_data::DATA_POINTS) {
             let done = fault.map_or_else(|| self.point(&metric, point, layout), Err);
@@ -232,7 +265,12 @@ impl Translation<'_> {
         }
         if self.out.samples.len() > before {
             let (family, help, unit) = (metric.family.to_owned(), help.to_owned(), unit_name(unit));
-            self.out.samples.add_metadata(Metadata { family, help, unit, metric_type });
+            self.out.samples.add_metadata(Metadata {
+                family,
+                help,
+                unit,
+                metric_type,
+            });
         }
     }
 
@@ -243,26 +281,38 @@ impl Translation<'_> {
         layout: &mut Layout<'m>,
     ) -> Result<(), &'static str> {
         let (attributes_at, exemplars_at, flags_at) = match metric.data {
-            metric::HISTOGRAM => {
-                (histogram_point::ATTRIBUTES, histogram_point::EXEMPLARS, histogram_point::FLAGS)
-            }
-            metric::EXPONENTIAL_HISTOGRAM => {
-                (exponential_point::ATTRIBUTES, exponential_point::EXEMPLARS, exponential_point::FLAGS)
-            }
+            metric::HISTOGRAM => (
+                histogram_point::ATTRIBUTES,
+                histogram_point::EXEMPLARS,
+                histogram_point::FLAGS,
+            ),
+            metric::EXPONENTIAL_HISTOGRAM => (
+                exponential_point::ATTRIBUTES,
+                exponential_point::EXEMPLARS,
+                exponential_point::FLAGS,
+            ),
             // A summary has its attributes and flags in the same fields.
-            _ => (number_point::ATTRIBUTES, number_point::EXEMPLARS, number_point::FLAGS),
+            _ => (
+                number_point::ATTRIBUTES,
+                number_point::EXEMPLARS,
+                number_point::FLAGS,
+            ),
         };
         let (mut time_ns, mut value, mut is_stale, mut has_exemplars) = (0, None, false, false);
         let mut start_ns = 0;
         layout.begin();
         for (number, field) in fields(bytes) {
             match field {
-                Field::Fixed64(time) if number == data_point::START_TIME_UNIX_NANO => start_ns = time,
+                Field::Fixed64(time) if number == data_point::START_TIME_UNIX_NANO => {
+                    start_ns = time
+                }
                 Field::Fixed64(time) if number == data_point::TIME_UNIX_NANO => time_ns = time,
                 Field::Fixed64(bits) if number == number_point::AS_DOUBLE => {
                     value = Some(f64::from_bits(bits))
                 }
-                Field::Fixed64(bits) if number == number_point::AS_INT => value = Some(bits as i64 as f64),
+                Field::Fixed64(bits) if number == number_point::AS_INT => {
+                    value = Some(bits as i64 as f64)
+                }
                 Field::Varint(flags) if number == flags_at => {
                     is_stale = flags & data_point_flags::NO_RECORDED_VALUE != 0
                 }
@@ -276,10 +326,25 @@ impl Translation<'_> {
         }
         has_exemplars &= !is_stale
             && (metric.kind == Kind::Counter
-                || matches!(metric.data, metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM));
-        let exemplars = if has_exemplars { exemplars(bytes, exemplars_at) } else { Vec::new() };
+                || matches!(
+                    metric.data,
+                    metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM
+                ));
+        let exemplars = if has_exemplars {
+            exemplars(bytes, exemplars_at)
+        } else {
+            Vec::new()
+        };
         let labels = layout.labels();
-        let point = Point { bytes, labels: &labels, start_ns, time_ns, value, is_stale, exemplars };
+        let point = Point {
+            bytes,
+            labels: &labels,
+            start_ns,
+            time_ns,
+            value,
+            is_stale,
+            exemplars,
+        };
         match metric.data {
             metric::HISTOGRAM => self.explicit(metric, point)?,
             metric::EXPONENTIAL_HISTOGRAM => self.exponential(metric, point)?,
@@ -291,7 +356,11 @@ impl Translation<'_> {
     }
 
     fn number(&mut self, metric: &Metric<'_>, point: Point<'_>) -> Result<(), &'static str> {
-        let value = if point.is_stale { Some(STALE_NAN) } else { point.value };
+        let value = if point.is_stale {
+            Some(STALE_NAN)
+        } else {
+            point.value
+        };
         let mut value = value.ok_or("a point has no value")?;
         self.room(1, point.labels)?;
         if let Some(Total::Sum(total)) = self.total(metric, &point, || Total::Sum(value))? {
@@ -307,7 +376,9 @@ impl Translation<'_> {
         for (number, field) in fields(point.bytes) {
             match (number, field) {
                 (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
-                (data_point::SUM, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
+                (data_point::SUM, Field::Fixed64(bits)) => {
+                    histogram.sum = Some(f64::from_bits(bits))
+                }
                 (histogram_point::BUCKET_COUNTS, field) => {
                     fixed64s(field, |count| histogram.counts.push(count))
                 }
@@ -345,15 +416,27 @@ impl Translation<'_> {
         self.push(&point, count, None, value(histogram.count as f64));
         let (mut below, mut exemplars) = (0_u64, std::mem::take(&mut point.exemplars));
         let mut texts = std::mem::take(&mut self.bounds);
-        let bounds = histogram.bounds.iter().filter(|bound| **bound < f64::INFINITY);
-        for ((bound, text), count) in bounds.zip(texts.of(&histogram.bounds)).zip(&histogram.counts) {
+        let bounds = histogram
+            .bounds
+            .iter()
+            .filter(|bound| **bound < f64::INFINITY);
+        for ((bound, text), count) in bounds
+            .zip(texts.of(&histogram.bounds))
+            .zip(&histogram.counts)
+        {
             below = below.saturating_add(*count);
             self.push(&point, bucket, Some(("le", text)), value(below as f64));
-            let above = exemplars.split_off(exemplars.partition_point(|exemplar| exemplar.value <= *bound));
+            let above =
+                exemplars.split_off(exemplars.partition_point(|exemplar| exemplar.value <= *bound));
             self.add(std::mem::replace(&mut exemplars, above), None);
         }
         self.bounds = texts;
-        self.push(&point, bucket, Some(("le", "+Inf")), value(histogram.count as f64));
+        self.push(
+            &point,
+            bucket,
+            Some(("le", "+Inf")),
+            value(histogram.count as f64),
+        );
         self.add(exemplars, None);
     }
 
@@ -362,9 +445,15 @@ impl Translation<'_> {
         for (number, field) in fields(point.bytes) {
             match (number, field) {
                 (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
-                (data_point::SUM, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
-                (exponential_point::SCALE, Field::Varint(scale)) => histogram.scale = unzigzag(scale),
-                (exponential_point::ZERO_COUNT, Field::Fixed64(count)) => histogram.zero_count = count,
+                (data_point::SUM, Field::Fixed64(bits)) => {
+                    histogram.sum = Some(f64::from_bits(bits))
+                }
+                (exponential_point::SCALE, Field::Varint(scale)) => {
+                    histogram.scale = unzigzag(scale)
+                }
+                (exponential_point::ZERO_COUNT, Field::Fixed64(count)) => {
+                    histogram.zero_count = count
+                }
                 (exponential_point::POSITIVE, Field::Bytes(inside)) => {
                     histogram.buckets[0] = Buckets::read(inside)
                 }
@@ -379,7 +468,9 @@ impl Translation<'_> {
         }
         self.room(1, point.labels)?;
         if point.is_stale {
-            self.total(metric, &point, || unreachable!("nothing is added to what ends"))?;
+            self.total(metric, &point, || {
+                unreachable!("nothing is added to what ends")
+            })?;
             // The end of a native histogram is marked with a plain sample, too.
             self.push(&point, metric.family, None, STALE_NAN);
             return Ok(());
@@ -404,7 +495,10 @@ impl Translation<'_> {
                 _ => {}
             }
         }
-        self.room(all(point.bytes, summary_point::QUANTILE_VALUES).count() + 2, point.labels)?;
+        self.room(
+            all(point.bytes, summary_point::QUANTILE_VALUES).count() + 2,
+            point.labels,
+        )?;
         let value = |value: f64| if point.is_stale { STALE_NAN } else { value };
         self.push(point, &metric.parts[0], None, value(sum));
         self.push(point, &metric.parts[1], None, value(count as f64));
@@ -412,12 +506,21 @@ impl Translation<'_> {
             let mut pair = [0.0; 2];
             for (number, field) in fields(quantile) {
                 match (number, field) {
-                    (value_at_quantile::QUANTILE, Field::Fixed64(bits)) => pair[0] = f64::from_bits(bits),
-                    (value_at_quantile::VALUE, Field::Fixed64(bits)) => pair[1] = f64::from_bits(bits),
+                    (value_at_quantile::QUANTILE, Field::Fixed64(bits)) => {
+                        pair[0] = f64::from_bits(bits)
+                    }
+                    (value_at_quantile::VALUE, Field::Fixed64(bits)) => {
+                        pair[1] = f64::from_bits(bits)
+                    }
                     _ => {}
                 }
             }
-            self.push(point, metric.family, Some(("quantile", &pair[0].to_string())), value(pair[1]));
+            self.push(
+                point,
+                metric.family,
+                Some(("quantile", &pair[0].to_string())),
+                value(pair[1]),
+            );
         }
         Ok(())
     }
@@ -440,8 +543,13 @@ impl Translation<'_> {
             Deltas::end(additions, key);
             return Ok(None);
         }
-        let starts_at_zero = self.deltas.restart(additions, key, point.start_ns..point.time_ns, self.writer);
-        let total = self.deltas.add(additions, (key, point.time_ns), delta(), self.now)?.clone();
+        let starts_at_zero =
+            self.deltas
+                .restart(additions, key, point.start_ns..point.time_ns, self.writer);
+        let total = self
+            .deltas
+            .add(additions, (key, point.time_ns), delta(), self.now)?
+            .clone();
         if starts_at_zero {
             self.push_zero(metric, point, &total);
         }
@@ -451,8 +559,11 @@ impl Translation<'_> {
     /// Adds samples with the value zero, one millisecond before the point. Readers then see a counter reset, whatever
     /// another writer has left in the series.
     fn push_zero(&mut self, metric: &Metric<'_>, point: &Point<'_>, total: &Total) {
-        let point =
-            Point { time_ns: point.time_ns.saturating_sub(1_000_000), exemplars: Vec::new(), ..*point };
+        let point = Point {
+            time_ns: point.time_ns.saturating_sub(1_000_000),
+            exemplars: Vec::new(),
+            ..*point
+        };
         match total.zero() {
             Total::Sum(zero) => self.push(&point, metric.family, None, zero),
             Total::Explicit(zero) => self.push_explicit(metric, point, &zero),
@@ -470,10 +581,17 @@ impl Translation<'_> {
     fn room(&mut self, series: usize, labels: &[Label<'_>]) -> Result<(), &'static str> {
         /// The size of a series without its labels: name, `le`, time and value.
         const BESIDE: usize = 100;
-        let one: usize = labels.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
-        let bytes = self.bytes.saturating_add(series.saturating_mul(one + BESIDE));
+        let one: usize = labels
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + 8)
+            .sum();
+        let bytes = self
+            .bytes
+            .saturating_add(series.saturating_mul(one + BESIDE));
         if bytes > BYTES_MAX {
-            return Err("the message becomes too many series with too long labels: send smaller ones");
+            return Err(
+                "the message becomes too many series with too long labels: send smaller ones",
+            );
         }
         self.bytes = bytes;
         Ok(())
@@ -482,10 +600,23 @@ impl Translation<'_> {
     fn info(&mut self, name: &str, help: &str, labels: &[Label<'_>]) {
         let time_ns = self.latest_ms as u64 * 1_000_000;
         let (value, is_stale, exemplars) = (None, false, Vec::new());
-        let point = Point { bytes: &[], labels, start_ns: 0, time_ns, value, is_stale, exemplars };
+        let point = Point {
+            bytes: &[],
+            labels,
+            start_ns: 0,
+            time_ns,
+            value,
+            is_stale,
+            exemplars,
+        };
         self.push(&point, name, None, 1.0);
         let (family, help, metric_type) = (name.to_owned(), help.to_owned(), MetricType::Gauge);
-        self.out.samples.add_metadata(Metadata { family, help, unit: String::new(), metric_type });
+        self.out.samples.add_metadata(Metadata {
+            family,
+            help,
+            unit: String::new(),
+            metric_type,
+        });
     }
 
     /// Adds a sample of the point. The name of the additional label `more` must sort after
@@ -496,19 +627,28 @@ impl Translation<'_> {
         let name_at = place("__name__");
         let more_at = more.map_or(labels.len(), |(name, _)| place(name));
         let part = |range: std::ops::Range<usize>| {
-            let own = labels[range].iter().map(|(name, value)| (&**name, &**value));
+            let own = labels[range]
+                .iter()
+                .map(|(name, value)| (&**name, &**value));
             own.filter(move |(name, _)| more.is_none_or(|(more, _)| more != *name))
         };
-        let pairs = part(0..name_at).chain([("__name__", name)]).chain(part(name_at..more_at));
+        let pairs = part(0..name_at)
+            .chain([("__name__", name)])
+            .chain(part(name_at..more_at));
         let pairs = pairs.chain(more).chain(part(more_at..labels.len()));
-        self.out.samples.push(pairs, milliseconds(point.time_ns), value);
+        self.out
+            .samples
+            .push(pairs, milliseconds(point.time_ns), value);
     }
 
     /// Adds exemplars and a histogram to the last sample.
     fn add(&mut self, mut exemplars: Vec<Exemplar>, histogram: Option<NativeHistogram>) {
         if !exemplars.is_empty() || histogram.is_some() {
             exemplars.sort_by_key(|exemplar| exemplar.timestamp_ms);
-            self.out.samples.add_extras(Extras { histogram, exemplars });
+            self.out.samples.add_extras(Extras {
+                histogram,
+                exemplars,
+            });
         }
     }
 }
@@ -520,9 +660,11 @@ fn milliseconds(time_ns: u64) -> i64 {
 fn fixed64s(field: Field<'_>, mut each: impl FnMut(u64)) {
     match field {
         Field::Fixed64(one) => each(one),
-        Field::Bytes(packed) => {
-            packed.as_chunks::<8>().0.iter().for_each(|one| each(u64::from_le_bytes(*one)))
-        }
+        Field::Bytes(packed) => packed
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .for_each(|one| each(u64::from_le_bytes(*one))),
         _ => {}
     }
 }

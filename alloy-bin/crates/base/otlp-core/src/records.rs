@@ -2,7 +2,9 @@
 
 use super::attributes::{AnyValue, put_pair};
 use super::build::NewAttributes;
-use alloy_formats::proto::otlp::{export_request, log_record, resource, resource_items, scope, scope_items};
+use alloy_formats::proto::otlp::{
+    export_request, log_record, resource, resource_items, scope, scope_items,
+};
 use alloy_formats::protobuf::tag::{delimited, fixed32, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_message, put_varint};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
@@ -46,25 +48,37 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
     let (mut out, mut items) = (Vec::new(), 0);
     for group in groups {
         items += group.records.len();
-        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-            if !group.resource.is_empty() {
-                put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
-                    group.resource.iter().for_each(|(name, value)| {
-                        put_pair(out, delimited(resource::ATTRIBUTES), name, value)
+        put_message(
+            &mut out,
+            delimited(export_request::RESOURCES),
+            1 << 14,
+            |out| {
+                if !group.resource.is_empty() {
+                    put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+                        group.resource.iter().for_each(|(name, value)| {
+                            put_pair(out, delimited(resource::ATTRIBUTES), name, value)
+                        });
                     });
+                }
+                put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                    if !group.scope.is_empty() {
+                        put_message(
+                            out,
+                            delimited(scope_items::SCOPE),
+                            group.scope.len() + 4,
+                            |out| {
+                                put_bytes(out, delimited(scope::NAME), group.scope.as_bytes());
+                            },
+                        );
+                    }
+                    for record in &group.records {
+                        put_message(out, delimited(scope_items::ITEMS), 400, |out| {
+                            put_record(out, record)
+                        });
+                    }
                 });
-            }
-            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-                if !group.scope.is_empty() {
-                    put_message(out, delimited(scope_items::SCOPE), group.scope.len() + 4, |out| {
-                        put_bytes(out, delimited(scope::NAME), group.scope.as_bytes());
-                    });
-                }
-                for record in &group.records {
-                    put_message(out, delimited(scope_items::ITEMS), 400, |out| put_record(out, record));
-                }
-            });
-        });
+            },
+        );
     }
     OtlpBatch::new(Signal::Logs, out.into(), items as u32)
 }
@@ -83,7 +97,11 @@ fn put_record(out: &mut Vec<u8>, record: &FullRecord<'_>) {
         out.push(varint(log_record::SEVERITY_NUMBER));
         put_varint(out, record.severity.into());
     }
-    put_unless_empty(out, delimited(log_record::SEVERITY_TEXT), record.severity_text.as_bytes());
+    put_unless_empty(
+        out,
+        delimited(log_record::SEVERITY_TEXT),
+        record.severity_text.as_bytes(),
+    );
     if let Some(body) = &record.body {
         put_bytes(out, delimited(log_record::BODY), body.as_encoded());
     }
@@ -123,9 +141,19 @@ mod tests {
             span_id: &[2; 8],
             flags: 1,
         };
-        let records = vec![full, FullRecord { observed_ns: 9, ..FullRecord::default() }];
+        let records = vec![
+            full,
+            FullRecord {
+                observed_ns: 9,
+                ..FullRecord::default()
+            },
+        ];
         let resource = vec![("service.name", AnyValue::text("shop"))];
-        let batch = new_otlp_records(&[RecordGroup { resource, scope: "app", records }]);
+        let batch = new_otlp_records(&[RecordGroup {
+            resource,
+            scope: "app",
+            records,
+        }]);
         let expected = r#"{"resourceLogs":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}}]},
             "scopeLogs":[{"scope":{"name":"app"},"logRecords":[
               {"timeUnixNano":"5","observedTimeUnixNano":"9","severityNumber":17,"severityText":"error",
@@ -135,6 +163,9 @@ mod tests {
               {"observedTimeUnixNano":"9"}]}]}]}"#;
         let expected = otlp_from_json(Signal::Logs, expected.as_bytes(), 1 << 20).expect("valid");
         assert_eq!(print_otlp(&batch), print_otlp(&expected));
-        assert_eq!(check_otlp(Signal::Logs, batch.body).expect("sound").items, 2);
+        assert_eq!(
+            check_otlp(Signal::Logs, batch.body).expect("sound").items,
+            2
+        );
     }
 }

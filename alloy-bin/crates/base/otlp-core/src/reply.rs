@@ -29,8 +29,16 @@ pub fn export_response(rejected: u64, reason: &str) -> Vec<u8> {
             varint(partial_success::REJECTED),
             i64::try_from(rejected).unwrap_or(i64::MAX),
         );
-        put_bytes(&mut partial, delimited(partial_success::ERROR_MESSAGE), reason.as_bytes());
-        put_bytes(&mut out, delimited(export_response::PARTIAL_SUCCESS), &partial);
+        put_bytes(
+            &mut partial,
+            delimited(partial_success::ERROR_MESSAGE),
+            reason.as_bytes(),
+        );
+        put_bytes(
+            &mut out,
+            delimited(export_response::PARTIAL_SUCCESS),
+            &partial,
+        );
     }
     out
 }
@@ -40,7 +48,9 @@ pub fn export_response(rejected: u64, reason: &str) -> Vec<u8> {
 pub fn rejected_by_response(response: &[u8]) -> (u64, String) {
     let (mut rejected, mut reason) = (0, String::new());
     for (number, field) in Fields::of(response).flatten() {
-        let (export_response::PARTIAL_SUCCESS, Field::Bytes(partial)) = (number, field) else { continue };
+        let (export_response::PARTIAL_SUCCESS, Field::Bytes(partial)) = (number, field) else {
+            continue;
+        };
         for field in Fields::of(partial).flatten() {
             match field {
                 (partial_success::REJECTED, Field::Varint(count)) => rejected = count,
@@ -67,7 +77,11 @@ pub fn status(code: u32, message: &str, retry: Option<Duration>) -> Vec<u8> {
             varint(timestamp::SECONDS),
             i64::try_from(delay.as_secs()).unwrap_or(i64::MAX),
         );
-        put_integer(&mut duration, varint(timestamp::NANOS), delay.subsec_nanos().into());
+        put_integer(
+            &mut duration,
+            varint(timestamp::NANOS),
+            delay.subsec_nanos().into(),
+        );
         put_bytes(&mut info, delimited(retry_info::RETRY_DELAY), &duration);
         put_bytes(&mut any, delimited(any::TYPE_URL), RETRY_INFO.as_bytes());
         put_bytes(&mut any, delimited(any::VALUE), &info);
@@ -86,12 +100,15 @@ pub fn retry_delay(status: &[u8]) -> Option<Duration> {
             _ => None,
         })
     }
-    let details = Fields::of(status).flatten().filter_map(|(number, field)| match field {
-        Field::Bytes(any) if number == rpc_status::DETAILS => Some(any),
-        _ => None,
+    let details = Fields::of(status)
+        .flatten()
+        .filter_map(|(number, field)| match field {
+            Field::Bytes(any) if number == rpc_status::DETAILS => Some(any),
+            _ => None,
+        });
+    let mut infos = details.filter(|any| {
+        inside(any, any::TYPE_URL).is_some_and(|url| url.ends_with(b"/google.rpc.RetryInfo"))
     });
-    let mut infos = details
-        .filter(|any| inside(any, any::TYPE_URL).is_some_and(|url| url.ends_with(b"/google.rpc.RetryInfo")));
     let info = inside(infos.next()?, any::VALUE).unwrap_or_default();
     let (mut seconds, mut nanos) = (0, 0);
     for field in Fields::of(inside(info, retry_info::RETRY_DELAY).unwrap_or_default()).flatten() {
@@ -102,7 +119,11 @@ pub fn retry_delay(status: &[u8]) -> Option<Duration> {
         }
     }
     // A negative delay counts as zero.
-    Some(if i64::try_from(seconds).is_ok() { Duration::new(seconds, nanos) } else { Duration::ZERO })
+    Some(if i64::try_from(seconds).is_ok() {
+        Duration::new(seconds, nanos)
+    } else {
+        Duration::ZERO
+    })
 }
 
 #[cfg(test)]
@@ -112,9 +133,16 @@ mod tests {
     #[test]
     fn what_is_answered_is_understood() {
         assert!(export_response(0, "none").is_empty());
-        assert_eq!(rejected_by_response(&export_response(7, "delta")), (7, "delta".to_owned()));
+        assert_eq!(
+            rejected_by_response(&export_response(7, "delta")),
+            (7, "delta".to_owned())
+        );
         assert_eq!(rejected_by_response(b"\xff"), (0, String::new()));
-        for delay in [Duration::ZERO, Duration::from_secs(5), Duration::from_millis(1500)] {
+        for delay in [
+            Duration::ZERO,
+            Duration::from_secs(5),
+            Duration::from_millis(1500),
+        ] {
             assert_eq!(retry_delay(&status(8, "full", Some(delay))), Some(delay));
         }
         assert_eq!(retry_delay(&status(8, "full", None)), None);

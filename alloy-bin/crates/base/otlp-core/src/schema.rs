@@ -5,9 +5,9 @@
 
 use alloy_formats::proto::otlp::{
     any_value, array_value, buckets, data_point, entity_ref, event, exemplar, exponential_point,
-    export_request, histogram_point, key_value, key_value_list, link, log_record, metric, metric_data,
-    number_point, resource, resource_items, scope, scope_items, span, status, summary_point,
-    value_at_quantile,
+    export_request, histogram_point, key_value, key_value_list, link, log_record, metric,
+    metric_data, number_point, resource, resource_items, scope, scope_items, span, status,
+    summary_point, value_at_quantile,
 };
 use alloy_formats::telemetry::Signal;
 
@@ -73,7 +73,9 @@ impl Message {
     pub(super) fn has_items(&self) -> bool {
         let leads_to_items = |field: &Field| match field.kind {
             // Only attributes contain themselves.
-            Kind::Message(inner) => inner.is_item || !std::ptr::eq(inner, attribute()) && inner.has_items(),
+            Kind::Message(inner) => {
+                inner.is_item || !std::ptr::eq(inner, attribute()) && inner.has_items()
+            }
             _ => false,
         };
         self.fields.iter().any(leads_to_items)
@@ -86,7 +88,13 @@ impl Message {
             let mut is_high = false;
             let camel = field.name.chars().filter_map(|character| {
                 let high = std::mem::replace(&mut is_high, character == '_');
-                (character != '_').then(|| if high { character.to_ascii_uppercase() } else { character })
+                (character != '_').then(|| {
+                    if high {
+                        character.to_ascii_uppercase()
+                    } else {
+                        character
+                    }
+                })
             });
             field.name == name || camel.eq(name.chars())
         };
@@ -109,11 +117,21 @@ pub(super) fn attribute() -> &'static Message {
 }
 
 const fn one(number: u64, name: &'static str, kind: Kind) -> Field {
-    Field { number, name, kind, is_repeated: false }
+    Field {
+        number,
+        name,
+        kind,
+        is_repeated: false,
+    }
 }
 
 const fn many(number: u64, name: &'static str, kind: Kind) -> Field {
-    Field { number, name, kind, is_repeated: true }
+    Field {
+        number,
+        name,
+        kind,
+        is_repeated: true,
+    }
 }
 
 const fn places(fields: &[Field]) -> [u8; NUMBERS] {
@@ -137,10 +155,14 @@ macro_rules! messages {
 }
 
 use Kind::{
-    Bool, Bytes, Double, Enum, Fixed32, Fixed64, Id, Int, Message as Of, Sfixed64, Sint, Text, Uint, Uint64,
+    Bool, Bytes, Double, Enum, Fixed32, Fixed64, Id, Int, Message as Of, Sfixed64, Sint, Text,
+    Uint, Uint64,
 };
 
-const TEMPORALITY: Kind = Enum("AGGREGATION_TEMPORALITY_", &["UNSPECIFIED", "DELTA", "CUMULATIVE"]);
+const TEMPORALITY: Kind = Enum(
+    "AGGREGATION_TEMPORALITY_",
+    &["UNSPECIFIED", "DELTA", "CUMULATIVE"],
+);
 /// The names of the severities; the index is the severity's number.
 pub(super) const SEVERITIES: &[&str] = &[
     "UNSPECIFIED",
@@ -170,8 +192,17 @@ pub(super) const SEVERITIES: &[&str] = &[
     "FATAL4",
 ];
 const SEVERITY: Kind = Enum("SEVERITY_NUMBER_", SEVERITIES);
-const SPAN_KIND: Kind =
-    Enum("SPAN_KIND_", &["UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER"]);
+const SPAN_KIND: Kind = Enum(
+    "SPAN_KIND_",
+    &[
+        "UNSPECIFIED",
+        "INTERNAL",
+        "SERVER",
+        "CLIENT",
+        "PRODUCER",
+        "CONSUMER",
+    ],
+);
 const STATUS_CODE: Kind = Enum("STATUS_CODE_", &["UNSET", "OK", "ERROR"]);
 
 messages! {

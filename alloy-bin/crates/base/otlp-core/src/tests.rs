@@ -24,7 +24,8 @@ const TRACES: &str = r#"{"resourceSpans":[{"scopeSpans":[{"spans":[{"traceId":"5
  "status":{"code":"STATUS_CODE_ERROR","message":"no"},"flags":257}]}]}]}"#;
 
 fn read(signal: Signal, text: &str) -> OtlpBatch {
-    otlp_from_json(signal, text.as_bytes(), 1 << 20).unwrap_or_else(|error| panic!("{error}: {text}"))
+    otlp_from_json(signal, text.as_bytes(), 1 << 20)
+        .unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 #[test]
@@ -48,18 +49,30 @@ fn json_becomes_the_same_message_as_protobuf_would() {
         "scale: -2",
         "offset: -5",
     ] {
-        assert!(printed.lines().any(|printed| printed.trim() == line), "{line} is not in\n{printed}");
+        assert!(
+            printed.lines().any(|printed| printed.trim() == line),
+            "{line} is not in\n{printed}"
+        );
     }
     let logs = read(Signal::Logs, LOGS);
     assert_eq!(logs.items, 2);
     let printed = print_otlp(&logs);
-    assert!(printed.contains("severity_number: ERROR") && printed.contains("\"hä\\n\""), "{printed}");
+    assert!(
+        printed.contains("severity_number: ERROR") && printed.contains("\"hä\\n\""),
+        "{printed}"
+    );
     // These bytes are another encoder's output for the same span.
     let span = b"\x0a\x10\x5b\x8e\xff\xf7\x98\x03\x81\x03\xd2\x69\xb6\x33\x81\x3f\xc6\x0c\x12\x08\xee\xe1\x9b\x7e\xc3\xc1\xb1\x74\
         \x2a\x03GET\x30\x02\x39\x01\0\0\0\0\0\0\0\x41\x02\0\0\0\0\0\0\0\x5a\x03\x12\x01e\x6a\x05\x35\0\x01\0\0\
         \x7a\x06\x18\x02\x12\x02no\x85\x01\x01\x01\0\0";
-    let mut expected =
-        vec![0x0a, span.len() as u8 + 6, 0x12, span.len() as u8 + 4, 0x12, span.len() as u8 + 2];
+    let mut expected = vec![
+        0x0a,
+        span.len() as u8 + 6,
+        0x12,
+        span.len() as u8 + 4,
+        0x12,
+        span.len() as u8 + 2,
+    ];
     expected[1] = span.len() as u8 + 4;
     expected[3] = span.len() as u8 + 2;
     expected[5] = span.len() as u8;
@@ -70,23 +83,34 @@ fn json_becomes_the_same_message_as_protobuf_would() {
 /// serde_json needs the feature `float_roundtrip` for it.
 #[test]
 fn doubles_of_json_are_exact() {
-    for number in ["0.23228704501203135", "0.9201971596110959", "0.9577629810201913", "0.18224624001131606"] {
+    for number in [
+        "0.23228704501203135",
+        "0.9201971596110959",
+        "0.9577629810201913",
+        "0.18224624001131606",
+    ] {
         let text = format!(
             r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{{"body":{{"doubleValue":{number}}}}}]}}]}}]}}"#
         );
         let printed = print_otlp(&read(Signal::Logs, &text));
-        assert!(printed.contains(&format!("double_value: {number}\n")), "{printed}");
+        assert!(
+            printed.contains(&format!("double_value: {number}\n")),
+            "{printed}"
+        );
     }
 }
 
 #[test]
 fn what_json_cannot_say_is_refused_with_its_place() {
     let check = |text: &str, expected: &str| {
-        let error = otlp_from_json(Signal::Logs, text.as_bytes(), 200).expect_err(text).to_string();
+        let error = otlp_from_json(Signal::Logs, text.as_bytes(), 200)
+            .expect_err(text)
+            .to_string();
         assert!(error.contains(expected), "{text}: {error}");
     };
-    let record =
-        |inside: &str| format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{{{inside}}}]}}]}}]}}"#);
+    let record = |inside: &str| {
+        format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{{{inside}}}]}}]}}]}}"#)
+    };
     check("", "EOF while parsing");
     check("[]", "expected an object (ExportLogsServiceRequest)");
     check("{} {}", "trailing characters");
@@ -101,42 +125,84 @@ fn what_json_cannot_say_is_refused_with_its_place() {
     check(&record(r#""timeUnixNano":1.5"#), "a number with a fraction");
     check(&record(r#""attributes":[null]"#), "null in a list");
     check(&record(r#""attributes":[[]]"#), "a list does not fit");
-    check(&record(&format!(r#""severityText":"{}""#, "x".repeat(200))), "larger than 200 bytes");
+    check(
+        &record(&format!(r#""severityText":"{}""#, "x".repeat(200))),
+        "larger than 200 bytes",
+    );
     let deep = r#"{"arrayValue":{"values":["#.repeat(60) + &"]}}".repeat(60);
     check(&record(&format!(r#""body":{deep}"#)), "recursion limit");
     let less_deep = r#"{"arrayValue":{"values":["#.repeat(35) + &"]}}".repeat(35);
-    let error = otlp_from_json(Signal::Logs, record(&format!(r#""body":{less_deep}"#)).as_bytes(), 1 << 20);
-    assert!(error.expect_err("too deep").to_string().contains("fewer messages inside one another"));
+    let error = otlp_from_json(
+        Signal::Logs,
+        record(&format!(r#""body":{less_deep}"#)).as_bytes(),
+        1 << 20,
+    );
+    assert!(
+        error
+            .expect_err("too deep")
+            .to_string()
+            .contains("fewer messages inside one another")
+    );
 }
 
 #[test]
 fn what_is_no_message_is_refused_with_its_place() {
     let check = |body: &'static [u8], expected: &str| {
-        let error = check_otlp(Signal::Logs, Bytes::from_static(body)).expect_err(expected).to_string();
+        let error = check_otlp(Signal::Logs, Bytes::from_static(body))
+            .expect_err(expected)
+            .to_string();
         assert!(error.ends_with(expected), "{body:?}: {error}");
     };
-    check(b"\x0a", "byte 1, in ExportLogsServiceRequest: expected a number of at most 64 bits");
-    check(b"\x0a\x05ab", "byte 1, in ExportLogsServiceRequest: expected as many bytes as the length says");
-    check(b"\x08\x01", "in ExportLogsServiceRequest: expected another type of field");
+    check(
+        b"\x0a",
+        "byte 1, in ExportLogsServiceRequest: expected a number of at most 64 bits",
+    );
+    check(
+        b"\x0a\x05ab",
+        "byte 1, in ExportLogsServiceRequest: expected as many bytes as the length says",
+    );
+    check(
+        b"\x08\x01",
+        "in ExportLogsServiceRequest: expected another type of field",
+    );
     // An invalid string does not hide other errors.
-    check(b"\x0a\x04\x1a\x02\xff\xff\x08\x01", "in ExportLogsServiceRequest: expected another type of field");
-    check(b"\x00\x00", "byte 0, in ExportLogsServiceRequest: expected a field's number");
-    check(b"\x0b", "byte 0, in ExportLogsServiceRequest: expected a field's tag");
+    check(
+        b"\x0a\x04\x1a\x02\xff\xff\x08\x01",
+        "in ExportLogsServiceRequest: expected another type of field",
+    );
+    check(
+        b"\x00\x00",
+        "byte 0, in ExportLogsServiceRequest: expected a field's number",
+    );
+    check(
+        b"\x0b",
+        "byte 0, in ExportLogsServiceRequest: expected a field's tag",
+    );
     // Unknown fields may come from newer versions of the protocol and are ignored.
-    let unknown = check_otlp(Signal::Logs, Bytes::from_static(b"\xf8\x7f\x01\xfd\x7f\0\0\0\0\x0a\0"))
-        .expect("unknown fields");
+    let unknown = check_otlp(
+        Signal::Logs,
+        Bytes::from_static(b"\xf8\x7f\x01\xfd\x7f\0\0\0\0\x0a\0"),
+    )
+    .expect("unknown fields");
     assert_eq!(unknown.items, 0);
 }
 
 #[test]
 fn one_string_that_is_not_text_costs_no_request() {
     let sound = read(Signal::Logs, LOGS);
-    let at = sound.body.windows(4).position(|window| window == b"INFO").expect("it is there");
+    let at = sound
+        .body
+        .windows(4)
+        .position(|window| window == b"INFO")
+        .expect("it is there");
     let mut body = sound.body.to_vec();
     body[at + 1] = 0xff;
     let mended = check_otlp(Signal::Logs, body.into()).expect("it is mended");
     assert_eq!(mended.items, sound.items);
-    assert_eq!(print_otlp(&mended), print_otlp(&sound).replace("\"INFO\"", "\"I\u{fffd}FO\""));
+    assert_eq!(
+        print_otlp(&mended),
+        print_otlp(&sound).replace("\"INFO\"", "\"I\u{fffd}FO\"")
+    );
     // The JSON form has the same invalid byte, or half of an emoji.
     for wrong in [b"I\xffFO".as_slice(), br"I\ud83dFO"] {
         let parts: Vec<&str> = LOGS.split("INFO").collect();
@@ -152,7 +218,10 @@ fn bytes_in_json_are_base64_of_either_alphabet_with_or_without_padding() {
         let text = format!(
             r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{{"body":{{"bytesValue":"{text}"}}}}]}}]}}]}}"#
         );
-        assert!(print_otlp(&read(Signal::Logs, &text)).contains("bytes_value: fbff"), "{text}");
+        assert!(
+            print_otlp(&read(Signal::Logs, &text)).contains("bytes_value: fbff"),
+            "{text}"
+        );
     }
 }
 
@@ -170,7 +239,11 @@ fn parts_have_their_items_and_all_that_these_belong_to() {
         for to in from + 1..=whole.items {
             let part = otlp_part(&whole, from, to);
             let checked = check_otlp(part.signal, part.body.clone()).expect("a part is a message");
-            assert_eq!((checked.items, part.items), (to - from, to - from), "{from}..{to}");
+            assert_eq!(
+                (checked.items, part.items),
+                (to - from, to - from),
+                "{from}..{to}"
+            );
             assert!(print_otlp(&part).contains("service.name"), "{from}..{to}");
         }
     }
@@ -178,9 +251,16 @@ fn parts_have_their_items_and_all_that_these_belong_to() {
     assert!(!first_resource(&whole).is_empty() && first_resource(&whole) == first_resource(&first));
     let second = otlp_part(&whole, 1, 2);
     assert_eq!(lines(&second, "as_"), ["          as_int: -3"]);
-    assert!(print_otlp(&second).contains("name: \"g\"") && !print_otlp(&second).contains("name: \"s\""));
+    assert!(
+        print_otlp(&second).contains("name: \"g\"") && !print_otlp(&second).contains("name: \"s\"")
+    );
     let halves = join_otlp(&[otlp_part(&whole, 0, 3), otlp_part(&whole, 3, 6)]).expect("two");
-    assert_eq!(check_otlp(Signal::Metrics, halves.body.clone()).expect("a message").items, 6);
+    assert_eq!(
+        check_otlp(Signal::Metrics, halves.body.clone())
+            .expect("a message")
+            .items,
+        6
+    );
     assert_eq!(lines(&halves, "as_"), lines(&whole, "as_"));
 }
 

@@ -19,12 +19,17 @@ fn object(message: &'static Message, bytes: &[u8]) -> Json {
     let mut members = Map::new();
     // Errors are impossible here: the message was checked when it was received.
     for (number, value) in Fields::of(bytes).flatten() {
-        let Some(field) = message.field(number) else { continue };
+        let Some(field) = message.field(number) else {
+            continue;
+        };
         let mut values = values(field.kind, value);
         let name = camel(field.name);
         if !field.is_repeated {
             members.extend(values.pop().map(|value| (name, value)));
-        } else if let Json::Array(all) = members.entry(name).or_insert_with(|| Json::Array(Vec::new())) {
+        } else if let Json::Array(all) = members
+            .entry(name)
+            .or_insert_with(|| Json::Array(Vec::new()))
+        {
             all.append(&mut values);
         }
     }
@@ -51,9 +56,12 @@ fn values(kind: Kind, value: Field<'_>) -> Vec<Json> {
         (Kind::Text, Field::Bytes(text)) => vec![String::from_utf8_lossy(text).into()],
         (Kind::Bytes, Field::Bytes(bytes)) => vec![STANDARD.encode(bytes).into()],
         (Kind::Id, Field::Bytes(id)) => vec![hex(id).into()],
-        (Kind::Double | Kind::Fixed64 | Kind::Sfixed64, Field::Bytes(packed)) => {
-            packed.as_chunks::<8>().0.iter().map(|bytes| fixed64(u64::from_le_bytes(*bytes))).collect()
-        }
+        (Kind::Double | Kind::Fixed64 | Kind::Sfixed64, Field::Bytes(packed)) => packed
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|bytes| fixed64(u64::from_le_bytes(*bytes)))
+            .collect(),
         (_, Field::Bytes(packed)) => packed_varints(packed).flatten().map(varint).collect(),
         (_, Field::Fixed64(bits)) => vec![fixed64(bits)],
         (_, Field::Varint(value)) => vec![varint(value)],
@@ -94,7 +102,10 @@ mod tests {
         let check = |signal, text: &str| {
             let batch = otlp_from_json(signal, text.as_bytes(), 1 << 20).expect("valid");
             let written = otlp_to_json(&batch);
-            assert_eq!(written.parse::<Json>().unwrap(), text.parse::<Json>().unwrap());
+            assert_eq!(
+                written.parse::<Json>().unwrap(),
+                text.parse::<Json>().unwrap()
+            );
             let again = otlp_from_json(signal, written.as_bytes(), 1 << 20).expect("valid");
             // The order of members has no meaning.
             let lines = |batch| {

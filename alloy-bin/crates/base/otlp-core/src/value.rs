@@ -68,7 +68,9 @@ impl<'b> Value<'b> {
                 (any_value::STRING_VALUE, Field::Bytes(bytes)) => Value::Text(text(bytes)),
                 (any_value::BOOL_VALUE, Field::Varint(value)) => Value::Bool(value != 0),
                 (any_value::INT_VALUE, Field::Varint(value)) => Value::Int(value as i64),
-                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
+                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => {
+                    Value::Double(f64::from_bits(bits))
+                }
                 (any_value::ARRAY_VALUE, Field::Bytes(list)) => Value::List(list),
                 (any_value::KVLIST_VALUE, Field::Bytes(object)) => Value::Object(object),
                 (any_value::BYTES_VALUE, Field::Bytes(bytes)) => Value::Bytes(bytes),
@@ -152,7 +154,8 @@ pub(super) fn write_json_object(json: &mut Vec<u8>, mut members: Vec<(&str, Valu
 
 /// Appends a string, a number or a truth value as JSON.
 pub(super) fn append(json: &mut Vec<u8>, value: impl serde::Serialize) {
-    serde_json::to_writer(json, &value).expect("memory takes all bytes, and simple values are valid JSON");
+    serde_json::to_writer(json, &value)
+        .expect("memory takes all bytes, and simple values are valid JSON");
 }
 
 fn number(value: f64) -> String {

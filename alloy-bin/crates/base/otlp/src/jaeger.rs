@@ -20,8 +20,8 @@ use bytes::Bytes;
 
 use self::model::{Batch, Process, Reference, Span, Tag, TagValue};
 use alloy_formats::proto::otlp::{
-    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
-    status_code,
+    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind,
+    status, status_code,
 };
 use alloy_formats::protobuf::tag;
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
@@ -57,7 +57,10 @@ pub fn jaeger_thrift_to_otlp(message: &Bytes) -> Result<OtlpBatch, JaegerError> 
 }
 
 /// Does the same in about `bytes_max` bytes of memory beside copies of the texts. Returns `None` if they are not enough.
-pub fn jaeger_thrift_within(message: &[u8], bytes_max: usize) -> Option<Result<OtlpBatch, JaegerError>> {
+pub fn jaeger_thrift_within(
+    message: &[u8],
+    bytes_max: usize,
+) -> Option<Result<OtlpBatch, JaegerError>> {
     /// The memory of a value in Thrift, as a part of a span, and in OTLP.
     const VALUE_BYTES: usize = 160;
     match thrift_model::read_batch(message, bytes_max / VALUE_BYTES) {
@@ -67,13 +70,18 @@ pub fn jaeger_thrift_within(message: &[u8], bytes_max: usize) -> Option<Result<O
 }
 
 /// Converts a call of `emitBatch` in Thrift, as clients send it over UDP.
-pub fn jaeger_packet_to_otlp(packet: &[u8], protocol: ThriftProtocol) -> Result<OtlpBatch, JaegerError> {
+pub fn jaeger_packet_to_otlp(
+    packet: &[u8],
+    protocol: ThriftProtocol,
+) -> Result<OtlpBatch, JaegerError> {
     thrift_model::read_call(packet, protocol).map(to_otlp)
 }
 
 /// The tags with the name and the version of the instrumentation scope. The later names count more.
-const SCOPE: [[&str; 2]; 2] =
-    [["otel.library.name", "otel.scope.name"], ["otel.library.version", "otel.scope.version"]];
+const SCOPE: [[&str; 2]; 2] = [
+    ["otel.library.name", "otel.scope.name"],
+    ["otel.library.version", "otel.scope.version"],
+];
 
 /// The spans of one process, by instrumentation scope.
 struct Resource {
@@ -93,9 +101,12 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
     let items = batch.spans.len() as u32;
     let encode = |process: &Process| {
         let mut encoded = Vec::new();
-        put_message(&mut encoded, delimited(resource_items::RESOURCE), 100, |out| {
-            resource_of(process).write(out, delimited(resource::ATTRIBUTES))
-        });
+        put_message(
+            &mut encoded,
+            delimited(resource_items::RESOURCE),
+            100,
+            |out| resource_of(process).write(out, delimited(resource::ATTRIBUTES)),
+        );
         encoded
     };
     // Spans of the same process and scope are written together, in the order in which these occur.
@@ -105,10 +116,15 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
     let mut common_place = None;
     for mut span in batch.spans {
         let mut place_of = |process: &Process| {
-            *resource_places.entry(encode(process)).or_insert_with_key(|encoded| {
-                resources.push(Resource { encoded: encoded.clone(), scopes: Vec::new() });
-                resources.len() - 1
-            })
+            *resource_places
+                .entry(encode(process))
+                .or_insert_with_key(|encoded| {
+                    resources.push(Resource {
+                        encoded: encoded.clone(),
+                        scopes: Vec::new(),
+                    });
+                    resources.len() - 1
+                })
         };
         let resource = match span.process.take() {
             Some(process) => place_of(&process),
@@ -116,32 +132,57 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
         };
         let mut attributes = attributes_of(&span.tags);
         let scope = SCOPE.map(|names| {
-            let found = names.into_iter().filter_map(|name| take_text(&mut attributes, name));
+            let found = names
+                .into_iter()
+                .filter_map(|name| take_text(&mut attributes, name));
             found.last().unwrap_or_default()
         });
-        let scope = *places.entry((resource, scope)).or_insert_with_key(|(_, scope)| {
-            let [name, version] = scope.clone();
-            let scopes = &mut resources[resource].scopes;
-            scopes.push(Scope { name, version, spans: Vec::new() });
-            scopes.len() - 1
-        });
+        let scope = *places
+            .entry((resource, scope))
+            .or_insert_with_key(|(_, scope)| {
+                let [name, version] = scope.clone();
+                let scopes = &mut resources[resource].scopes;
+                scopes.push(Scope {
+                    name,
+                    version,
+                    spans: Vec::new(),
+                });
+                scopes.len() - 1
+            });
         let spans = &mut resources[resource].scopes[scope].spans;
-        put_message(spans, delimited(scope_items::ITEMS), 300, |out| put_span(out, &span, attributes));
+        put_message(spans, delimited(scope_items::ITEMS), 300, |out| {
+            put_span(out, &span, attributes)
+        });
     }
     let mut out = Vec::new();
     for Resource { encoded, scopes } in resources {
-        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-            out.extend(encoded);
-            for Scope { name, version, spans } in scopes {
-                put_message(out, delimited(resource_items::SCOPES), spans.len() + 50, |out| {
-                    put_message(out, delimited(scope_items::SCOPE), 50, |out| {
-                        put_text(out, delimited(scope::NAME), &name);
-                        put_text(out, delimited(scope::VERSION), &version);
-                    });
-                    out.extend(spans);
-                });
-            }
-        });
+        put_message(
+            &mut out,
+            delimited(export_request::RESOURCES),
+            1 << 14,
+            |out| {
+                out.extend(encoded);
+                for Scope {
+                    name,
+                    version,
+                    spans,
+                } in scopes
+                {
+                    put_message(
+                        out,
+                        delimited(resource_items::SCOPES),
+                        spans.len() + 50,
+                        |out| {
+                            put_message(out, delimited(scope_items::SCOPE), 50, |out| {
+                                put_text(out, delimited(scope::NAME), &name);
+                                put_text(out, delimited(scope::VERSION), &version);
+                            });
+                            out.extend(spans);
+                        },
+                    );
+                }
+            },
+        );
     }
     OtlpBatch::new(Signal::Traces, out.into(), items)
 }
@@ -177,11 +218,15 @@ fn resource_of(process: &Process) -> Attributes<'static> {
         attributes.set("service.name", AnyValue::text(&process.service));
     }
     let tags = attributes_of(&process.tags);
-    let tags: Vec<_> = tags.iter().map(|(name, value)| (name, value.clone().into_owned())).collect();
+    let tags: Vec<_> = tags
+        .iter()
+        .map(|(name, value)| (name, value.clone().into_owned()))
+        .collect();
     attributes.set_all(tags.into_iter());
-    for (old, new, start) in
-        [("hostname", "host.name", ""), ("jaeger.version", "opencensus.exporterversion", "Jaeger-")]
-    {
+    for (old, new, start) in [
+        ("hostname", "host.name", ""),
+        ("jaeger.version", "opencensus.exporterversion", "Jaeger-"),
+    ] {
         if attributes.get(new).is_none()
             && let Some(text) = take_text(&mut attributes, old)
         {
@@ -214,18 +259,31 @@ fn put_span(out: &mut Vec<u8>, span: &Span, mut attributes: Attributes<'_>) {
     };
     put_integer(out, varint(span::KIND), kind as i64);
     put_time(out, span::START_TIME_UNIX_NANO, span.start_ns);
-    put_time(out, span::END_TIME_UNIX_NANO, span.start_ns.saturating_add(span.duration_ns));
+    put_time(
+        out,
+        span::END_TIME_UNIX_NANO,
+        span.start_ns.saturating_add(span.duration_ns),
+    );
     let (code, message) = status(&mut attributes, kind);
     attributes.write(out, delimited(span::ATTRIBUTES));
     for (time_ns, fields) in &span.logs {
         put_message(out, delimited(span::EVENTS), 50, |out| {
             let mut fields = attributes_of(fields);
             put_time(out, event::TIME_UNIX_NANO, *time_ns);
-            put_text(out, delimited(event::NAME), &take_text(&mut fields, "event").unwrap_or_default());
+            put_text(
+                out,
+                delimited(event::NAME),
+                &take_text(&mut fields, "event").unwrap_or_default(),
+            );
             fields.write(out, delimited(event::ATTRIBUTES));
         });
     }
-    for Reference { trace, span, follows } in &span.references {
+    for Reference {
+        trace,
+        span,
+        follows,
+    } in &span.references
+    {
         if *span == parent && !follows {
             continue;
         }
@@ -254,12 +312,20 @@ fn put_span(out: &mut Vec<u8>, span: &Span, mut attributes: Attributes<'_>) {
 fn status(attributes: &mut Attributes<'_>, kind: u64) -> (u64, String) {
     const CODE: &str = "otel.status_code";
     const DESCRIPTION: &str = "otel.status_description";
-    let http_message =
-        |attributes: &Attributes<'_>| attributes.text("http.status_message").unwrap_or_default().into_owned();
+    let http_message = |attributes: &Attributes<'_>| {
+        attributes
+            .text("http.status_message")
+            .unwrap_or_default()
+            .into_owned()
+    };
     let named = take_text(attributes, CODE);
-    if matches!(attributes.get("error").map(AnyValue::scalar), Some(Scalar::Bool(true))) {
+    if matches!(
+        attributes.get("error").map(AnyValue::scalar),
+        Some(Scalar::Bool(true))
+    ) {
         attributes.remove(|name| name == "error");
-        let message = take_text(attributes, DESCRIPTION).unwrap_or_else(|| http_message(attributes));
+        let message =
+            take_text(attributes, DESCRIPTION).unwrap_or_else(|| http_message(attributes));
         return (status_code::ERROR, message);
     }
     if let Some(name) = named {
@@ -271,7 +337,9 @@ fn status(attributes: &mut Attributes<'_>, kind: u64) -> (u64, String) {
         return (code, take_text(attributes, DESCRIPTION).unwrap_or_default());
     }
     let http = ["http.status_code", "http.response.status_code"];
-    let http = http.into_iter().find_map(|name| attributes.text(name)?.parse::<i64>().ok());
+    let http = http
+        .into_iter()
+        .find_map(|name| attributes.text(name)?.parse::<i64>().ok());
     match http {
         // Only the client of a request counts 4xx as a failure.
         Some(400..500) if kind == span_kind::SERVER => (status_code::UNSET, String::new()),

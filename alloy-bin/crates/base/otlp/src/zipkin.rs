@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use self::model::{Annotation, Endpoint, Span};
 use alloy_formats::proto::otlp::{
-    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
-    status_code,
+    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind,
+    status, status_code,
 };
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_integer, put_message};
@@ -36,15 +36,58 @@ pub enum ZipkinError {
 
 /// The tags that describe a resource, by the start of their names.
 const RESOURCE: [(&str, &[&str]); 16] = [
-    ("aws.ecs.", &["container.arn", "cluster.arn", "launchtype", "task.arn", "task.family", "task.revision"]),
+    (
+        "aws.ecs.",
+        &[
+            "container.arn",
+            "cluster.arn",
+            "launchtype",
+            "task.arn",
+            "task.family",
+            "task.revision",
+        ],
+    ),
     ("aws.eks.", &["cluster.arn"]),
-    ("aws.log.", &["group.names", "group.arns", "stream.names", "stream.arns"]),
-    ("cloud.", &["provider", "account.id", "region", "availability_zone", "platform", "resource_id"]),
-    ("container.", &["name", "id", "runtime", "image.name", "image.tag"]),
+    (
+        "aws.log.",
+        &["group.names", "group.arns", "stream.names", "stream.arns"],
+    ),
+    (
+        "cloud.",
+        &[
+            "provider",
+            "account.id",
+            "region",
+            "availability_zone",
+            "platform",
+            "resource_id",
+        ],
+    ),
+    (
+        "container.",
+        &["name", "id", "runtime", "image.name", "image.tag"],
+    ),
     ("deployment.", &["environment"]),
-    ("device.", &["id", "model.identifier", "model.name", "manufacturer"]),
-    ("faas.", &["name", "id", "version", "instance", "max_memory"]),
-    ("host.", &["id", "name", "type", "arch", "image.name", "image.id", "image.version"]),
+    (
+        "device.",
+        &["id", "model.identifier", "model.name", "manufacturer"],
+    ),
+    (
+        "faas.",
+        &["name", "id", "version", "instance", "max_memory"],
+    ),
+    (
+        "host.",
+        &[
+            "id",
+            "name",
+            "type",
+            "arch",
+            "image.name",
+            "image.id",
+            "image.version",
+        ],
+    ),
     (
         "k8s.",
         &[
@@ -70,7 +113,10 @@ const RESOURCE: [(&str, &[&str]); 16] = [
             "cronjob.name",
         ],
     ),
-    ("opencensus.", &["starttime", "exporterversion", "resourcetype"]),
+    (
+        "opencensus.",
+        &["starttime", "exporterversion", "resourcetype"],
+    ),
     ("os.", &["type", "description", "name", "version"]),
     (
         "process.",
@@ -88,13 +134,18 @@ const RESOURCE: [(&str, &[&str]); 16] = [
         ],
     ),
     ("service.", &["name", "namespace", "instance.id", "version"]),
-    ("telemetry.", &["sdk.name", "sdk.language", "sdk.version", "auto.version"]),
+    (
+        "telemetry.",
+        &["sdk.name", "sdk.language", "sdk.version", "auto.version"],
+    ),
     ("webengine.", &["name", "version", "description"]),
 ];
 
 /// The tags with the name and the version of the instrumentation scope. The later names count more.
-const SCOPE: [[&str; 2]; 2] =
-    [["otel.library.name", "otel.scope.name"], ["otel.library.version", "otel.scope.version"]];
+const SCOPE: [[&str; 2]; 2] = [
+    ["otel.library.name", "otel.scope.name"],
+    ["otel.library.version", "otel.scope.version"],
+];
 
 /// Converts a list of spans in JSON. The message has at most about `bytes_max` bytes: a short span is longer
 /// in OTLP.
@@ -135,7 +186,13 @@ struct Collected {
 
 impl Collected {
     fn new(reads_tags: bool, bytes_max: usize) -> Self {
-        Collected { reads_tags, bytes_max, bytes: 0, items: 0, resources: BTreeMap::new() }
+        Collected {
+            reads_tags,
+            bytes_max,
+            bytes: 0,
+            items: 0,
+            resources: BTreeMap::new(),
+        }
     }
 
     fn add(&mut self, mut span: Span) -> Result<(), ZipkinError> {
@@ -148,7 +205,10 @@ impl Collected {
             let found = names.into_iter().filter_map(|name| tags.remove(name));
             found.last().unwrap_or_default()
         });
-        let resource_bytes: usize = resource.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let resource_bytes: usize = resource
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum();
         let scopes = self.resources.entry(resource).or_insert_with(|| {
             self.bytes += resource_bytes;
             BTreeMap::new()
@@ -159,29 +219,48 @@ impl Collected {
             put_span(out, &span, tags, self.reads_tags)
         });
         (self.items, self.bytes) = (self.items + 1, self.bytes + out.len() - before);
-        if self.bytes > self.bytes_max { Err(ZipkinError::TooLarge(self.bytes_max)) } else { Ok(()) }
+        if self.bytes > self.bytes_max {
+            Err(ZipkinError::TooLarge(self.bytes_max))
+        } else {
+            Ok(())
+        }
     }
 
     fn finish(self) -> OtlpBatch {
         let mut out = Vec::with_capacity(self.bytes + self.bytes / 8);
         for (resource, scopes) in self.resources {
-            put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
-                put_message(out, delimited(resource_items::RESOURCE), 100, |out| {
-                    let pairs = resource.iter();
-                    pairs.for_each(|(name, value)| {
-                        put_pair(out, delimited(resource::ATTRIBUTES), name, &AnyValue::text(value))
-                    });
-                });
-                for ([name, version], spans) in scopes {
-                    put_message(out, delimited(resource_items::SCOPES), spans.len() + 50, |out| {
-                        put_message(out, delimited(scope_items::SCOPE), 50, |out| {
-                            put_text(out, delimited(scope::NAME), &name);
-                            put_text(out, delimited(scope::VERSION), &version);
+            put_message(
+                &mut out,
+                delimited(export_request::RESOURCES),
+                1 << 14,
+                |out| {
+                    put_message(out, delimited(resource_items::RESOURCE), 100, |out| {
+                        let pairs = resource.iter();
+                        pairs.for_each(|(name, value)| {
+                            put_pair(
+                                out,
+                                delimited(resource::ATTRIBUTES),
+                                name,
+                                &AnyValue::text(value),
+                            )
                         });
-                        out.extend(spans);
                     });
-                }
-            });
+                    for ([name, version], spans) in scopes {
+                        put_message(
+                            out,
+                            delimited(resource_items::SCOPES),
+                            spans.len() + 50,
+                            |out| {
+                                put_message(out, delimited(scope_items::SCOPE), 50, |out| {
+                                    put_text(out, delimited(scope::NAME), &name);
+                                    put_text(out, delimited(scope::VERSION), &version);
+                                });
+                                out.extend(spans);
+                            },
+                        );
+                    }
+                },
+            );
         }
         OtlpBatch::new(Signal::Traces, out.into(), self.items)
     }
@@ -190,39 +269,78 @@ impl Collected {
 /// Moves the attributes of the resource out of the tags.
 fn resource(span: &Span, tags: &mut Tags) -> Tags {
     let mut resource = Tags::new();
-    let service = span.local_endpoint.as_ref().and_then(|endpoint| endpoint.service_name.as_ref());
-    let attribute = tags.remove("otlp.service.name.source").filter(|name| !name.is_empty());
+    let service = span
+        .local_endpoint
+        .as_ref()
+        .and_then(|endpoint| endpoint.service_name.as_ref());
+    let attribute = tags
+        .remove("otlp.service.name.source")
+        .filter(|name| !name.is_empty());
     if let Some(service) = service.filter(|name| !name.is_empty()) {
-        resource.insert(attribute.unwrap_or_else(|| "service.name".to_owned()), service.clone());
+        resource.insert(
+            attribute.unwrap_or_else(|| "service.name".to_owned()),
+            service.clone(),
+        );
     }
     let is_about_resource = |name: &str| {
-        RESOURCE.iter().any(|(start, ends)| name.strip_prefix(start).is_some_and(|end| ends.contains(&end)))
+        RESOURCE.iter().any(|(start, ends)| {
+            name.strip_prefix(start)
+                .is_some_and(|end| ends.contains(&end))
+        })
     };
-    let names: Vec<String> = tags.keys().filter(|name| is_about_resource(name)).cloned().collect();
+    let names: Vec<String> = tags
+        .keys()
+        .filter(|name| is_about_resource(name))
+        .cloned()
+        .collect();
     resource.extend(names.iter().filter_map(|name| tags.remove_entry(name)));
     resource
 }
 
 fn put_span(out: &mut Vec<u8>, span: &Span, mut tags: Tags, reads_tags: bool) {
     put_bytes(out, delimited(span::TRACE_ID), &span.trace_id.to_be_bytes());
-    put_bytes(out, delimited(span::SPAN_ID), &(span.id as u64).to_be_bytes());
-    put_text(out, delimited(span::TRACE_STATE), &tags.remove("w3c.tracestate").unwrap_or_default());
+    put_bytes(
+        out,
+        delimited(span::SPAN_ID),
+        &(span.id as u64).to_be_bytes(),
+    );
+    put_text(
+        out,
+        delimited(span::TRACE_STATE),
+        &tags.remove("w3c.tracestate").unwrap_or_default(),
+    );
     if span.parent_id != 0 && span.parent_id != span.id {
-        put_bytes(out, delimited(span::PARENT_SPAN_ID), &(span.parent_id as u64).to_be_bytes());
+        put_bytes(
+            out,
+            delimited(span::PARENT_SPAN_ID),
+            &(span.parent_id as u64).to_be_bytes(),
+        );
     }
-    put_text(out, delimited(span::NAME), span.name.as_deref().unwrap_or_default());
+    put_text(
+        out,
+        delimited(span::NAME),
+        span.name.as_deref().unwrap_or_default(),
+    );
     put_integer(out, varint(span::KIND), kind(span, &mut tags) as i64);
     let start = span.timestamp.unwrap_or_default();
     put_time(out, span::START_TIME_UNIX_NANO, start);
-    put_time(out, span::END_TIME_UNIX_NANO, start.saturating_add(span.duration.unwrap_or_default()));
+    put_time(
+        out,
+        span::END_TIME_UNIX_NANO,
+        start.saturating_add(span.duration.unwrap_or_default()),
+    );
     put_status(out, &mut tags);
     put_links(out, &mut tags);
     let endpoints = [
         (&span.local_endpoint, ["", "net.host.ip", "net.host.port"]),
-        (&span.remote_endpoint, ["peer.service", "net.peer.ip", "net.peer.port"]),
+        (
+            &span.remote_endpoint,
+            ["peer.service", "net.peer.ip", "net.peer.port"],
+        ),
     ];
-    for (name, value) in
-        endpoints.into_iter().flat_map(|(endpoint, names)| endpoint_values(endpoint.as_ref(), names))
+    for (name, value) in endpoints
+        .into_iter()
+        .flat_map(|(endpoint, names)| endpoint_values(endpoint.as_ref(), names))
     {
         tags.remove(name);
         put_pair(out, delimited(span::ATTRIBUTES), name, &value);
@@ -232,7 +350,11 @@ fn put_span(out: &mut Vec<u8>, span: &Span, mut tags: Tags, reads_tags: bool) {
             out,
             delimited(span::ATTRIBUTES),
             name,
-            &if reads_tags { read(text) } else { AnyValue::text(text) },
+            &if reads_tags {
+                read(text)
+            } else {
+                AnyValue::text(text)
+            },
         );
     }
     if start == 0 {
@@ -244,7 +366,9 @@ fn put_span(out: &mut Vec<u8>, span: &Span, mut tags: Tags, reads_tags: bool) {
         );
     }
     for annotation in span.annotations.iter().flatten() {
-        put_message(out, delimited(span::EVENTS), 50, |out| put_event(out, annotation));
+        put_message(out, delimited(span::EVENTS), 50, |out| {
+            put_event(out, annotation)
+        });
     }
 }
 
@@ -290,10 +414,15 @@ fn put_links(out: &mut Vec<u8>, tags: &mut Tags) {
         let Some(text) = tags.get(&name) else { return };
         let mut parts = text.splitn(4, '|');
         let mut next = || parts.next().unwrap_or_default();
-        let ids = (u128::from_str_radix(next(), 16), u64::from_str_radix(next(), 16));
+        let ids = (
+            u128::from_str_radix(next(), 16),
+            u64::from_str_radix(next(), 16),
+        );
         let (state, rest) = (next(), next());
         let (Ok(trace), Ok(span)) = ids else { continue };
-        let Some((attributes, dropped)) = details(rest) else { continue };
+        let Some((attributes, dropped)) = details(rest) else {
+            continue;
+        };
         put_message(out, delimited(span::LINKS), 60, |out| {
             put_bytes(out, delimited(link::TRACE_ID), &trace.to_be_bytes());
             put_bytes(out, delimited(link::SPAN_ID), &span.to_be_bytes());
@@ -308,7 +437,10 @@ fn put_links(out: &mut Vec<u8>, tags: &mut Tags) {
 /// Writes an event. Exporters of OpenTelemetry append its attributes: `name|{attributes}|dropped`.
 fn put_event(out: &mut Vec<u8>, annotation: &Annotation) {
     put_time(out, event::TIME_UNIX_NANO, annotation.timestamp);
-    let parts = annotation.value.split_once('|').and_then(|(name, rest)| Some((name, details(rest)?)));
+    let parts = annotation
+        .value
+        .split_once('|')
+        .and_then(|(name, rest)| Some((name, details(rest)?)));
     let Some((name, (attributes, dropped))) = parts else {
         return put_text(out, delimited(event::NAME), &annotation.value);
     };
@@ -322,7 +454,10 @@ type Json = serde_json::Map<String, serde_json::Value>;
 /// Reads `{attributes}|dropped`.
 fn details(text: &str) -> Option<(Json, u64)> {
     let (attributes, dropped) = text.rsplit_once('|')?;
-    Some((serde_json::from_str(attributes).ok()?, dropped.parse::<u32>().ok()?.into()))
+    Some((
+        serde_json::from_str(attributes).ok()?,
+        dropped.parse::<u32>().ok()?.into(),
+    ))
 }
 
 fn put_json(out: &mut Vec<u8>, field: u64, attributes: &Json) {
@@ -333,7 +468,11 @@ fn put_json(out: &mut Vec<u8>, field: u64, attributes: &Json) {
             serde_json::Value::Number(number) => {
                 let number = number.as_f64().unwrap_or_default();
                 let is_whole = number.fract() == 0.0;
-                AnyValue::of(if is_whole { Scalar::Int(number as i64) } else { Scalar::Double(number) })
+                AnyValue::of(if is_whole {
+                    Scalar::Int(number as i64)
+                } else {
+                    Scalar::Double(number)
+                })
             }
             other => AnyValue::text(&other.to_string()),
         };
@@ -346,22 +485,35 @@ fn endpoint_values<'n>(
     endpoint: Option<&Endpoint>,
     [service_key, ip_key, port_key]: [&'n str; 3],
 ) -> Vec<(&'n str, AnyValue<'static>)> {
-    let Some(endpoint) = endpoint else { return Vec::new() };
-    let service = endpoint.service_name.as_ref().filter(|name| !name.is_empty() && !service_key.is_empty());
+    let Some(endpoint) = endpoint else {
+        return Vec::new();
+    };
+    let service = endpoint
+        .service_name
+        .as_ref()
+        .filter(|name| !name.is_empty() && !service_key.is_empty());
     let ipv4 = endpoint.ipv4.map(|address| address.to_string());
     let ip = endpoint.ipv6.map(|address| address.to_string()).or(ipv4);
     let port = endpoint.port.filter(|port| *port != 0);
     let texts = [(service_key, service), (ip_key, ip.as_ref())];
-    let texts = texts.into_iter().filter_map(|(name, text)| Some((name, AnyValue::text(text?))));
-    texts.chain(port.map(|port| (port_key, AnyValue::of(Scalar::Int(port.into()))))).collect()
+    let texts = texts
+        .into_iter()
+        .filter_map(|(name, text)| Some((name, AnyValue::text(text?))));
+    texts
+        .chain(port.map(|port| (port_key, AnyValue::of(Scalar::Int(port.into())))))
+        .collect()
 }
 
 /// Returns the value that a text stands for.
 fn read(text: &str) -> AnyValue<'static> {
     let digits = text.strip_prefix('-').unwrap_or(text);
-    let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    let is_fraction =
-        || digits.split_once('.').is_some_and(|(whole, part)| are_digits(whole) && are_digits(part));
+    let are_digits =
+        |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_fraction = || {
+        digits
+            .split_once('.')
+            .is_some_and(|(whole, part)| are_digits(whole) && are_digits(part))
+    };
     let scalar = match text {
         "true" | "false" => Some(Scalar::Bool(text == "true")),
         _ if are_digits(digits) => text.parse().ok().map(Scalar::Int),

@@ -42,7 +42,11 @@ impl Aggregation {
 
     fn ints(self, values: &mut [i64]) -> i64 {
         let count = values.len();
-        let sum = || values.iter().fold(0, |sum: i64, value| sum.wrapping_add(*value));
+        let sum = || {
+            values
+                .iter()
+                .fold(0, |sum: i64, value| sum.wrapping_add(*value))
+        };
         match self {
             Aggregation::Sum => sum(),
             Aggregation::Mean => sum() / count as i64,
@@ -52,7 +56,11 @@ impl Aggregation {
             Aggregation::Median => {
                 values.sort_unstable();
                 let half = count / 2;
-                if count % 2 == 1 { values[half] } else { values[half - 1].wrapping_add(values[half]) / 2 }
+                if count % 2 == 1 {
+                    values[half]
+                } else {
+                    values[half - 1].wrapping_add(values[half]) / 2
+                }
             }
         }
     }
@@ -68,7 +76,11 @@ impl Aggregation {
             Aggregation::Median => {
                 values.sort_unstable_by(f64::total_cmp);
                 let half = count / 2;
-                if count % 2 == 1 { values[half] } else { f64::midpoint(values[half - 1], values[half]) }
+                if count % 2 == 1 {
+                    values[half]
+                } else {
+                    f64::midpoint(values[half - 1], values[half])
+                }
             }
         }
     }
@@ -87,8 +99,11 @@ pub(crate) fn aggregate(
         Some(data @ metric::EXPONENTIAL_HISTOGRAM) => (data, exponential_point::ATTRIBUTES),
         _ => return Err("only gauges, sums and histograms can be aggregated".into()),
     };
-    let temporality = metric.look(data, |data| data.read(metric_data::AGGREGATION_TEMPORALITY, read_integer));
-    let is_delta = matches!(temporality, Some(Value::Int(value)) if value as u64 == temporality::DELTA);
+    let temporality = metric.look(data, |data| {
+        data.read(metric_data::AGGREGATION_TEMPORALITY, read_integer)
+    });
+    let is_delta =
+        matches!(temporality, Some(Value::Int(value)) if value as u64 == temporality::DELTA);
     let mut groups: Vec<Vec<Message<'_>>> = Vec::new();
     let mut places = HashMap::new();
     for mut point in metric.inner(data).take(metric_data::DATA_POINTS) {
@@ -103,13 +118,22 @@ pub(crate) fn aggregate(
             Some(Value::Int(value)) => value,
             _ => 0,
         };
-        let start = if is_delta { int(data_point::START_TIME_UNIX_NANO) } else { 0 };
+        let start = if is_delta {
+            int(data_point::START_TIME_UNIX_NANO)
+        } else {
+            0
+        };
         let buckets = match data {
             metric::HISTOGRAM => histograms::bounds(&point),
             metric::EXPONENTIAL_HISTOGRAM => histograms::resolution(&point),
             _ => Vec::new(),
         };
-        let key = (series(&point, attributes_field), buckets, int(data_point::TIME_UNIX_NANO), start);
+        let key = (
+            series(&point, attributes_field),
+            buckets,
+            int(data_point::TIME_UNIX_NANO),
+            start,
+        );
         let place = *places.entry(key).or_insert_with(|| {
             groups.push(Vec::new());
             groups.len() - 1
@@ -130,18 +154,21 @@ pub(crate) fn aggregate(
 /// Returns the encoded attributes of a point, without regard to their order.
 fn series(point: &Message<'_>, attributes_field: u64) -> Vec<u8> {
     let attributes = point.entries(attributes_field);
-    let mut pairs: Vec<Vec<u8>> =
-        attributes.iter().map(|(key, value)| pair_field(number_point::ATTRIBUTES, key, value)).collect();
+    let mut pairs: Vec<Vec<u8>> = attributes
+        .iter()
+        .map(|(key, value)| pair_field(number_point::ATTRIBUTES, key, value))
+        .collect();
     pairs.sort_unstable();
     pairs.concat()
 }
 
 fn earliest_start(points: &[Message<'_>]) -> Option<u64> {
-    let starts =
-        points.iter().filter_map(|point| match point.read(data_point::START_TIME_UNIX_NANO, read_integer) {
+    let starts = points.iter().filter_map(|point| {
+        match point.read(data_point::START_TIME_UNIX_NANO, read_integer) {
             Some(Value::Int(value)) => Some(value as u64),
             _ => None,
-        });
+        }
+    });
     starts.min()
 }
 
@@ -168,10 +195,14 @@ fn join<'b>(mut points: Vec<Message<'b>>, aggregation: Aggregation) -> Message<'
     if points.len() == 1 {
         return points.remove(0);
     }
-    let values = points.iter().map(|point| match point.read(number_point::AS_INT, read_integer) {
-        Some(value) => value,
-        None => point.read(number_point::AS_DOUBLE, read_double).unwrap_or(Value::Double(0.0)),
-    });
+    let values = points.iter().map(
+        |point| match point.read(number_point::AS_INT, read_integer) {
+            Some(value) => value,
+            None => point
+                .read(number_point::AS_DOUBLE, read_double)
+                .unwrap_or(Value::Double(0.0)),
+        },
+    );
     let values: Vec<Value<'_>> = values.collect();
     let start = earliest_start(&points);
     let mut first = points.swap_remove(0);
@@ -190,7 +221,10 @@ fn join<'b>(mut points: Vec<Message<'b>>, aggregation: Aggregation) -> Message<'
             _ => 0.0,
         };
         let mut doubles: Vec<f64> = values.iter().map(double).collect();
-        first.set_fixed64(number_point::AS_DOUBLE, aggregation.doubles(&mut doubles).to_bits());
+        first.set_fixed64(
+            number_point::AS_DOUBLE,
+            aggregation.doubles(&mut doubles).to_bits(),
+        );
     }
     if let Some(start) = start {
         first.set_fixed64(data_point::START_TIME_UNIX_NANO, start);

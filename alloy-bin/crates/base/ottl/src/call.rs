@@ -91,7 +91,11 @@ pub(crate) struct Call {
 }
 
 /// Declares a function that all contexts have.
-pub(crate) const fn function(name: &'static str, parameters: &'static [Parameter], run: Run) -> Function {
+pub(crate) const fn function(
+    name: &'static str,
+    parameters: &'static [Parameter],
+    run: Run,
+) -> Function {
     Function {
         name,
         parameters,
@@ -105,12 +109,20 @@ pub(crate) const fn function(name: &'static str, parameters: &'static [Parameter
 
 /// Declares a parameter.
 pub(crate) const fn need(name: &'static str, wants: Wants) -> Parameter {
-    Parameter { name, wants, is_optional: false }
+    Parameter {
+        name,
+        wants,
+        is_optional: false,
+    }
 }
 
 /// Declares a parameter that may be left out.
 pub(crate) const fn may(name: &'static str, wants: Wants) -> Parameter {
-    Parameter { name, wants, is_optional: true }
+    Parameter {
+        name,
+        wants,
+        is_optional: true,
+    }
 }
 
 impl Call {
@@ -134,14 +146,22 @@ impl Call {
     }
 
     /// Returns an argument of any type. A missing one is nil.
-    pub(crate) fn any<'b>(&'b self, at: usize, scene: &mut Scene<'_, 'b>) -> Result<Value<'b>, Fault> {
+    pub(crate) fn any<'b>(
+        &'b self,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> Result<Value<'b>, Fault> {
         match &self.arguments[at] {
             Argument::Value(expression) => expression.get(scene),
             _ => Ok(Value::Nil),
         }
     }
 
-    pub(crate) fn text<'b>(&'b self, at: usize, scene: &mut Scene<'_, 'b>) -> Result<Cow<'b, str>, Fault> {
+    pub(crate) fn text<'b>(
+        &'b self,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> Result<Cow<'b, str>, Fault> {
         match self.any(at, scene)? {
             Value::Text(text) => Ok(text),
             other => Err(expected("a string", &other)),
@@ -155,14 +175,22 @@ impl Call {
         }
     }
 
-    pub(crate) fn map<'b>(&'b self, at: usize, scene: &mut Scene<'_, 'b>) -> Result<Map<'b>, Fault> {
+    pub(crate) fn map<'b>(
+        &'b self,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> Result<Map<'b>, Fault> {
         match self.any(at, scene)? {
             Value::Map(map) => Ok(map),
             other => Err(expected("a map", &other)),
         }
     }
 
-    pub(crate) fn list<'b>(&'b self, at: usize, scene: &mut Scene<'_, 'b>) -> Result<Vec<Value<'b>>, Fault> {
+    pub(crate) fn list<'b>(
+        &'b self,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> Result<Vec<Value<'b>>, Fault> {
         match self.any(at, scene)? {
             Value::List(list) => Ok(list),
             other => Err(expected("a list", &other)),
@@ -176,7 +204,11 @@ impl Call {
         }
     }
 
-    pub(crate) fn duration<'b>(&'b self, at: usize, scene: &mut Scene<'_, 'b>) -> Result<i64, Fault> {
+    pub(crate) fn duration<'b>(
+        &'b self,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> Result<i64, Fault> {
         match self.any(at, scene)? {
             Value::Duration(duration) => Ok(duration),
             other => Err(expected("a duration", &other)),
@@ -216,7 +248,13 @@ impl Call {
             Argument::Value(Expression::Constant(Value::List(members))) => members.as_slice(),
             _ => &[],
         };
-        members.iter().filter_map(|member| if let Value::Text(text) = member { Some(&**text) } else { None })
+        members.iter().filter_map(|member| {
+            if let Value::Text(text) = member {
+                Some(&**text)
+            } else {
+                None
+            }
+        })
     }
 
     /// Returns a constant whole number.
@@ -287,7 +325,12 @@ impl<'b> Value<'b> {
             Value::Nil => "".into(),
             Value::Text(text) => Cow::Borrowed(&**text),
             Value::Double(value) => alloy_formats::go_number(*value).into(),
-            Value::Bytes(_) => self.to_json().unwrap_or_default().trim_matches('"').to_owned().into(),
+            Value::Bytes(_) => self
+                .to_json()
+                .unwrap_or_default()
+                .trim_matches('"')
+                .to_owned()
+                .into(),
             other => other.to_json().unwrap_or_default().into(),
         }
     }

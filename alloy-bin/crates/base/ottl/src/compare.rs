@@ -43,23 +43,33 @@ fn is_same(left: &Value<'_>, right: &Value<'_>) -> bool {
         (Value::Id(left), Value::Id(right)) => left == right,
         (Value::List(left), Value::List(right)) => {
             left.len() == right.len()
-                && left.iter().zip(right).all(|(left, right)| is_same_member(left, right))
+                && left
+                    .iter()
+                    .zip(right)
+                    .all(|(left, right)| is_same_member(left, right))
         }
         (Value::Map(left), Value::Map(right)) => is_same_map(left, right),
-        (Value::Messages(left, all), Value::Messages(right, others)) => left == right && all == others,
+        (Value::Messages(left, all), Value::Messages(right, others)) => {
+            left == right && all == others
+        }
         _ => false,
     }
 }
 
 /// Inside of lists and maps, an int never equals a double.
 fn is_same_member(left: &Value<'_>, right: &Value<'_>) -> bool {
-    let are_mixed =
-        matches!((left, right), (Value::Int(_), Value::Double(_)) | (Value::Double(_), Value::Int(_)));
+    let are_mixed = matches!(
+        (left, right),
+        (Value::Int(_), Value::Double(_)) | (Value::Double(_), Value::Int(_))
+    );
     !are_mixed && compare(left, Comparison::Equal, right)
 }
 
 fn is_same_map(left: &Map<'_>, right: &Map<'_>) -> bool {
-    let is_there =
-        |(key, value): (&str, &Value<'_>)| right.get(key).is_some_and(|other| is_same_member(value, other));
+    let is_there = |(key, value): (&str, &Value<'_>)| {
+        right
+            .get(key)
+            .is_some_and(|other| is_same_member(value, other))
+    };
     left.len() == right.len() && left.iter().all(is_there)
 }

@@ -26,12 +26,18 @@ impl Compiler {
             Some(condition) => self.condition(condition)?,
             None => Condition::Constant(true),
         };
-        Ok(Program { editor: self.call(&statement.editor)?, condition })
+        Ok(Program {
+            editor: self.call(&statement.editor)?,
+            condition,
+        })
     }
 
     pub(crate) fn condition(self, condition: &syntax::Condition) -> Result<Condition> {
         let all = |conditions: &[syntax::Condition]| -> Result<Vec<Condition>> {
-            conditions.iter().map(|inner| self.condition(inner)).collect()
+            conditions
+                .iter()
+                .map(|inner| self.condition(inner))
+                .collect()
         };
         Ok(match condition {
             syntax::Condition::Constant(value) => Condition::Constant(*value),
@@ -59,10 +65,14 @@ impl Compiler {
                 None => Err(Problem::new(expression.at, self.unknown_symbol(name))),
             },
             ExpressionKind::Path(segments) => Ok(Expression::Path(self.path(segments)?)),
-            ExpressionKind::Invocation(invocation) => Ok(Expression::Call(Box::new(self.call(invocation)?))),
+            ExpressionKind::Invocation(invocation) => {
+                Ok(Expression::Call(Box::new(self.call(invocation)?)))
+            }
             ExpressionKind::List(members) => {
-                let members: Vec<Expression> =
-                    members.iter().map(|member| self.expression(member)).collect::<Result<_>>()?;
+                let members: Vec<Expression> = members
+                    .iter()
+                    .map(|member| self.expression(member))
+                    .collect::<Result<_>>()?;
                 let constants = members.iter().map(|member| match member {
                     Expression::Constant(value) => Some(value.clone()),
                     _ => None,
@@ -73,11 +83,16 @@ impl Compiler {
                 })
             }
             ExpressionKind::Map(pairs) => {
-                let pair =
-                    |(key, value): &(String, syntax::Expression)| Ok((key.clone(), self.expression(value)?));
-                Ok(Expression::Map(pairs.iter().map(pair).collect::<Result<_>>()?))
+                let pair = |(key, value): &(String, syntax::Expression)| {
+                    Ok((key.clone(), self.expression(value)?))
+                };
+                Ok(Expression::Map(
+                    pairs.iter().map(pair).collect::<Result<_>>()?,
+                ))
             }
-            ExpressionKind::Negative(inner) => Ok(Expression::Negative(Box::new(self.operand(inner)?))),
+            ExpressionKind::Negative(inner) => {
+                Ok(Expression::Negative(Box::new(self.operand(inner)?)))
+            }
             ExpressionKind::Math(left, operator, right) => {
                 let (left, right) = (self.operand(left)?, self.operand(right)?);
                 Ok(Expression::Math(Box::new(left), *operator, Box::new(right)))
@@ -90,8 +105,10 @@ impl Compiler {
         let operand = self.expression(expression)?;
         match &operand {
             Expression::Constant(value) if !matches!(value, Value::Int(_) | Value::Double(_)) => {
-                let message =
-                    format!("only numbers, times and durations can be calculated with, not {}", value.kind());
+                let message = format!(
+                    "only numbers, times and durations can be calculated with, not {}",
+                    value.kind()
+                );
                 Err(Problem::new(expression.at, message))
             }
             _ => Ok(operand),
@@ -99,11 +116,19 @@ impl Compiler {
     }
 
     fn unknown_symbol(self, name: &str) -> String {
-        let other = Context::ALL.into_iter().find(|context| symbol(*context, name).is_some());
+        let other = Context::ALL
+            .into_iter()
+            .find(|context| symbol(*context, name).is_some());
         match other {
-            _ if functions::find(name).is_some() => format!("{name} is a function; write {name}(...)"),
+            _ if functions::find(name).is_some() => {
+                format!("{name} is a function; write {name}(...)")
+            }
             Some(other) => {
-                format!("{name} exists in the context {}, not in {}", other.name(), self.context.name())
+                format!(
+                    "{name} exists in the context {}, not in {}",
+                    other.name(),
+                    self.context.name()
+                )
             }
             None => format!("unknown name {name}"),
         }
@@ -116,21 +141,39 @@ impl Compiler {
         let (context, rest) = match named {
             Some(named) if reach.contains(&named) => (named, &segments[1..]),
             Some(named) => {
-                let message =
-                    format!("{} cannot be reached from the context {}", named.name(), self.context.name());
+                let message = format!(
+                    "{} cannot be reached from the context {}",
+                    named.name(),
+                    self.context.name()
+                );
                 return Err(Problem::new(first.at, message));
             }
             None if self.has_default => (self.context, segments),
             None => {
                 let names: Vec<&str> = reach.iter().map(|context| context.name()).collect();
-                let message = format!("without a context, a path begins with one of {}", names.join(", "));
+                let message = format!(
+                    "without a context, a path begins with one of {}",
+                    names.join(", ")
+                );
                 return Err(Problem::new(first.at, message));
             }
         };
-        if let Some(early) = rest.iter().rev().skip(1).find(|segment| !segment.keys.is_empty()) {
-            return Err(Problem::new(early.at, "only the end of a path can have keys in square brackets"));
+        if let Some(early) = rest
+            .iter()
+            .rev()
+            .skip(1)
+            .find(|segment| !segment.keys.is_empty())
+        {
+            return Err(Problem::new(
+                early.at,
+                "only the end of a path can have keys in square brackets",
+            ));
         }
-        let name = rest.iter().map(|segment| segment.name.as_str()).collect::<Vec<_>>().join(".");
+        let name = rest
+            .iter()
+            .map(|segment| segment.name.as_str())
+            .collect::<Vec<_>>()
+            .join(".");
         let at = rest[0].at;
         let leaf = leaves(context).iter().find(|leaf| leaf.name == name);
         let leaf = match leaf {
@@ -139,8 +182,15 @@ impl Compiler {
             None => return Err(Problem::new(at, self.unknown_path(context, &name))),
         };
         let keys = &rest[rest.len() - 1].keys;
-        self.check_use(context, leaf, keys).map_err(|message| Problem::new(at, message))?;
-        Ok(Path { access: Access { place: context.place(), leaf }, keys: self.keys(keys)? })
+        self.check_use(context, leaf, keys)
+            .map_err(|message| Problem::new(at, message))?;
+        Ok(Path {
+            access: Access {
+                place: context.place(),
+                leaf,
+            },
+            keys: self.keys(keys)?,
+        })
     }
 
     /// Returns the reason why a field cannot be used like this.
@@ -150,22 +200,39 @@ impl Compiler {
         leaf: Leaf,
         keys: &[syntax::Expression],
     ) -> std::result::Result<(), String> {
-        let can_have_keys = matches!(leaf.kind, Kind::Map | Kind::Any | Kind::Cache | Kind::TraceState);
+        let can_have_keys = matches!(
+            leaf.kind,
+            Kind::Map | Kind::Any | Kind::Cache | Kind::TraceState
+        );
         if !keys.is_empty() && !can_have_keys {
             return Err(format!("{} has no keys", leaf.name));
         }
         // These messages are being worked on, one after the other.
-        let is_taken =
-            context != self.context && matches!(leaf.kind, Kind::DataPoints | Kind::Messages("events"));
-        if is_taken { Err(format!("{} needs the context {}", leaf.name, context.name())) } else { Ok(()) }
+        let is_taken = context != self.context
+            && matches!(leaf.kind, Kind::DataPoints | Kind::Messages("events"));
+        if is_taken {
+            Err(format!(
+                "{} needs the context {}",
+                leaf.name,
+                context.name()
+            ))
+        } else {
+            Ok(())
+        }
     }
 
     fn unknown_path(self, context: Context, name: &str) -> String {
         if name == "cache" {
-            return format!("only the cache of the context {} can be used here", self.context.name());
+            return format!(
+                "only the cache of the context {} can be used here",
+                self.context.name()
+            );
         }
         let names: Vec<&str> = leaves(context).iter().map(|leaf| leaf.name).collect();
-        let hint = match names.iter().find(|known| known.starts_with(name) || name.starts_with(**known)) {
+        let hint = match names
+            .iter()
+            .find(|known| known.starts_with(name) || name.starts_with(**known))
+        {
             Some(near) => format!("; near it is {near}"),
             None => format!("; it has {}", names.join(", ")),
         };
@@ -181,27 +248,43 @@ impl Compiler {
         if let Some(constants) = constants.collect() {
             return Ok(Keys::Constant(constants));
         }
-        Ok(Keys::Computed(keys.iter().map(|key| self.expression(key)).collect::<Result<_>>()?))
+        Ok(Keys::Computed(
+            keys.iter()
+                .map(|key| self.expression(key))
+                .collect::<Result<_>>()?,
+        ))
     }
 
     fn call(self, invocation: &Invocation) -> Result<Call> {
         let name = &invocation.name;
-        let function =
-            functions::find(name).ok_or_else(|| Problem::new(invocation.at, unknown_function(name)))?;
+        let function = functions::find(name)
+            .ok_or_else(|| Problem::new(invocation.at, unknown_function(name)))?;
         if !function.contexts.contains(&self.context) {
-            let names: Vec<&str> = function.contexts.iter().map(|context| context.name()).collect();
+            let names: Vec<&str> = function
+                .contexts
+                .iter()
+                .map(|context| context.name())
+                .collect();
             let message = format!("{name} needs the context {}", names.join(" or "));
             return Err(Problem::new(invocation.at, message));
         }
         let arguments = self.arguments(function, invocation)?;
-        let mut call = Call { function, arguments, keys: self.keys(&invocation.keys)? };
+        let mut call = Call {
+            function,
+            arguments,
+            keys: self.keys(&invocation.keys)?,
+        };
         (function.check)(&call)
             .and_then(|()| (function.prepare)(&mut call))
             .map_err(|message| Problem::new(invocation.at, format!("{name}: {message}")))?;
         Ok(call)
     }
 
-    fn arguments(self, function: &'static Function, invocation: &Invocation) -> Result<Vec<Argument>> {
+    fn arguments(
+        self,
+        function: &'static Function,
+        invocation: &Invocation,
+    ) -> Result<Vec<Argument>> {
         let parameters = function.parameters;
         let mut arguments: Vec<Argument> = parameters.iter().map(|_| Argument::Missing).collect();
         let mut was_named = false;
@@ -209,22 +292,32 @@ impl Compiler {
             let at = argument.value.at;
             was_named |= argument.name.is_some();
             let place = match &argument.name {
-                Some(name) => parameters.iter().position(|parameter| is_same_name(parameter.name, name)),
+                Some(name) => parameters
+                    .iter()
+                    .position(|parameter| is_same_name(parameter.name, name)),
                 None if was_named => {
-                    return Err(Problem::new(at, "an argument without a name cannot follow one with a name"));
+                    return Err(Problem::new(
+                        at,
+                        "an argument without a name cannot follow one with a name",
+                    ));
                 }
                 None => Some(index).filter(|index| *index < parameters.len()),
             };
             let place = place.ok_or_else(|| Problem::new(at, usage(function)))?;
             if !matches!(arguments[place], Argument::Missing) {
-                return Err(Problem::new(at, format!("{} was given twice", parameters[place].name)));
+                return Err(Problem::new(
+                    at,
+                    format!("{} was given twice", parameters[place].name),
+                ));
             }
             arguments[place] = self.argument(&parameters[place], &argument.value)?;
         }
         let missing = parameters
             .iter()
             .zip(&arguments)
-            .find(|(parameter, argument)| !parameter.is_optional && matches!(argument, Argument::Missing));
+            .find(|(parameter, argument)| {
+                !parameter.is_optional && matches!(argument, Argument::Missing)
+            });
         match missing {
             Some(_) => Err(Problem::new(invocation.at, usage(function))),
             None => Ok(arguments),
@@ -232,7 +325,8 @@ impl Compiler {
     }
 
     fn argument(self, parameter: &Parameter, value: &syntax::Expression) -> Result<Argument> {
-        let wrong = |what: &str| Problem::new(value.at, format!("{} must be {what}", parameter.name));
+        let wrong =
+            |what: &str| Problem::new(value.at, format!("{} must be {what}", parameter.name));
         if parameter.wants == Wants::Function {
             let ExpressionKind::Symbol(name) = &value.kind else {
                 return Err(wrong("the name of a function"));
@@ -247,8 +341,7 @@ impl Compiler {
             Expression::Constant(value) => Some(value),
             _ => None,
         };
-        let is_list =
-            |is: fn(&Value<'_>) -> bool| matches!(constant, Some(Value::List(all)) if all.iter().all(is));
+        let is_list = |is: fn(&Value<'_>) -> bool| matches!(constant, Some(Value::List(all)) if all.iter().all(is));
         // Constants of a wrong type are found here, everything else when the statement is executed.
         let (is_right, what) = match parameter.wants {
             Wants::Any | Wants::Function => (true, ""),
@@ -261,23 +354,35 @@ impl Compiler {
             Wants::List => (matches!(constant, None | Some(Value::List(_))), "a list"),
             Wants::Time => (constant.is_none(), "a time"),
             Wants::Duration => (constant.is_none(), "a duration, such as Duration(\"1s\")"),
-            Wants::ConstantText => (matches!(constant, Some(Value::Text(_))), "a string in double quotes"),
-            Wants::ConstantTexts => (is_list(|member| matches!(member, Value::Text(_))), "a list of strings"),
+            Wants::ConstantText => (
+                matches!(constant, Some(Value::Text(_))),
+                "a string in double quotes",
+            ),
+            Wants::ConstantTexts => (
+                is_list(|member| matches!(member, Value::Text(_))),
+                "a list of strings",
+            ),
             Wants::ConstantInt => (matches!(constant, Some(Value::Int(_))), "a whole number"),
-            Wants::ConstantDouble => (matches!(constant, Some(Value::Double(_))), "a number such as 1.0"),
+            Wants::ConstantDouble => (
+                matches!(constant, Some(Value::Double(_))),
+                "a number such as 1.0",
+            ),
             Wants::ConstantBool => (matches!(constant, Some(Value::Bool(_))), "true or false"),
         };
         if !is_right {
             return Err(wrong(what));
         }
-        if let (Wants::Pattern | Wants::Glob, Some(Value::Text(text))) = (parameter.wants, constant) {
+        if let (Wants::Pattern | Wants::Glob, Some(Value::Text(text))) = (parameter.wants, constant)
+        {
             let is_glob = parameter.wants == Wants::Glob;
             let pattern = if is_glob {
                 crate::glob::compile_glob(text, None)
             } else {
                 alloy_go_compat::regex::go_regex(text)
             };
-            return pattern.map(Argument::Pattern).map_err(|message| Problem::new(value.at, message));
+            return pattern
+                .map(Argument::Pattern)
+                .map_err(|message| Problem::new(value.at, message));
         }
         Ok(Argument::Value(expression))
     }
@@ -291,9 +396,17 @@ fn is_same_name(one: &str, other: &str) -> bool {
 
 fn usage(function: &Function) -> String {
     let parameters = function.parameters.iter().map(|parameter| {
-        if parameter.is_optional { format!("[{}]", parameter.name) } else { parameter.name.to_owned() }
+        if parameter.is_optional {
+            format!("[{}]", parameter.name)
+        } else {
+            parameter.name.to_owned()
+        }
     });
-    format!("the arguments are {}({})", function.name, parameters.collect::<Vec<_>>().join(", "))
+    format!(
+        "the arguments are {}({})",
+        function.name,
+        parameters.collect::<Vec<_>>().join(", ")
+    )
 }
 
 /// Functions of the Collector that are missing here.
@@ -320,10 +433,13 @@ pub(crate) const MISSING: [&str; 18] = [
 
 fn unknown_function(name: &str) -> String {
     if MISSING.contains(&name) {
-        return format!("the function {name} is known to the OpenTelemetry Collector but not supported here");
+        return format!(
+            "the function {name} is known to the OpenTelemetry Collector but not supported here"
+        );
     }
     let same = functions::all().find(|function| is_same_name(function.name, name));
-    let near = same.or_else(|| functions::all().find(|function| distance(function.name, name) <= 2));
+    let near =
+        same.or_else(|| functions::all().find(|function| distance(function.name, name) <= 2));
     match near {
         Some(near) => format!("unknown function {name}; did you mean {}?", near.name),
         None => format!("unknown function {name}"),

@@ -53,15 +53,31 @@ impl Context {
     /// Returns the context of a path's first part.
     pub(crate) fn named(name: &str) -> Option<Self> {
         // The second name of the scope is deprecated and still in use.
-        let name = if name == "instrumentation_scope" { "scope" } else { name };
-        Context::ALL.into_iter().find(|context| context.name() == name)
+        let name = if name == "instrumentation_scope" {
+            "scope"
+        } else {
+            name
+        };
+        Context::ALL
+            .into_iter()
+            .find(|context| context.name() == name)
     }
 
     /// Returns the contexts of a signal, from the outermost on.
     pub fn of(signal: Signal) -> &'static [Context] {
         match signal {
-            Signal::Traces => &[Context::Resource, Context::Scope, Context::Span, Context::SpanEvent],
-            Signal::Metrics => &[Context::Resource, Context::Scope, Context::Metric, Context::DataPoint],
+            Signal::Traces => &[
+                Context::Resource,
+                Context::Scope,
+                Context::Span,
+                Context::SpanEvent,
+            ],
+            Signal::Metrics => &[
+                Context::Resource,
+                Context::Scope,
+                Context::Metric,
+                Context::DataPoint,
+            ],
             Signal::Logs => &[Context::Resource, Context::Scope, Context::Log],
         }
     }
@@ -72,9 +88,19 @@ impl Context {
             Context::Resource => &[Context::Resource],
             Context::Scope => &[Context::Scope, Context::Resource],
             Context::Span => &[Context::Span, Context::Scope, Context::Resource],
-            Context::SpanEvent => &[Context::SpanEvent, Context::Span, Context::Scope, Context::Resource],
+            Context::SpanEvent => &[
+                Context::SpanEvent,
+                Context::Span,
+                Context::Scope,
+                Context::Resource,
+            ],
             Context::Metric => &[Context::Metric, Context::Scope, Context::Resource],
-            Context::DataPoint => &[Context::DataPoint, Context::Metric, Context::Scope, Context::Resource],
+            Context::DataPoint => &[
+                Context::DataPoint,
+                Context::Metric,
+                Context::Scope,
+                Context::Resource,
+            ],
             Context::Log => &[Context::Log, Context::Scope, Context::Resource],
         }
     }

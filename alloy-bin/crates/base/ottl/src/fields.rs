@@ -19,7 +19,9 @@ pub(crate) fn text_field(number: u64, text: &str) -> Option<Vec<u8>> {
 }
 
 pub(crate) fn id_field(number: u64, id: &[u8]) -> Option<Vec<u8>> {
-    id.iter().any(|byte| *byte != 0).then(|| delimited(number, id))
+    id.iter()
+        .any(|byte| *byte != 0)
+        .then(|| delimited(number, id))
 }
 
 pub(crate) fn varint_field(number: u64, value: u64) -> Option<Vec<u8>> {
@@ -40,7 +42,14 @@ pub(crate) fn messages<'b>(message: &Message<'b>, number: u64, name: &'static st
     let all = message.read_all(number, read_bytes).into_iter();
     Value::Messages(
         name,
-        all.filter_map(|one| if let Value::Bytes(one) = one { Some(one) } else { None }).collect(),
+        all.filter_map(|one| {
+            if let Value::Bytes(one) = one {
+                Some(one)
+            } else {
+                None
+            }
+        })
+        .collect(),
     )
 }
 
@@ -57,11 +66,19 @@ pub(crate) fn read_integer(field: Field<'_>) -> Value<'_> {
 }
 
 pub(crate) fn read_double(field: Field<'_>) -> Value<'_> {
-    if let Field::Fixed64(bits) = field { Value::Double(f64::from_bits(bits)) } else { Value::Nil }
+    if let Field::Fixed64(bits) = field {
+        Value::Double(f64::from_bits(bits))
+    } else {
+        Value::Nil
+    }
 }
 
 pub(crate) fn read_bytes(field: Field<'_>) -> Value<'_> {
-    if let Field::Bytes(bytes) = field { Value::Bytes(bytes.into()) } else { Value::Nil }
+    if let Field::Bytes(bytes) = field {
+        Value::Bytes(bytes.into())
+    } else {
+        Value::Nil
+    }
 }
 
 pub(crate) fn read_text(field: Field<'_>) -> Value<'_> {
@@ -73,15 +90,20 @@ pub(crate) fn read_text(field: Field<'_>) -> Value<'_> {
 }
 
 pub(crate) fn read_any(field: Field<'_>) -> Value<'_> {
-    if let Field::Bytes(any) = field { Value::read(any) } else { Value::Nil }
+    if let Field::Bytes(any) = field {
+        Value::read(any)
+    } else {
+        Value::Nil
+    }
 }
 
 pub(crate) fn fixed_list(field: Field<'_>, value: fn(u64) -> Value<'static>) -> Value<'_> {
     match field {
         Field::Fixed64(bits) => Value::List(vec![value(bits)]),
         Field::Bytes(packed) => {
-            let numbers =
-                packed.chunks_exact(8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight")));
+            let numbers = packed
+                .chunks_exact(8)
+                .map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight")));
             Value::List(numbers.map(value).collect())
         }
         _ => Value::Nil,
@@ -91,9 +113,12 @@ pub(crate) fn fixed_list(field: Field<'_>, value: fn(u64) -> Value<'static>) -> 
 pub(crate) fn varint_list(field: Field<'_>) -> Value<'_> {
     match field {
         Field::Varint(value) => Value::List(vec![Value::Int(value as i64)]),
-        Field::Bytes(packed) => {
-            Value::List(packed_varints(packed).flatten().map(|value| Value::Int(value as i64)).collect())
-        }
+        Field::Bytes(packed) => Value::List(
+            packed_varints(packed)
+                .flatten()
+                .map(|value| Value::Int(value as i64))
+                .collect(),
+        ),
         _ => Value::Nil,
     }
 }

@@ -5,8 +5,9 @@ use regex::Regex;
 /// Compiles a pattern that has to match a whole text. If a separator is given, only `**` matches it.
 pub fn compile_glob(glob: &str, separator: Option<char>) -> Result<Regex, String> {
     let wrong = |what: &str| format!("{glob:?} is no pattern: {what}");
-    let one =
-        separator.map_or(".".to_owned(), |separator| format!("[^{}]", regex::escape(&separator.to_string())));
+    let one = separator.map_or(".".to_owned(), |separator| {
+        format!("[^{}]", regex::escape(&separator.to_string()))
+    });
     let mut out = String::from("^(?s:");
     let mut rest = glob.chars().peekable();
     let mut depth = 0;
@@ -30,7 +31,10 @@ pub fn compile_glob(glob: &str, separator: Option<char>) -> Result<Regex, String
                     out.push('^');
                 }
                 loop {
-                    match rest.next().ok_or_else(|| wrong("a bracket is not closed"))? {
+                    match rest
+                        .next()
+                        .ok_or_else(|| wrong("a bracket is not closed"))?
+                    {
                         ']' => break,
                         '-' => out.push('-'),
                         c => out.push_str(&regex::escape(&c.to_string())),
@@ -39,7 +43,9 @@ pub fn compile_glob(glob: &str, separator: Option<char>) -> Result<Regex, String
                 out.push(']');
             }
             '\\' => {
-                let c = rest.next().ok_or_else(|| wrong("it ends with a backslash"))?;
+                let c = rest
+                    .next()
+                    .ok_or_else(|| wrong("it ends with a backslash"))?;
                 out.push_str(&regex::escape(&c.to_string()));
             }
             c => out.push_str(&regex::escape(&c.to_string())),
@@ -59,7 +65,11 @@ mod tests {
     fn a_separator_ends_what_a_star_matches() {
         let check = |glob: &str, text: &str, with: bool, without: bool| {
             let matches = |separator| compile_glob(glob, separator).unwrap().is_match(text);
-            assert_eq!((matches(Some('.')), matches(None)), (with, without), "{glob} {text}");
+            assert_eq!(
+                (matches(Some('.')), matches(None)),
+                (with, without),
+                "{glob} {text}"
+            );
         };
         check("http.*", "http.method", true, true);
         check("http.*", "http.request.method", false, true);

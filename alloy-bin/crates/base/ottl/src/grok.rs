@@ -20,7 +20,10 @@ const OWN: [(&str, &str); 5] = [
     ("RUUID", "[[:xdigit:]]{32}"),
     ("UNIXPATH", r"(?:/[\w%!$@:.,+~-]*)+"),
     // Without an assertion after them, the longest numbers have to come first.
-    ("IPV4", r"(?:(?:25[0-5]|2[0-4]\d|[01]?\d?\d)\.){3}(?:25[0-5]|2[0-4]\d|[01]?\d?\d)"),
+    (
+        "IPV4",
+        r"(?:(?:25[0-5]|2[0-4]\d|[01]?\d?\d)\.){3}(?:25[0-5]|2[0-4]\d|[01]?\d?\d)",
+    ),
     ("SECOND", r"(?:60|[0-5]?\d)(?:[:.,]\d+)?"),
 ];
 
@@ -63,18 +66,29 @@ impl Grok {
         definitions: &[(&str, &str)],
         keeps_unnamed: bool,
     ) -> Result<Self, String> {
-        let mut expansion =
-            Expansion { definitions, keeps_unnamed, expression: String::new(), keys: Vec::new() };
+        let mut expansion = Expansion {
+            definitions,
+            keeps_unnamed,
+            expression: String::new(),
+            keys: Vec::new(),
+        };
         expansion.add(pattern, 0)?;
         let regex = go_regex(&expansion.expression).map_err(|error| {
-            format!("{pattern:?} is not a valid pattern: {}", error.rsplit(": ").next().unwrap_or_default())
+            format!(
+                "{pattern:?} is not a valid pattern: {}",
+                error.rsplit(": ").next().unwrap_or_default()
+            )
         })?;
-        let groups = regex.capture_names().enumerate().filter_map(|(number, name)| {
-            let own =
-                name?.strip_prefix(GROUP).and_then(|index| expansion.keys.get(index.parse::<usize>().ok()?));
-            let (key, kind) = own.cloned().unwrap_or((name?.to_owned(), Type::Text));
-            Some((number, key, kind))
-        });
+        let groups = regex
+            .capture_names()
+            .enumerate()
+            .filter_map(|(number, name)| {
+                let own = name?
+                    .strip_prefix(GROUP)
+                    .and_then(|index| expansion.keys.get(index.parse::<usize>().ok()?));
+                let (key, kind) = own.cloned().unwrap_or((name?.to_owned(), Type::Text));
+                Some((number, key, kind))
+            });
         let groups: Vec<_> = groups.collect();
         if groups.is_empty() && !keeps_unnamed {
             return Err("the pattern has no key, such as %{WORD:name}".to_owned());
@@ -85,9 +99,14 @@ impl Grok {
     /// Returns the values of the first match. Empty ones are left out.
     pub(crate) fn extract<'b>(&self, text: &str) -> Result<Map<'b>, String> {
         let mut map = Map::default();
-        let Some(found) = self.regex.captures(text) else { return Ok(map) };
+        let Some(found) = self.regex.captures(text) else {
+            return Ok(map);
+        };
         for (number, key, kind) in &self.groups {
-            let Some(text) = found.get(*number).map(|group| group.as_str()).filter(|text| !text.is_empty())
+            let Some(text) = found
+                .get(*number)
+                .map(|group| group.as_str())
+                .filter(|text| !text.is_empty())
             else {
                 continue;
             };
@@ -101,7 +120,10 @@ impl Grok {
                     _ => None,
                 },
             };
-            map.set(key, value.ok_or_else(|| format!("{key} has not the type that the pattern names"))?);
+            map.set(
+                key,
+                value.ok_or_else(|| format!("{key} has not the type that the pattern names"))?,
+            );
         }
         Ok(map)
     }
@@ -119,7 +141,9 @@ impl Expansion<'_> {
                 inside.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             };
             rest = match behind.split_once('}').filter(is_reference) {
-                Some((reference, behind)) => self.add_reference(reference, depth).map(|()| behind)?,
+                Some((reference, behind)) => {
+                    self.add_reference(reference, depth).map(|()| behind)?
+                }
                 None => {
                     self.expression.push_str("%{");
                     behind
@@ -142,14 +166,21 @@ impl Expansion<'_> {
             Some("bool" | "boolean") => Type::Bool,
             Some(other) => return Err(format!("{other:?} is no type such as int, float or bool")),
         };
-        let given = self.definitions.iter().rev().chain(&OWN).find(|(known, _)| *known == name);
-        let pattern =
-            given.map(|(_, pattern)| Cow::Borrowed(*pattern)).or_else(|| known(name).map(Cow::Owned));
-        let pattern =
-            pattern.ok_or_else(|| format!("there is no pattern {name}; define it as \"{name}=...\""))?;
+        let given = self
+            .definitions
+            .iter()
+            .rev()
+            .chain(&OWN)
+            .find(|(known, _)| *known == name);
+        let pattern = given
+            .map(|(_, pattern)| Cow::Borrowed(*pattern))
+            .or_else(|| known(name).map(Cow::Owned));
+        let pattern = pattern
+            .ok_or_else(|| format!("there is no pattern {name}; define it as \"{name}=...\""))?;
         match key {
             Some(key) => {
-                self.expression.push_str(&format!("(?P<{GROUP}{}>", self.keys.len()));
+                self.expression
+                    .push_str(&format!("(?P<{GROUP}{}>", self.keys.len()));
                 self.keys.push((key.to_owned(), kind));
             }
             None => self.expression.push_str("(?:"),
@@ -162,9 +193,15 @@ impl Expansion<'_> {
 
 /// Returns a known expression in Go's syntax: without assertions about neighbours, and with plain groups for atomic ones.
 fn known(name: &str) -> Option<String> {
-    let mut rest = KNOWN.split('\t').find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+    let mut rest = KNOWN
+        .split('\t')
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
     let mut plain = String::new();
-    while let Some(at) = ["(?!", "(?=", "(?<!", "(?<="].iter().filter_map(|begin| rest.find(begin)).min() {
+    while let Some(at) = ["(?!", "(?=", "(?<!", "(?<="]
+        .iter()
+        .filter_map(|begin| rest.find(begin))
+        .min()
+    {
         plain.push_str(&rest[..at]);
         rest = after_group(&rest[at..]);
     }
@@ -191,22 +228,34 @@ mod tests {
     use super::*;
 
     fn extract(pattern: &str, keeps_unnamed: bool, text: &str) -> Result<String, String> {
-        let map = Grok::new(pattern, &[("ID", r"#%{INT:id:int}"), ("LOOP", "%{LOOP}")], keeps_unnamed)?
-            .extract(text)?;
+        let map = Grok::new(
+            pattern,
+            &[("ID", r"#%{INT:id:int}"), ("LOOP", "%{LOOP}")],
+            keeps_unnamed,
+        )?
+        .extract(text)?;
         Ok(Value::Map(map).to_json().unwrap())
     }
 
     #[test]
     fn values_get_their_keys_and_types() {
         let check = |pattern: &str, text: &str, expected: &str| {
-            assert_eq!(extract(pattern, false, text).unwrap_or_else(|error| error), expected, "{pattern}");
+            assert_eq!(
+                extract(pattern, false, text).unwrap_or_else(|error| error),
+                expected,
+                "{pattern}"
+            );
         };
         check(
             "%{IP:client.ip} %{WORD} %{NUMBER:s:float}",
             "10.0.0.250 GET 0.5",
             r#"{"client.ip":"10.0.0.250","s":0.5}"#,
         );
-        check("%{ID} (?P<rest>.*)", "#12 left", r#"{"id":12,"rest":"left"}"#);
+        check(
+            "%{ID} (?P<rest>.*)",
+            "#12 left",
+            r#"{"id":12,"rest":"left"}"#,
+        );
         check("%{INT:a}|%{WORD:a}", "word", r#"{"a":"word"}"#);
         check(
             "%{TIMESTAMP_ISO8601:at} %{QS:q}",
@@ -214,18 +263,35 @@ mod tests {
             r#"{"at":"2024-01-02T03:04:05.6Z","q":"\"a \\\" b\""}"#,
         );
         check("%{INT:a}", "none", "{}");
-        check("%{WORD:a:int}", "x", "a has not the type that the pattern names");
-        check("%{WORD}", "x", "the pattern has no key, such as %{WORD:name}");
-        check("%{NONE:a}", "x", "there is no pattern NONE; define it as \"NONE=...\"");
-        check("%{LOOP:a}", "x", "the pattern refers to itself, or is too large");
+        check(
+            "%{WORD:a:int}",
+            "x",
+            "a has not the type that the pattern names",
+        );
+        check(
+            "%{WORD}",
+            "x",
+            "the pattern has no key, such as %{WORD:name}",
+        );
+        check(
+            "%{NONE:a}",
+            "x",
+            "there is no pattern NONE; define it as \"NONE=...\"",
+        );
+        check(
+            "%{LOOP:a}",
+            "x",
+            "the pattern refers to itself, or is too large",
+        );
         assert_eq!(extract("%{WORD}", true, "x").unwrap(), r#"{"WORD":"x"}"#);
     }
 
     #[test]
     fn every_known_pattern_compiles() {
         let names = KNOWN.split('\t').filter_map(|line| line.split(' ').next());
-        let wrong: Vec<String> =
-            names.filter_map(|name| Grok::new(&format!("%{{{name}:all}}"), &[], false).err()).collect();
+        let wrong: Vec<String> = names
+            .filter_map(|name| Grok::new(&format!("%{{{name}:all}}"), &[], false).err())
+            .collect();
         assert_eq!(wrong, [""; 0]);
     }
 }

@@ -16,7 +16,9 @@ pub(crate) fn bounds(point: &Message<'_>) -> Vec<i64> {
 
 /// Returns the scale and the zero threshold of a point. Only points in which they are equal can be added up.
 pub(crate) fn resolution(point: &Message<'_>) -> Vec<i64> {
-    [exponential_point::SCALE, exponential_point::ZERO_THRESHOLD].map(|number| integer(point, number)).into()
+    [exponential_point::SCALE, exponential_point::ZERO_THRESHOLD]
+        .map(|number| integer(point, number))
+        .into()
 }
 
 /// Adds a point with explicit bounds to another.
@@ -24,8 +26,15 @@ pub(crate) fn add<'b>(total: &mut Message<'b>, point: &mut Message<'b>) {
     use histogram_point::{BUCKET_COUNTS, EXEMPLARS, MAX, MIN};
     add_summary(total, point, [MIN, MAX, EXEMPLARS]);
     let mut counts = numbers(total, BUCKET_COUNTS, fixed_numbers);
-    add_counts(&mut counts, 0, &numbers(point, BUCKET_COUNTS, fixed_numbers));
-    let packed: Vec<u8> = counts.iter().flat_map(|count| count.to_le_bytes()).collect();
+    add_counts(
+        &mut counts,
+        0,
+        &numbers(point, BUCKET_COUNTS, fixed_numbers),
+    );
+    let packed: Vec<u8> = counts
+        .iter()
+        .flat_map(|count| count.to_le_bytes())
+        .collect();
     total.set_all(BUCKET_COUNTS, vec![delimited(BUCKET_COUNTS, &packed)]);
 }
 
@@ -34,7 +43,10 @@ pub(crate) fn add<'b>(total: &mut Message<'b>, point: &mut Message<'b>) {
 pub(crate) fn add_exponential<'b>(total: &mut Message<'b>, point: &mut Message<'b>) -> bool {
     use exponential_point::{EXEMPLARS, MAX, MIN, NEGATIVE, POSITIVE, ZERO_COUNT};
     let sides = [POSITIVE, NEGATIVE].map(|side| {
-        let mut parts = vec![total.look(side, offset_and_counts), point.look(side, offset_and_counts)];
+        let mut parts = vec![
+            total.look(side, offset_and_counts),
+            point.look(side, offset_and_counts),
+        ];
         parts.retain(|(_, counts)| !counts.is_empty());
         (side, parts)
     });
@@ -43,22 +55,41 @@ pub(crate) fn add_exponential<'b>(total: &mut Message<'b>, point: &mut Message<'
         return false;
     }
     for (side, parts) in sides {
-        let Some(first) = parts.iter().map(|(offset, _)| *offset).min() else { continue };
+        let Some(first) = parts.iter().map(|(offset, _)| *offset).min() else {
+            continue;
+        };
         let mut counts = Vec::new();
-        parts.iter().for_each(|(offset, more)| add_counts(&mut counts, (offset - first) as usize, more));
+        parts
+            .iter()
+            .for_each(|(offset, more)| add_counts(&mut counts, (offset - first) as usize, more));
         let mut packed = Vec::new();
-        counts.iter().for_each(|count| alloy_formats::put_varint(&mut packed, *count as u64));
+        counts
+            .iter()
+            .for_each(|count| alloy_formats::put_varint(&mut packed, *count as u64));
         let side = total.inner(side);
-        side.set(buckets::OFFSET, varint_field(buckets::OFFSET, alloy_formats::zigzag(first)));
-        side.set_all(buckets::BUCKET_COUNTS, vec![delimited(buckets::BUCKET_COUNTS, &packed)]);
+        side.set(
+            buckets::OFFSET,
+            varint_field(buckets::OFFSET, alloy_formats::zigzag(first)),
+        );
+        side.set_all(
+            buckets::BUCKET_COUNTS,
+            vec![delimited(buckets::BUCKET_COUNTS, &packed)],
+        );
     }
     add_summary(total, point, [MIN, MAX, EXEMPLARS]);
-    total.set_fixed64(ZERO_COUNT, integer(total, ZERO_COUNT).wrapping_add(integer(point, ZERO_COUNT)) as u64);
+    total.set_fixed64(
+        ZERO_COUNT,
+        integer(total, ZERO_COUNT).wrapping_add(integer(point, ZERO_COUNT)) as u64,
+    );
     true
 }
 
 /// Adds the fields that both kinds of histograms have.
-fn add_summary<'b>(total: &mut Message<'b>, point: &mut Message<'b>, [min, max, exemplars]: [u64; 3]) {
+fn add_summary<'b>(
+    total: &mut Message<'b>,
+    point: &mut Message<'b>,
+    [min, max, exemplars]: [u64; 3],
+) {
     let count = integer(total, data_point::COUNT).wrapping_add(integer(point, data_point::COUNT));
     total.set_fixed64(data_point::COUNT, count as u64);
     let sum: fn(f64, f64) -> f64 = |one, other| one + other;
@@ -80,25 +111,46 @@ fn add_summary<'b>(total: &mut Message<'b>, point: &mut Message<'b>, [min, max, 
 
 fn add_counts(total: &mut Vec<i64>, from: usize, counts: &[i64]) {
     total.resize(total.len().max(from + counts.len()), 0);
-    total[from..].iter_mut().zip(counts).for_each(|(total, count)| *total = total.wrapping_add(*count));
+    total[from..]
+        .iter_mut()
+        .zip(counts)
+        .for_each(|(total, count)| *total = total.wrapping_add(*count));
 }
 
 fn offset_and_counts(side: &Message<'_>) -> (i64, Vec<i64>) {
     let zigzag = i64::from(integer(side, buckets::OFFSET) as u32);
-    (zigzag >> 1 ^ -(zigzag & 1), numbers(side, buckets::BUCKET_COUNTS, varint_list))
+    (
+        zigzag >> 1 ^ -(zigzag & 1),
+        numbers(side, buckets::BUCKET_COUNTS, varint_list),
+    )
 }
 
 fn integer(message: &Message<'_>, number: u64) -> i64 {
-    if let Some(Value::Int(value)) = message.read(number, read_integer) { value } else { 0 }
+    if let Some(Value::Int(value)) = message.read(number, read_integer) {
+        value
+    } else {
+        0
+    }
 }
 
 /// Returns the numbers of a repeated field, whether it is packed or not.
 fn numbers(message: &Message<'_>, number: u64, read: fn(Field<'_>) -> Value<'_>) -> Vec<i64> {
-    let values = message.read_all(number, read).into_iter().flat_map(|value| match value {
-        Value::List(list) => list,
-        single => vec![single],
-    });
-    values.filter_map(|value| if let Value::Int(value) = value { Some(value) } else { None }).collect()
+    let values = message
+        .read_all(number, read)
+        .into_iter()
+        .flat_map(|value| match value {
+            Value::List(list) => list,
+            single => vec![single],
+        });
+    values
+        .filter_map(|value| {
+            if let Value::Int(value) = value {
+                Some(value)
+            } else {
+                None
+            }
+        })
+        .collect()
 }
 
 fn fixed_numbers(field: Field<'_>) -> Value<'_> {

@@ -19,16 +19,19 @@ pub(crate) struct Hints {
 impl Hints {
     pub(crate) fn statement(&mut self, statement: &Statement) {
         self.invocation(&statement.editor);
-        statement.condition.iter().for_each(|condition| self.condition(condition));
+        statement
+            .condition
+            .iter()
+            .for_each(|condition| self.condition(condition));
     }
 
     pub(crate) fn condition(&mut self, condition: &Condition) {
         match condition {
             Condition::Constant(_) => {}
             Condition::Invocation(invocation) => self.invocation(invocation),
-            Condition::Compare(left, _, right) => {
-                [left, right].into_iter().for_each(|side| self.expression(side))
-            }
+            Condition::Compare(left, _, right) => [left, right]
+                .into_iter()
+                .for_each(|side| self.expression(side)),
             Condition::Not(inner) => self.condition(inner),
             Condition::All(inner) | Condition::Any(inner) => {
                 inner.iter().for_each(|inner| self.condition(inner))
@@ -41,15 +44,22 @@ impl Hints {
             ExpressionKind::Path(segments) => {
                 let context = Context::named(&segments[0].name).filter(|_| segments.len() > 1);
                 self.innermost = self.innermost.max(context);
-                segments.iter().flat_map(|segment| &segment.keys).for_each(|key| self.expression(key));
+                segments
+                    .iter()
+                    .flat_map(|segment| &segment.keys)
+                    .for_each(|key| self.expression(key));
             }
             ExpressionKind::Invocation(invocation) => self.invocation(invocation),
-            ExpressionKind::List(members) => members.iter().for_each(|member| self.expression(member)),
-            ExpressionKind::Map(pairs) => pairs.iter().for_each(|(_, value)| self.expression(value)),
-            ExpressionKind::Negative(inner) => self.expression(inner),
-            ExpressionKind::Math(left, _, right) => {
-                [left, right].into_iter().for_each(|side| self.expression(side))
+            ExpressionKind::List(members) => {
+                members.iter().for_each(|member| self.expression(member))
             }
+            ExpressionKind::Map(pairs) => {
+                pairs.iter().for_each(|(_, value)| self.expression(value))
+            }
+            ExpressionKind::Negative(inner) => self.expression(inner),
+            ExpressionKind::Math(left, _, right) => [left, right]
+                .into_iter()
+                .for_each(|side| self.expression(side)),
             ExpressionKind::Symbol(name) => {
                 let having: Vec<Context> = Context::ALL
                     .into_iter()
@@ -68,7 +78,10 @@ impl Hints {
         if let Some(function) = functions::find(&invocation.name) {
             self.narrow(function.contexts);
         }
-        invocation.arguments.iter().for_each(|argument| self.expression(&argument.value));
+        invocation
+            .arguments
+            .iter()
+            .for_each(|argument| self.expression(&argument.value));
         invocation.keys.iter().for_each(|key| self.expression(key));
     }
 
@@ -82,16 +95,27 @@ impl Hints {
         let known = Context::of(signal);
         let names: Vec<&str> = known.iter().map(|context| context.name()).collect();
         let Some(innermost) = self.innermost else {
-            let message = format!("the paths name no context; begin them with one of {}", names.join(", "));
+            let message = format!(
+                "the paths name no context; begin them with one of {}",
+                names.join(", ")
+            );
             return Err(Problem::new(0, message));
         };
         if !known.contains(&innermost) {
-            let message =
-                format!("{} have no {}; they have {}", signal.name(), innermost.name(), names.join(", "));
+            let message = format!(
+                "{} have no {}; they have {}",
+                signal.name(),
+                innermost.name(),
+                names.join(", ")
+            );
             return Err(Problem::new(0, message));
         }
         let fits = |context: &&Context| {
-            **context >= innermost && self.narrowed.as_ref().is_none_or(|narrowed| narrowed.contains(context))
+            **context >= innermost
+                && self
+                    .narrowed
+                    .as_ref()
+                    .is_none_or(|narrowed| narrowed.contains(context))
         };
         // If nothing fits, the functions that are in the way are reported with their place.
         Ok(known.iter().find(fits).copied().unwrap_or(innermost))

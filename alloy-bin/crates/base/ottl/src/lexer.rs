@@ -26,8 +26,8 @@ pub(crate) enum Kind {
 
 /// Longer signs come before those that they begin with.
 const SIGNS: [&str; 22] = [
-    "==", "!=", ">=", "<=", "=>", ">", "<", "=", "+", "-", "*", "/", "(", ")", "{", "}", "[", "]", ",", ".",
-    ":", ";",
+    "==", "!=", ">=", "<=", "=>", ">", "<", "=", "+", "-", "*", "/", "(", ")", "{", "}", "[", "]",
+    ",", ".", ":", ";",
 ];
 
 impl Kind {
@@ -60,8 +60,9 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Problem> {
             '0'..='9' => number(rest, at)?,
             '.' if rest[1..].starts_with(|c: char| c.is_ascii_digit()) => number(rest, at)?,
             c if c.is_ascii_alphabetic() || c == '_' => {
-                let length =
-                    rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+                let length = rest
+                    .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                    .unwrap_or(rest.len());
                 (length, Kind::Name(rest[..length].to_owned()))
             }
             c => {
@@ -73,7 +74,10 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Problem> {
                         '|' => ": the operator is `or`",
                         _ => "",
                     };
-                    return Err(Problem::new(at, format!("unexpected character {c:?}{hint}")));
+                    return Err(Problem::new(
+                        at,
+                        format!("unexpected character {c:?}{hint}"),
+                    ));
                 };
                 (sign.len(), Kind::Sign(sign))
             }
@@ -81,13 +85,17 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Problem> {
         tokens.push(Token { at, kind });
         at += length;
     }
-    tokens.push(Token { at, kind: Kind::End });
+    tokens.push(Token {
+        at,
+        kind: Kind::End,
+    });
     Ok(tokens)
 }
 
 /// Reads `0x0aff`, `12`, `1.5`, `.5` or `1.5e-3`.
 fn number(rest: &str, at: usize) -> Result<(usize, Kind), Problem> {
-    let run = |from: usize, is: fn(&char) -> bool| from + rest[from..].chars().take_while(is).count();
+    let run =
+        |from: usize, is: fn(&char) -> bool| from + rest[from..].chars().take_while(is).count();
     if rest.starts_with("0x") && run(2, char::is_ascii_hexdigit) > 2 {
         let end = run(2, char::is_ascii_hexdigit);
         let bytes = alloy_formats::unhex(&rest[2..end])
@@ -96,8 +104,9 @@ fn number(rest: &str, at: usize) -> Result<(usize, Kind), Problem> {
     }
     let whole = run(0, char::is_ascii_digit);
     if !rest[whole..].starts_with('.') {
-        let value =
-            rest[..whole].parse().map_err(|_| Problem::new(at, "the number does not fit into 64 bits"))?;
+        let value = rest[..whole]
+            .parse()
+            .map_err(|_| Problem::new(at, "the number does not fit into 64 bits"))?;
         return Ok((whole, Kind::Int(value)));
     }
     let mut end = run(whole + 1, char::is_ascii_digit);
@@ -108,7 +117,9 @@ fn number(rest: &str, at: usize) -> Result<(usize, Kind), Problem> {
             end = exponent;
         }
     }
-    let value = rest[..end].parse().map_err(|_| Problem::new(at, "not a number"))?;
+    let value = rest[..end]
+        .parse()
+        .map_err(|_| Problem::new(at, "not a number"))?;
     Ok((end, Kind::Double(value)))
 }
 
@@ -119,12 +130,15 @@ fn string(rest: &str, at: usize) -> Result<(usize, Kind), Problem> {
     while let Some((here, c)) = chars.next() {
         match c {
             '"' => {
-                let text =
-                    String::from_utf8(bytes).map_err(|_| Problem::new(at, "the string is not UTF-8"))?;
+                let text = String::from_utf8(bytes)
+                    .map_err(|_| Problem::new(at, "the string is not UTF-8"))?;
                 return Ok((here + 1, Kind::Text(text)));
             }
             '\n' => {
-                return Err(Problem::new(at + here, "a string ends on the line where it begins; write \\n"));
+                return Err(Problem::new(
+                    at + here,
+                    "a string ends on the line where it begins; write \\n",
+                ));
             }
             '\\' => {
                 let (skip, mut value) = escape(&rest[here + 1..])
@@ -149,7 +163,10 @@ fn unknown_escape(rest: &str) -> String {
 fn escape(rest: &str) -> Option<(usize, Vec<u8>)> {
     let digits = |from: usize, count: usize, radix: u32| {
         let digits = rest.get(from..from + count)?;
-        digits.chars().all(|c| c.is_digit(radix)).then(|| u32::from_str_radix(digits, radix).ok())?
+        digits
+            .chars()
+            .all(|c| c.is_digit(radix))
+            .then(|| u32::from_str_radix(digits, radix).ok())?
     };
     let simple = match rest.chars().next()? {
         'a' => 7,

@@ -56,7 +56,9 @@ mod walk;
 pub use context::Context;
 pub use glob::compile_glob;
 pub use problem::{Fault, Problem};
-pub use statements::{Conditions, ErrorMode, Refused, Report, Statements, filter, holds, transform};
+pub use statements::{
+    Conditions, ErrorMode, Refused, Report, Statements, filter, holds, transform,
+};
 pub use time::TimeFormat;
 
 #[cfg(test)]

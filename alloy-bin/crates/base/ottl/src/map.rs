@@ -27,7 +27,10 @@ pub(crate) struct Map<'b> {
 #[derive(Debug, Default)]
 struct Index {
     searches: AtomicU8,
-    #[allow(clippy::box_collection, reason = "each value has the size of a map, and few maps have an index")]
+    #[allow(
+        clippy::box_collection,
+        reason = "each value has the size of a map, and few maps have an index"
+    )]
     places: OnceLock<Box<HashMap<Box<str>, usize>>>,
 }
 
@@ -50,17 +53,27 @@ impl<'b> Map<'b> {
     /// Adds an entry that was received.
     pub(crate) fn push_received(&mut self, field: WholeField<'b>) {
         let pair = field.content().unwrap_or_default();
-        self.push_entry(Entry { key: key_of(pair).into(), value: value_of(pair), received: Some(field) });
+        self.push_entry(Entry {
+            key: key_of(pair).into(),
+            value: value_of(pair),
+            received: Some(field),
+        });
     }
 
     /// Adds an entry without a look at the others.
     pub(crate) fn push(&mut self, key: impl Into<Cow<'b, str>>, value: Value<'b>) {
-        self.push_entry(Entry { key: key.into(), value, received: None });
+        self.push_entry(Entry {
+            key: key.into(),
+            value,
+            received: None,
+        });
     }
 
     fn push_entry(&mut self, entry: Entry<'b>) {
         if let Some(places) = self.index.places.get_mut() {
-            places.entry((*entry.key).into()).or_insert(self.entries.len());
+            places
+                .entry((*entry.key).into())
+                .or_insert(self.entries.len());
         }
         self.entries.push(entry);
     }
@@ -73,8 +86,16 @@ impl<'b> Map<'b> {
         {
             return self.entries.iter().position(|entry| entry.key == key);
         }
-        let all = self.entries.iter().enumerate().rev().map(|(at, entry)| ((*entry.key).into(), at));
-        places.get_or_init(|| Box::new(all.collect())).get(key).copied()
+        let all = self
+            .entries
+            .iter()
+            .enumerate()
+            .rev()
+            .map(|(at, entry)| ((*entry.key).into(), at));
+        places
+            .get_or_init(|| Box::new(all.collect()))
+            .get(key)
+            .copied()
     }
 
     /// Returns the entries in their order.
@@ -166,14 +187,20 @@ impl<'b> Map<'b> {
             value: entry.value.borrowed(),
             received: None,
         };
-        Map { entries: self.entries.iter().map(entry).collect(), index: Index::default(), is_changed: false }
+        Map {
+            entries: self.entries.iter().map(entry).collect(),
+            index: Index::default(),
+            is_changed: false,
+        }
     }
 }
 
 impl<'b> FromIterator<(Cow<'b, str>, Value<'b>)> for Map<'b> {
     fn from_iter<I: IntoIterator<Item = (Cow<'b, str>, Value<'b>)>>(pairs: I) -> Self {
         let mut map = Map::default();
-        pairs.into_iter().for_each(|(key, value)| map.push(key, value));
+        pairs
+            .into_iter()
+            .for_each(|(key, value)| map.push(key, value));
         map
     }
 }
@@ -203,7 +230,10 @@ mod tests {
         assert!(map.index.places.get().is_some());
         map.push("7", Value::Int(-1));
         map.set("999", Value::Int(-2));
-        assert_eq!((map.len(), number(&map, "7"), number(&map, "999")), (1001, Some(7), Some(-2)));
+        assert_eq!(
+            (map.len(), number(&map, "7"), number(&map, "999")),
+            (1001, Some(7), Some(-2))
+        );
         map.retain(|key| key != "0");
         (1..999).for_each(|at| assert_eq!(number(&map, &at.to_string()), Some(at)));
         assert_eq!(number(&map, "0"), None);

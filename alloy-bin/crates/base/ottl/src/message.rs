@@ -83,7 +83,9 @@ impl<'b> Part<'b> {
             part => {
                 let encoded = part.encoded();
                 let field = Fields::whole(&encoded).next().flatten();
-                field.and_then(|field| field.content()).is_some_and(|pair| key_of(pair) == key)
+                field
+                    .and_then(|field| field.content())
+                    .is_some_and(|pair| key_of(pair) == key)
             }
         }
     }
@@ -92,39 +94,68 @@ impl<'b> Part<'b> {
 impl<'b> Message<'b> {
     /// Returns the outermost message, which is in no field.
     pub(crate) fn outermost(received: &'b [u8]) -> Self {
-        Message { received, ..Message::default() }
+        Message {
+            received,
+            ..Message::default()
+        }
     }
 
     /// Returns the message in a field that was received.
     pub(crate) fn of(field: &WholeField<'b>) -> Self {
         let received = field.content().unwrap_or_default();
-        Message { whole: field.whole, received, parts: None, is_changed: false }
+        Message {
+            whole: field.whole,
+            received,
+            parts: None,
+            is_changed: false,
+        }
     }
 
     /// Returns a message without the fields with this number, for code that only reads the others.
     pub(crate) fn without(received: &'b [u8], number: u64) -> Self {
-        let rest = Fields::whole(received).flatten().filter(|field| field.number != number);
-        Message { parts: Some(rest.map(Part::Received).collect()), ..Message::default() }
+        let rest = Fields::whole(received)
+            .flatten()
+            .filter(|field| field.number != number);
+        Message {
+            parts: Some(rest.map(Part::Received).collect()),
+            ..Message::default()
+        }
     }
 
     /// Returns the message in a new field.
     fn new_field(whole: &[u8]) -> Self {
-        let content = Fields::whole(whole).next().flatten().and_then(|field| field.content());
+        let content = Fields::whole(whole)
+            .next()
+            .flatten()
+            .and_then(|field| field.content());
         let fields = Fields::whole(content.unwrap_or_default()).flatten();
-        let parts = fields.map(|field| Part::New(field.number, field.whole.to_vec())).collect();
-        Message { parts: Some(parts), is_changed: true, ..Message::default() }
+        let parts = fields
+            .map(|field| Part::New(field.number, field.whole.to_vec()))
+            .collect();
+        Message {
+            parts: Some(parts),
+            is_changed: true,
+            ..Message::default()
+        }
     }
 
     /// True if anything in the message was changed.
     pub(crate) fn is_changed(&self) -> bool {
-        let inner = |part: &Part<'_>| matches!(part, Part::Inner(_, message) if message.is_changed());
-        self.is_changed || self.parts.as_ref().is_some_and(|parts| parts.iter().any(inner))
+        let inner =
+            |part: &Part<'_>| matches!(part, Part::Inner(_, message) if message.is_changed());
+        self.is_changed
+            || self
+                .parts
+                .as_ref()
+                .is_some_and(|parts| parts.iter().any(inner))
     }
 
     /// True if the message has a field with this number.
     pub(crate) fn has(&self, number: u64) -> bool {
         match &self.parts {
-            None => Fields::of(self.received).flatten().any(|(other, _)| other == number),
+            None => Fields::of(self.received)
+                .flatten()
+                .any(|(other, _)| other == number),
             Some(parts) => parts.iter().any(|part| part.number() == number),
         }
     }
@@ -134,9 +165,16 @@ impl<'b> Message<'b> {
         match &self.parts {
             None => {
                 let fields = Fields::of(self.received).flatten();
-                fields.filter(|(other, _)| *other == number).last().map(|(_, field)| read(field))
+                fields
+                    .filter(|(other, _)| *other == number)
+                    .last()
+                    .map(|(_, field)| read(field))
             }
-            Some(parts) => parts.iter().rev().find(|part| part.number() == number)?.read(read),
+            Some(parts) => parts
+                .iter()
+                .rev()
+                .find(|part| part.number() == number)?
+                .read(read),
         }
     }
 
@@ -145,7 +183,10 @@ impl<'b> Message<'b> {
         match &self.parts {
             None => {
                 let fields = Fields::of(self.received).flatten();
-                fields.filter(|(other, _)| *other == number).map(|(_, field)| read(field)).collect()
+                fields
+                    .filter(|(other, _)| *other == number)
+                    .map(|(_, field)| read(field))
+                    .collect()
             }
             Some(parts) => {
                 let wanted = parts.iter().filter(|part| part.number() == number);
@@ -174,10 +215,13 @@ impl<'b> Message<'b> {
     /// Returns an inner message, to change it. A missing one is created.
     pub(crate) fn inner(&mut self, number: u64) -> &mut Message<'b> {
         let parts = self.open();
-        let at = parts.iter().rposition(|part| part.number() == number).unwrap_or_else(|| {
-            parts.push(Part::Inner(number, Message::default()));
-            parts.len() - 1
-        });
+        let at = parts
+            .iter()
+            .rposition(|part| part.number() == number)
+            .unwrap_or_else(|| {
+                parts.push(Part::Inner(number, Message::default()));
+                parts.len() - 1
+            });
         match &parts[at] {
             Part::Received(field) => parts[at] = Part::Inner(number, Message::of(field)),
             Part::New(_, whole) => parts[at] = Part::Inner(number, Message::new_field(whole)),
@@ -185,7 +229,9 @@ impl<'b> Message<'b> {
         }
         match &mut parts[at] {
             Part::Inner(_, message) => message,
-            _ => unreachable!("messages that were taken out are put back before anything else is done"),
+            _ => unreachable!(
+                "messages that were taken out are put back before anything else is done"
+            ),
         }
     }
 
@@ -217,9 +263,15 @@ impl<'b> Message<'b> {
     /// Replaces all fields with this number.
     pub(crate) fn set_all(&mut self, number: u64, fields: Vec<Vec<u8>>) {
         let parts = self.open();
-        let at = parts.iter().position(|part| part.number() == number).unwrap_or(parts.len());
+        let at = parts
+            .iter()
+            .position(|part| part.number() == number)
+            .unwrap_or(parts.len());
         parts.retain(|part| part.number() != number);
-        parts.splice(at..at, fields.into_iter().map(|field| Part::New(number, field)));
+        parts.splice(
+            at..at,
+            fields.into_iter().map(|field| Part::New(number, field)),
+        );
         self.is_changed = true;
     }
 
@@ -241,13 +293,15 @@ impl<'b> Message<'b> {
     /// Returns the value of an attribute. `number` is the field of the attributes.
     pub(crate) fn entry(&self, number: u64, key: &str) -> Option<Value<'b>> {
         match &self.parts {
-            None => Fields::of(self.received).flatten().find_map(|field| match field {
-                (other, Field::Bytes(entry)) if other == number => {
-                    let (name, value) = pair(entry);
-                    (name == key.as_bytes()).then(|| Value::read(value))
-                }
-                _ => None,
-            }),
+            None => Fields::of(self.received)
+                .flatten()
+                .find_map(|field| match field {
+                    (other, Field::Bytes(entry)) if other == number => {
+                        let (name, value) = pair(entry);
+                        (name == key.as_bytes()).then(|| Value::read(value))
+                    }
+                    _ => None,
+                }),
             Some(parts) => {
                 let is_wanted = |part: &&Part<'_>| part.number() == number && part.has_key(key);
                 parts.iter().find(is_wanted)?.read(read_pair)
@@ -259,13 +313,18 @@ impl<'b> Message<'b> {
     pub(crate) fn set_entry(&mut self, number: u64, key: &str, value: Option<&Value<'_>>) {
         let field = value.map(|value| pair_field(number, key, value));
         let parts = self.open();
-        let found = parts.iter().position(|part| part.number() == number && part.has_key(key));
+        let found = parts
+            .iter()
+            .position(|part| part.number() == number && part.has_key(key));
         match (found, field) {
             (None, None) => return,
             (None, Some(field)) => {
                 // New attributes come after the others.
                 let last = parts.iter().rposition(|part| part.number() == number);
-                parts.insert(last.map_or(parts.len(), |at| at + 1), Part::New(number, field));
+                parts.insert(
+                    last.map_or(parts.len(), |at| at + 1),
+                    Part::New(number, field),
+                );
             }
             (Some(at), None) => drop(parts.remove(at)),
             (Some(at), Some(field)) if *parts[at].encoded() == *field => return,
@@ -280,7 +339,9 @@ impl<'b> Message<'b> {
         match &self.parts {
             None => {
                 let fields = Fields::whole(self.received).flatten();
-                fields.filter(|field| field.number == number).for_each(|field| map.push_received(field));
+                fields
+                    .filter(|field| field.number == number)
+                    .for_each(|field| map.push_received(field));
             }
             Some(parts) => {
                 for part in parts.iter().filter(|part| part.number() == number) {
@@ -288,7 +349,10 @@ impl<'b> Message<'b> {
                         map.push_received(*field);
                     } else {
                         let encoded = part.encoded();
-                        let pair = Fields::whole(&encoded).next().flatten().and_then(|field| field.content());
+                        let pair = Fields::whole(&encoded)
+                            .next()
+                            .flatten()
+                            .and_then(|field| field.content());
                         let pair = pair.unwrap_or_default();
                         map.push(key_of(pair).to_owned(), value_of(pair).into_owned());
                     }
@@ -306,7 +370,10 @@ impl<'b> Message<'b> {
         });
         let new: Vec<Part<'b>> = new.collect();
         let parts = self.open();
-        let at = parts.iter().position(|part| part.number() == number).unwrap_or(parts.len());
+        let at = parts
+            .iter()
+            .position(|part| part.number() == number)
+            .unwrap_or(parts.len());
         parts.retain(|part| part.number() != number);
         parts.splice(at..at, new);
         self.is_changed = true;
@@ -342,13 +409,20 @@ impl<'b> Message<'b> {
     /// Puts messages to the place from which they were taken.
     pub(crate) fn put(&mut self, number: u64, messages: Vec<Message<'b>>) {
         let parts = self.open();
-        let place = parts.iter().position(|part| matches!(part, Part::Taken(other, _) if *other == number));
+        let place = parts
+            .iter()
+            .position(|part| matches!(part, Part::Taken(other, _) if *other == number));
         let (at, count) = match place.map(|at| (at, parts.remove(at))) {
             Some((at, Part::Taken(_, count))) => (at, count),
             _ => (parts.len(), 0),
         };
         let is_changed = count != messages.len();
-        parts.splice(at..at, messages.into_iter().map(|message| Part::Inner(number, message)));
+        parts.splice(
+            at..at,
+            messages
+                .into_iter()
+                .map(|message| Part::Inner(number, message)),
+        );
         self.is_changed |= is_changed;
     }
 
@@ -366,17 +440,27 @@ impl<'b> Message<'b> {
     }
 
     /// Calls `look` with each inner message with this number.
-    pub(crate) fn map_inner<T>(&self, number: u64, mut look: impl FnMut(&Message<'b>) -> T) -> Vec<T> {
+    pub(crate) fn map_inner<T>(
+        &self,
+        number: u64,
+        mut look: impl FnMut(&Message<'b>) -> T,
+    ) -> Vec<T> {
         match &self.parts {
             None => {
-                let fields = Fields::whole(self.received).flatten().filter(|field| field.number == number);
+                let fields = Fields::whole(self.received)
+                    .flatten()
+                    .filter(|field| field.number == number);
                 fields.map(|field| look(&Message::of(&field))).collect()
             }
             Some(parts) => {
                 let seen = parts.iter().filter_map(|part| match part {
-                    Part::Received(field) if field.number == number => Some(look(&Message::of(field))),
+                    Part::Received(field) if field.number == number => {
+                        Some(look(&Message::of(field)))
+                    }
                     Part::Inner(other, message) if *other == number => Some(look(message)),
-                    Part::New(other, whole) if *other == number => Some(look(&Message::new_field(whole))),
+                    Part::New(other, whole) if *other == number => {
+                        Some(look(&Message::new_field(whole)))
+                    }
                     _ => None,
                 });
                 seen.collect()
@@ -410,7 +494,12 @@ impl<'b> Message<'b> {
 
     fn open(&mut self) -> &mut Vec<Part<'b>> {
         let received = self.received;
-        self.parts.get_or_insert_with(|| Fields::whole(received).flatten().map(Part::Received).collect())
+        self.parts.get_or_insert_with(|| {
+            Fields::whole(received)
+                .flatten()
+                .map(Part::Received)
+                .collect()
+        })
     }
 }
 
@@ -434,5 +523,9 @@ pub(crate) fn pair_field(number: u64, key: &str, value: &Value<'_>) -> Vec<u8> {
 }
 
 fn read_pair(field: Field<'_>) -> Value<'_> {
-    if let Field::Bytes(pair) = field { value_of(pair) } else { Value::Nil }
+    if let Field::Bytes(pair) = field {
+        value_of(pair)
+    } else {
+        Value::Nil
+    }
 }

@@ -4,8 +4,13 @@ use crate::message::Message;
 use alloy_formats::proto::otlp::metric;
 
 /// The fields of a metric that contain its data, in the order of the numbers of the types.
-const DATA: [u64; 5] =
-    [metric::GAUGE, metric::SUM, metric::HISTOGRAM, metric::EXPONENTIAL_HISTOGRAM, metric::SUMMARY];
+const DATA: [u64; 5] = [
+    metric::GAUGE,
+    metric::SUM,
+    metric::HISTOGRAM,
+    metric::EXPONENTIAL_HISTOGRAM,
+    metric::SUMMARY,
+];
 
 /// Returns the number of the field with the metric's data.
 pub(crate) fn data_field(metric: &Message<'_>) -> Option<u64> {

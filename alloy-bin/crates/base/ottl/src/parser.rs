@@ -3,7 +3,8 @@
 use crate::lexer::{Kind, Token, tokens};
 use crate::problem::Problem;
 use crate::syntax::{
-    Argument, Comparison, Condition, Expression, ExpressionKind, Invocation, Operator, Segment, Statement,
+    Argument, Comparison, Condition, Expression, ExpressionKind, Invocation, Operator, Segment,
+    Statement,
 };
 
 /// The longest text of a statement, in bytes.
@@ -20,18 +21,29 @@ pub(crate) fn parse_statement(text: &str) -> Result<Statement, Problem> {
         return Err(parser.unexpected("a function, such as set(...)"));
     };
     if !parser.is_invocation() {
-        return Err(Problem::new(at, "a statement begins with a function, such as set(...)"));
+        return Err(Problem::new(
+            at,
+            "a statement begins with a function, such as set(...)",
+        ));
     }
     if !name.starts_with(|c: char| c.is_ascii_lowercase()) {
-        let message =
-            format!("{name} only returns a value; a statement begins with a function that changes data");
+        let message = format!(
+            "{name} only returns a value; a statement begins with a function that changes data"
+        );
         return Err(Problem::new(at, message));
     }
     let editor = parser.invocation()?;
     if let Some(key) = editor.keys.first() {
-        return Err(Problem::new(key.at, format!("{name} returns nothing that could be indexed")));
+        return Err(Problem::new(
+            key.at,
+            format!("{name} returns nothing that could be indexed"),
+        ));
     }
-    let condition = if parser.take_name("where") { Some(parser.condition()?) } else { None };
+    let condition = if parser.take_name("where") {
+        Some(parser.condition()?)
+    } else {
+        None
+    };
     parser.end("`where` or the end of the statement")?;
     Ok(Statement { editor, condition })
 }
@@ -55,9 +67,17 @@ struct Parser {
 impl Parser {
     fn new(text: &str) -> Result<Self, Problem> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(Problem::new(TEXT_BYTES_MAX, "a statement can have 64 KiB, not more"));
+            return Err(Problem::new(
+                TEXT_BYTES_MAX,
+                "a statement can have 64 KiB, not more",
+            ));
         }
-        Ok(Parser { tokens: tokens(text)?, next: 0, depth: 0, calculations: 0 })
+        Ok(Parser {
+            tokens: tokens(text)?,
+            next: 0,
+            depth: 0,
+            calculations: 0,
+        })
     }
 
     fn peek(&self) -> &Kind {
@@ -69,11 +89,18 @@ impl Parser {
     }
 
     fn unexpected(&self, expected: &str) -> Problem {
-        Problem::new(self.at(), format!("expected {expected}, got {}", self.peek().shown()))
+        Problem::new(
+            self.at(),
+            format!("expected {expected}, got {}", self.peek().shown()),
+        )
     }
 
     fn end(&self, expected: &str) -> Result<(), Problem> {
-        if *self.peek() == Kind::End { Ok(()) } else { Err(self.unexpected(expected)) }
+        if *self.peek() == Kind::End {
+            Ok(())
+        } else {
+            Err(self.unexpected(expected))
+        }
     }
 
     fn step(&mut self) {
@@ -90,7 +117,11 @@ impl Parser {
     }
 
     fn need(&mut self, sign: &'static str, expected: &str) -> Result<(), Problem> {
-        if self.take(sign) { Ok(()) } else { Err(self.unexpected(expected)) }
+        if self.take(sign) {
+            Ok(())
+        } else {
+            Err(self.unexpected(expected))
+        }
     }
 
     fn take_name(&mut self, wanted: &str) -> bool {
@@ -103,13 +134,22 @@ impl Parser {
 
     fn is_invocation(&self) -> bool {
         matches!(self.peek(), Kind::Name(_))
-            && self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Sign("("))
+            && self
+                .tokens
+                .get(self.next + 1)
+                .is_some_and(|token| token.kind == Kind::Sign("("))
     }
 
     /// Parses something that may contain itself.
-    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, Problem>) -> Result<T, Problem> {
+    fn nested<T>(
+        &mut self,
+        parse: impl FnOnce(&mut Self) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
         if self.depth == DEPTH_MAX {
-            return Err(Problem::new(self.at(), "brackets can be nested 64 levels deep, not deeper"));
+            return Err(Problem::new(
+                self.at(),
+                "brackets can be nested 64 levels deep, not deeper",
+            ));
         }
         self.depth += 1;
         let parsed = parse(self);
@@ -122,7 +162,11 @@ impl Parser {
         while self.take_name("or") {
             any.push(self.all()?);
         }
-        Ok(if any.len() == 1 { any.remove(0) } else { Condition::Any(any) })
+        Ok(if any.len() == 1 {
+            any.remove(0)
+        } else {
+            Condition::Any(any)
+        })
     }
 
     fn all(&mut self) -> Result<Condition, Problem> {
@@ -130,7 +174,11 @@ impl Parser {
         while self.take_name("and") {
             all.push(self.single()?);
         }
-        Ok(if all.len() == 1 { all.remove(0) } else { Condition::All(all) })
+        Ok(if all.len() == 1 {
+            all.remove(0)
+        } else {
+            Condition::All(all)
+        })
     }
 
     fn single(&mut self) -> Result<Condition, Problem> {
@@ -156,7 +204,9 @@ impl Parser {
             Kind::Sign("<=") => Comparison::LessOrEqual,
             Kind::Sign(">") => Comparison::Greater,
             Kind::Sign(">=") => Comparison::GreaterOrEqual,
-            Kind::Sign("=") => return Err(Problem::new(self.at(), "`=` compares nothing; write `==`")),
+            Kind::Sign("=") => {
+                return Err(Problem::new(self.at(), "`=` compares nothing; write `==`"));
+            }
             _ => {
                 return match left.kind {
                     ExpressionKind::Bool(value) => Ok(Condition::Constant(value)),
@@ -188,9 +238,15 @@ impl Parser {
     }
 
     fn expression(&mut self) -> Result<Expression, Problem> {
-        self.math(&[("+", Operator::Add), ("-", Operator::Subtract)], |parser| {
-            parser.math(&[("*", Operator::Multiply), ("/", Operator::Divide)], Parser::signed)
-        })
+        self.math(
+            &[("+", Operator::Add), ("-", Operator::Subtract)],
+            |parser| {
+                parser.math(
+                    &[("*", Operator::Multiply), ("/", Operator::Divide)],
+                    Parser::signed,
+                )
+            },
+        )
     }
 
     fn math(
@@ -202,7 +258,10 @@ impl Parser {
         while let Some((_, operator)) = operators.iter().find(|(sign, _)| self.take(sign)) {
             self.calculations += 1;
             if self.calculations > CALCULATIONS_MAX {
-                return Err(Problem::new(self.at(), "a statement can have 256 calculations, not more"));
+                return Err(Problem::new(
+                    self.at(),
+                    "a statement can have 256 calculations, not more",
+                ));
             }
             let (at, right) = (left.at, operand(self)?);
             let kind = ExpressionKind::Math(Box::new(left), *operator, Box::new(right));
@@ -232,11 +291,17 @@ impl Parser {
         let at = self.at();
         if self.is_invocation() {
             let invocation = self.invocation()?;
-            if invocation.name.starts_with(|c: char| c.is_ascii_lowercase()) {
+            if invocation
+                .name
+                .starts_with(|c: char| c.is_ascii_lowercase())
+            {
                 let message = format!("{} changes data and returns no value", invocation.name);
                 return Err(Problem::new(at, message));
             }
-            return Ok(Expression { at, kind: ExpressionKind::Invocation(invocation) });
+            return Ok(Expression {
+                at,
+                kind: ExpressionKind::Invocation(invocation),
+            });
         }
         let kind = match self.peek().clone() {
             Kind::Int(value) => ExpressionKind::Int(value),
@@ -247,27 +312,43 @@ impl Parser {
                 "nil" => ExpressionKind::Nil,
                 "true" | "false" => ExpressionKind::Bool(name == "true"),
                 "and" | "or" | "not" | "where" => return Err(self.unexpected("a value")),
-                _ if name.starts_with(|c: char| c.is_ascii_uppercase()) => ExpressionKind::Symbol(name),
-                _ => return Ok(Expression { at, kind: ExpressionKind::Path(self.path()?) }),
+                _ if name.starts_with(|c: char| c.is_ascii_uppercase()) => {
+                    ExpressionKind::Symbol(name)
+                }
+                _ => {
+                    return Ok(Expression {
+                        at,
+                        kind: ExpressionKind::Path(self.path()?),
+                    });
+                }
             },
             Kind::Sign("(") => {
                 self.step();
                 let inner = self.nested(Parser::expression)?;
                 self.need(")", "an operator or `)`")?;
                 if *self.peek() == Kind::Sign("=>") {
-                    return Err(Problem::new(self.at(), "lambda expressions are not supported"));
+                    return Err(Problem::new(
+                        self.at(),
+                        "lambda expressions are not supported",
+                    ));
                 }
                 return Ok(inner);
             }
             Kind::Sign("[") => {
                 self.step();
                 let list = self.nested(|parser| parser.list("]", Parser::expression))?;
-                return Ok(Expression { at, kind: ExpressionKind::List(list) });
+                return Ok(Expression {
+                    at,
+                    kind: ExpressionKind::List(list),
+                });
             }
             Kind::Sign("{") => {
                 self.step();
                 let map = self.nested(|parser| parser.list("}", Parser::pair))?;
-                return Ok(Expression { at, kind: ExpressionKind::Map(map) });
+                return Ok(Expression {
+                    at,
+                    kind: ExpressionKind::Map(map),
+                });
             }
             _ => return Err(self.unexpected("a value")),
         };
@@ -309,11 +390,18 @@ impl Parser {
 
     fn invocation(&mut self) -> Result<Invocation, Problem> {
         let at = self.at();
-        let Kind::Name(name) = self.peek().clone() else { return Err(self.unexpected("a function")) };
+        let Kind::Name(name) = self.peek().clone() else {
+            return Err(self.unexpected("a function"));
+        };
         self.step();
         self.need("(", "`(`")?;
         let arguments = self.nested(|parser| parser.list(")", Parser::argument))?;
-        Ok(Invocation { at, name, arguments, keys: self.keys()? })
+        Ok(Invocation {
+            at,
+            name,
+            arguments,
+            keys: self.keys()?,
+        })
     }
 
     fn argument(&mut self) -> Result<Argument, Problem> {
@@ -326,7 +414,10 @@ impl Parser {
             self.step();
             self.step();
         }
-        Ok(Argument { name, value: self.expression()? })
+        Ok(Argument {
+            name,
+            value: self.expression()?,
+        })
     }
 
     fn path(&mut self) -> Result<Vec<Segment>, Problem> {
@@ -334,7 +425,9 @@ impl Parser {
         loop {
             let at = self.at();
             let name = match self.peek() {
-                Kind::Name(name) if !name.contains(|c: char| c.is_ascii_uppercase()) => name.clone(),
+                Kind::Name(name) if !name.contains(|c: char| c.is_ascii_uppercase()) => {
+                    name.clone()
+                }
                 Kind::Name(name) => {
                     let message = format!("a path has only lower-case letters, unlike `{name}`");
                     return Err(Problem::new(at, message));
@@ -342,7 +435,11 @@ impl Parser {
                 _ => return Err(self.unexpected("the next part of the path")),
             };
             self.step();
-            segments.push(Segment { at, name, keys: self.keys()? });
+            segments.push(Segment {
+                at,
+                name,
+                keys: self.keys()?,
+            });
             if !self.take(".") {
                 return Ok(segments);
             }

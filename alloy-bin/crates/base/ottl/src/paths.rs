@@ -2,8 +2,9 @@
 
 use crate::context::Context;
 use alloy_formats::proto::otlp::{
-    buckets, data_point, event, exponential_point, histogram_point, log_record, metric, metric_data,
-    number_point, resource, resource_items, scope, scope_items, span, status, summary_point,
+    buckets, data_point, event, exponential_point, histogram_point, log_record, metric,
+    metric_data, number_point, resource, resource_items, scope, scope_items, span, status,
+    summary_point,
 };
 
 /// A field that statements can name.
@@ -74,15 +75,30 @@ pub(crate) enum Kind {
 }
 
 const fn leaf(name: &'static str, number: u64, kind: Kind) -> Leaf {
-    Leaf { name, inner: None, number: Number::One(number), kind }
+    Leaf {
+        name,
+        inner: None,
+        number: Number::One(number),
+        kind,
+    }
 }
 
 const fn inside(name: &'static str, inner: u64, number: u64, kind: Kind) -> Leaf {
-    Leaf { name, inner: Some(inner), number: Number::One(number), kind }
+    Leaf {
+        name,
+        inner: Some(inner),
+        number: Number::One(number),
+        kind,
+    }
 }
 
 const fn point(name: &'static str, numbers: [u64; 4], kind: Kind) -> Leaf {
-    Leaf { name, inner: None, number: Number::PerPoint(numbers), kind }
+    Leaf {
+        name,
+        inner: None,
+        number: Number::PerPoint(numbers),
+        kind,
+    }
 }
 
 /// The number of a field that does not exist.
@@ -92,7 +108,12 @@ const NONE: u64 = 0;
 pub(crate) const CACHE: Leaf = leaf("cache", NONE, Kind::Cache);
 
 const RESOURCE: &[Leaf] = &[
-    inside("attributes", resource_items::RESOURCE, resource::ATTRIBUTES, Kind::Map),
+    inside(
+        "attributes",
+        resource_items::RESOURCE,
+        resource::ATTRIBUTES,
+        Kind::Map,
+    ),
     inside(
         "dropped_attributes_count",
         resource_items::RESOURCE,
@@ -105,8 +126,18 @@ const RESOURCE: &[Leaf] = &[
 const SCOPE: &[Leaf] = &[
     inside("name", scope_items::SCOPE, scope::NAME, Kind::Text),
     inside("version", scope_items::SCOPE, scope::VERSION, Kind::Text),
-    inside("attributes", scope_items::SCOPE, scope::ATTRIBUTES, Kind::Map),
-    inside("dropped_attributes_count", scope_items::SCOPE, scope::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    inside(
+        "attributes",
+        scope_items::SCOPE,
+        scope::ATTRIBUTES,
+        Kind::Map,
+    ),
+    inside(
+        "dropped_attributes_count",
+        scope_items::SCOPE,
+        scope::DROPPED_ATTRIBUTES_COUNT,
+        Kind::Varint,
+    ),
     leaf("schema_url", scope_items::SCHEMA_URL, Kind::Text),
 ];
 
@@ -124,16 +155,40 @@ const SPAN: &[Leaf] = &[
     leaf("span_id.string", span::SPAN_ID, Kind::HexId(8)),
     leaf("trace_state", span::TRACE_STATE, Kind::TraceState),
     leaf("parent_span_id", span::PARENT_SPAN_ID, Kind::Id(8)),
-    leaf("parent_span_id.string", span::PARENT_SPAN_ID, Kind::HexId(8)),
-    leaf("start_time_unix_nano", span::START_TIME_UNIX_NANO, Kind::Fixed64),
-    leaf("end_time_unix_nano", span::END_TIME_UNIX_NANO, Kind::Fixed64),
+    leaf(
+        "parent_span_id.string",
+        span::PARENT_SPAN_ID,
+        Kind::HexId(8),
+    ),
+    leaf(
+        "start_time_unix_nano",
+        span::START_TIME_UNIX_NANO,
+        Kind::Fixed64,
+    ),
+    leaf(
+        "end_time_unix_nano",
+        span::END_TIME_UNIX_NANO,
+        Kind::Fixed64,
+    ),
     leaf("start_time", span::START_TIME_UNIX_NANO, Kind::Time),
     leaf("end_time", span::END_TIME_UNIX_NANO, Kind::Time),
-    leaf("dropped_attributes_count", span::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf(
+        "dropped_attributes_count",
+        span::DROPPED_ATTRIBUTES_COUNT,
+        Kind::Varint,
+    ),
     leaf("events", span::EVENTS, Kind::Messages("events")),
-    leaf("dropped_events_count", span::DROPPED_EVENTS_COUNT, Kind::Varint),
+    leaf(
+        "dropped_events_count",
+        span::DROPPED_EVENTS_COUNT,
+        Kind::Varint,
+    ),
     leaf("links", span::LINKS, Kind::Messages("links")),
-    leaf("dropped_links_count", span::DROPPED_LINKS_COUNT, Kind::Varint),
+    leaf(
+        "dropped_links_count",
+        span::DROPPED_LINKS_COUNT,
+        Kind::Varint,
+    ),
     leaf("flags", span::FLAGS, Kind::Fixed32),
 ];
 
@@ -142,7 +197,11 @@ const SPAN_EVENT: &[Leaf] = &[
     leaf("name", event::NAME, Kind::Text),
     leaf("time_unix_nano", event::TIME_UNIX_NANO, Kind::Fixed64),
     leaf("time", event::TIME_UNIX_NANO, Kind::Time),
-    leaf("dropped_attributes_count", event::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf(
+        "dropped_attributes_count",
+        event::DROPPED_ATTRIBUTES_COUNT,
+        Kind::Varint,
+    ),
 ];
 
 const LOG: &[Leaf] = &[
@@ -152,10 +211,22 @@ const LOG: &[Leaf] = &[
     leaf("severity_number", log_record::SEVERITY_NUMBER, Kind::Varint),
     leaf("severity_text", log_record::SEVERITY_TEXT, Kind::Text),
     leaf("time_unix_nano", log_record::TIME_UNIX_NANO, Kind::Fixed64),
-    leaf("observed_time_unix_nano", log_record::OBSERVED_TIME_UNIX_NANO, Kind::Fixed64),
+    leaf(
+        "observed_time_unix_nano",
+        log_record::OBSERVED_TIME_UNIX_NANO,
+        Kind::Fixed64,
+    ),
     leaf("time", log_record::TIME_UNIX_NANO, Kind::Time),
-    leaf("observed_time", log_record::OBSERVED_TIME_UNIX_NANO, Kind::Time),
-    leaf("dropped_attributes_count", log_record::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf(
+        "observed_time",
+        log_record::OBSERVED_TIME_UNIX_NANO,
+        Kind::Time,
+    ),
+    leaf(
+        "dropped_attributes_count",
+        log_record::DROPPED_ATTRIBUTES_COUNT,
+        Kind::Varint,
+    ),
     leaf("flags", log_record::FLAGS, Kind::Fixed32),
     leaf("trace_id", log_record::TRACE_ID, Kind::Id(16)),
     leaf("trace_id.string", log_record::TRACE_ID, Kind::HexId(16)),
@@ -169,7 +240,11 @@ const METRIC: &[Leaf] = &[
     leaf("description", metric::DESCRIPTION, Kind::Text),
     leaf("unit", metric::UNIT, Kind::Text),
     leaf("type", NONE, Kind::MetricType),
-    leaf("aggregation_temporality", metric_data::AGGREGATION_TEMPORALITY, Kind::Temporality),
+    leaf(
+        "aggregation_temporality",
+        metric_data::AGGREGATION_TEMPORALITY,
+        Kind::Temporality,
+    ),
     leaf("is_monotonic", metric_data::IS_MONOTONIC, Kind::Monotonic),
     leaf("data_points", metric_data::DATA_POINTS, Kind::DataPoints),
     leaf("metadata", metric::METADATA, Kind::Map),
@@ -186,43 +261,118 @@ const DATA_POINT: &[Leaf] = &[
         ],
         Kind::Map,
     ),
-    point("start_time_unix_nano", [data_point::START_TIME_UNIX_NANO; 4], Kind::Fixed64),
-    point("time_unix_nano", [data_point::TIME_UNIX_NANO; 4], Kind::Fixed64),
-    point("start_time", [data_point::START_TIME_UNIX_NANO; 4], Kind::Time),
+    point(
+        "start_time_unix_nano",
+        [data_point::START_TIME_UNIX_NANO; 4],
+        Kind::Fixed64,
+    ),
+    point(
+        "time_unix_nano",
+        [data_point::TIME_UNIX_NANO; 4],
+        Kind::Fixed64,
+    ),
+    point(
+        "start_time",
+        [data_point::START_TIME_UNIX_NANO; 4],
+        Kind::Time,
+    ),
     point("time", [data_point::TIME_UNIX_NANO; 4], Kind::Time),
-    point("value_double", [number_point::AS_DOUBLE, NONE, NONE, NONE], Kind::DoublePoint),
-    point("value_int", [number_point::AS_INT, NONE, NONE, NONE], Kind::IntPoint),
+    point(
+        "value_double",
+        [number_point::AS_DOUBLE, NONE, NONE, NONE],
+        Kind::DoublePoint,
+    ),
+    point(
+        "value_int",
+        [number_point::AS_INT, NONE, NONE, NONE],
+        Kind::IntPoint,
+    ),
     point(
         "exemplars",
-        [number_point::EXEMPLARS, histogram_point::EXEMPLARS, exponential_point::EXEMPLARS, NONE],
+        [
+            number_point::EXEMPLARS,
+            histogram_point::EXEMPLARS,
+            exponential_point::EXEMPLARS,
+            NONE,
+        ],
         Kind::Messages("exemplars"),
     ),
     point(
         "flags",
-        [number_point::FLAGS, histogram_point::FLAGS, exponential_point::FLAGS, summary_point::FLAGS],
+        [
+            number_point::FLAGS,
+            histogram_point::FLAGS,
+            exponential_point::FLAGS,
+            summary_point::FLAGS,
+        ],
         Kind::Varint,
     ),
-    point("count", [NONE, data_point::COUNT, data_point::COUNT, data_point::COUNT], Kind::Fixed64),
-    point("sum", [NONE, data_point::SUM, data_point::SUM, data_point::SUM], Kind::Double),
-    point("bucket_counts", [NONE, histogram_point::BUCKET_COUNTS, NONE, NONE], Kind::Fixed64List),
-    point("explicit_bounds", [NONE, histogram_point::EXPLICIT_BOUNDS, NONE, NONE], Kind::DoubleList),
-    point("scale", [NONE, NONE, exponential_point::SCALE, NONE], Kind::Sint),
-    point("zero_count", [NONE, NONE, exponential_point::ZERO_COUNT, NONE], Kind::Fixed64),
+    point(
+        "count",
+        [
+            NONE,
+            data_point::COUNT,
+            data_point::COUNT,
+            data_point::COUNT,
+        ],
+        Kind::Fixed64,
+    ),
+    point(
+        "sum",
+        [NONE, data_point::SUM, data_point::SUM, data_point::SUM],
+        Kind::Double,
+    ),
+    point(
+        "bucket_counts",
+        [NONE, histogram_point::BUCKET_COUNTS, NONE, NONE],
+        Kind::Fixed64List,
+    ),
+    point(
+        "explicit_bounds",
+        [NONE, histogram_point::EXPLICIT_BOUNDS, NONE, NONE],
+        Kind::DoubleList,
+    ),
+    point(
+        "scale",
+        [NONE, NONE, exponential_point::SCALE, NONE],
+        Kind::Sint,
+    ),
+    point(
+        "zero_count",
+        [NONE, NONE, exponential_point::ZERO_COUNT, NONE],
+        Kind::Fixed64,
+    ),
     Leaf {
         inner: Some(exponential_point::POSITIVE),
-        ..point("positive.offset", [NONE, NONE, buckets::OFFSET, NONE], Kind::Sint)
+        ..point(
+            "positive.offset",
+            [NONE, NONE, buckets::OFFSET, NONE],
+            Kind::Sint,
+        )
     },
     Leaf {
         inner: Some(exponential_point::POSITIVE),
-        ..point("positive.bucket_counts", [NONE, NONE, buckets::BUCKET_COUNTS, NONE], Kind::VarintList)
+        ..point(
+            "positive.bucket_counts",
+            [NONE, NONE, buckets::BUCKET_COUNTS, NONE],
+            Kind::VarintList,
+        )
     },
     Leaf {
         inner: Some(exponential_point::NEGATIVE),
-        ..point("negative.offset", [NONE, NONE, buckets::OFFSET, NONE], Kind::Sint)
+        ..point(
+            "negative.offset",
+            [NONE, NONE, buckets::OFFSET, NONE],
+            Kind::Sint,
+        )
     },
     Leaf {
         inner: Some(exponential_point::NEGATIVE),
-        ..point("negative.bucket_counts", [NONE, NONE, buckets::BUCKET_COUNTS, NONE], Kind::VarintList)
+        ..point(
+            "negative.bucket_counts",
+            [NONE, NONE, buckets::BUCKET_COUNTS, NONE],
+            Kind::VarintList,
+        )
     },
     point(
         "quantile_values",
@@ -249,9 +399,20 @@ const SYMBOLS: [(&[Context], &str, &[&str]); 4] = [
     (
         &[Context::Span, Context::SpanEvent],
         "SPAN_KIND_",
-        &["UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER"],
+        &[
+            "UNSPECIFIED",
+            "INTERNAL",
+            "SERVER",
+            "CLIENT",
+            "PRODUCER",
+            "CONSUMER",
+        ],
     ),
-    (&[Context::Span, Context::SpanEvent], "STATUS_CODE_", &["UNSET", "OK", "ERROR"]),
+    (
+        &[Context::Span, Context::SpanEvent],
+        "STATUS_CODE_",
+        &["UNSET", "OK", "ERROR"],
+    ),
     (
         &[Context::Metric, Context::DataPoint],
         "AGGREGATION_TEMPORALITY_",
@@ -260,7 +421,14 @@ const SYMBOLS: [(&[Context], &str, &[&str]); 4] = [
     (
         &[Context::Metric, Context::DataPoint],
         "METRIC_DATA_TYPE_",
-        &["NONE", "GAUGE", "SUM", "HISTOGRAM", "EXPONENTIAL_HISTOGRAM", "SUMMARY"],
+        &[
+            "NONE",
+            "GAUGE",
+            "SUM",
+            "HISTOGRAM",
+            "EXPONENTIAL_HISTOGRAM",
+            "SUMMARY",
+        ],
     ),
 ];
 
@@ -276,10 +444,18 @@ pub(crate) fn symbol(context: Context, name: &str) -> Option<i64> {
         };
     }
     if let (Context::DataPoint, Some(flag)) = (context, name.strip_prefix("FLAG_")) {
-        return ["NONE", "NO_RECORDED_VALUE"].iter().position(|known| *known == flag).map(|at| at as i64);
+        return ["NONE", "NO_RECORDED_VALUE"]
+            .iter()
+            .position(|known| *known == flag)
+            .map(|at| at as i64);
     }
     SYMBOLS.iter().find_map(|(contexts, prefix, names)| {
-        let rest = name.strip_prefix(prefix).filter(|_| contexts.contains(&context))?;
-        names.iter().position(|known| *known == rest).map(|at| at as i64)
+        let rest = name
+            .strip_prefix(prefix)
+            .filter(|_| contexts.contains(&context))?;
+        names
+            .iter()
+            .position(|known| *known == rest)
+            .map(|at| at as i64)
     })
 }

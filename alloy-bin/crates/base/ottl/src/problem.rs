@@ -14,7 +14,10 @@ pub struct Problem {
 
 impl Problem {
     pub(crate) fn new(at: usize, message: impl Into<String>) -> Self {
-        Problem { at, message: message.into() }
+        Problem {
+            at,
+            message: message.into(),
+        }
     }
 }
 

@@ -45,7 +45,10 @@ pub(crate) enum Keys {
 
 /// A compiled condition.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "there are few, and each is read for every item")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "there are few, and each is read for every item"
+)]
 pub(crate) enum Condition {
     Constant(bool),
     Call(Call),
@@ -106,9 +109,13 @@ impl Condition {
             Condition::Constant(_) => true,
             // Some functions return something else each time.
             Condition::Call(_) => false,
-            Condition::Compare(left, _, right) => left.is_about_resource() && right.is_about_resource(),
+            Condition::Compare(left, _, right) => {
+                left.is_about_resource() && right.is_about_resource()
+            }
             Condition::Not(inner) => inner.is_about_resource(),
-            Condition::All(all) | Condition::Any(all) => all.iter().all(Condition::is_about_resource),
+            Condition::All(all) | Condition::Any(all) => {
+                all.iter().all(Condition::is_about_resource)
+            }
         }
     }
 }
@@ -117,9 +124,10 @@ impl Expression {
     fn is_about_resource(&self) -> bool {
         match self {
             Expression::Constant(_) => true,
-            Expression::Path(Path { access, keys: Keys::Constant(_) }) => {
-                access.place == Context::Resource.place() && access.leaf.kind != Kind::Cache
-            }
+            Expression::Path(Path {
+                access,
+                keys: Keys::Constant(_),
+            }) => access.place == Context::Resource.place() && access.leaf.kind != Kind::Cache,
             _ => false,
         }
     }
@@ -130,9 +138,12 @@ impl Expression {
             Expression::Constant(value) => value.borrowed(),
             Expression::Path(path) => return path.get(scene),
             Expression::Call(call) => return call.run(scene),
-            Expression::List(members) => {
-                Value::List(members.iter().map(|member| member.get(scene)).collect::<Result<_, _>>()?)
-            }
+            Expression::List(members) => Value::List(
+                members
+                    .iter()
+                    .map(|member| member.get(scene))
+                    .collect::<Result<_, _>>()?,
+            ),
             Expression::Map(pairs) => {
                 let mut map = Map::default();
                 for (key, value) in pairs {
@@ -164,7 +175,11 @@ impl Path {
         }
     }
 
-    pub(crate) fn set<'b>(&'b self, scene: &mut Scene<'_, 'b>, value: Value<'b>) -> Result<(), Fault> {
+    pub(crate) fn set<'b>(
+        &'b self,
+        scene: &mut Scene<'_, 'b>,
+        value: Value<'b>,
+    ) -> Result<(), Fault> {
         match &self.keys {
             Keys::Constant(keys) => self.access.set(scene, keys, value),
             Keys::Computed(_) => {
@@ -202,7 +217,11 @@ impl Keys {
 }
 
 /// Calculates with numbers, times and durations.
-fn calculate<'b>(left: Value<'b>, operator: Operator, right: Value<'b>) -> Result<Value<'b>, Fault> {
+fn calculate<'b>(
+    left: Value<'b>,
+    operator: Operator,
+    right: Value<'b>,
+) -> Result<Value<'b>, Fault> {
     use Operator::{Add, Divide, Multiply, Subtract};
     Ok(match (left, operator, right) {
         (Value::Int(_), Divide, Value::Int(0)) => return Err("division by zero".into()),
@@ -225,12 +244,16 @@ fn calculate<'b>(left: Value<'b>, operator: Operator, right: Value<'b>) -> Resul
             // As in Go, a longer duration is the longest that fits.
             Value::Duration(nanos.clamp(i64::MIN.into(), i64::MAX.into()) as i64)
         }
-        (Value::Duration(left), Add, Value::Duration(right)) => Value::Duration(left.wrapping_add(right)),
+        (Value::Duration(left), Add, Value::Duration(right)) => {
+            Value::Duration(left.wrapping_add(right))
+        }
         (Value::Duration(left), Subtract, Value::Duration(right)) => {
             Value::Duration(left.wrapping_sub(right))
         }
         (left, _, right) => {
-            return Err(format!("cannot calculate with {} and {}", left.kind(), right.kind()).into());
+            return Err(
+                format!("cannot calculate with {} and {}", left.kind(), right.kind()).into(),
+            );
         }
     })
 }

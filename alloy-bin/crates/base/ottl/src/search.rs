@@ -12,7 +12,8 @@ use crate::statements::Memory;
 use crate::walk::scene;
 
 /// A function that is called for each item. It returns true for an item that is wanted.
-pub(crate) type Judge<'j, 'b> = dyn FnMut(&mut Scene<'_, 'b>, &mut Memory) -> Result<bool, Fault> + 'j;
+pub(crate) type Judge<'j, 'b> =
+    dyn FnMut(&mut Scene<'_, 'b>, &mut Memory) -> Result<bool, Fault> + 'j;
 
 /// Returns the fields of the wanted items, in their order. If all items of a scope, a resource or a metric are
 /// wanted, the field of that message is returned in their place.
@@ -22,7 +23,12 @@ pub(crate) fn search<'b>(
     memory: Memory,
     judge: &mut Judge<'_, 'b>,
 ) -> Result<Vec<&'b [u8]>, Fault> {
-    let mut search = Search { context, memory, judge, found: Vec::new() };
+    let mut search = Search {
+        context,
+        memory,
+        judge,
+        found: Vec::new(),
+    };
     for resource in messages(request, export_request::RESOURCES) {
         search.resource(resource)?;
     }
@@ -31,7 +37,12 @@ pub(crate) fn search<'b>(
 
 /// Copies a message without some of its fields, which come in their order. They may be in inner messages.
 pub(crate) fn copy_without<'b>(message: &'b [u8], gone: &mut &[&'b [u8]], out: &mut Vec<u8>) {
-    for WholeField { number, whole, value } in Fields::whole(message).flatten() {
+    for WholeField {
+        number,
+        whole,
+        value,
+    } in Fields::whole(message).flatten()
+    {
         match gone.split_first() {
             Some((next, rest)) if next.as_ptr() == whole.as_ptr() => *gone = rest,
             Some((next, _)) if whole.as_ptr_range().contains(&next.as_ptr()) => {
@@ -47,7 +58,9 @@ pub(crate) fn copy_without<'b>(message: &'b [u8], gone: &mut &[&'b [u8]], out: &
 
 /// Returns the inner messages with this number.
 fn messages(message: &[u8], number: u64) -> impl Iterator<Item = WholeField<'_>> {
-    Fields::whole(message).flatten().filter(move |field| field.number == number)
+    Fields::whole(message)
+        .flatten()
+        .filter(move |field| field.number == number)
 }
 
 struct Search<'s, 'b> {
@@ -74,7 +87,8 @@ impl<'b> Search<'_, 'b> {
             }
             return Ok(());
         }
-        let (content, begin, mut has_rest) = (field.content().unwrap_or_default(), self.found.len(), false);
+        let (content, begin, mut has_rest) =
+            (field.content().unwrap_or_default(), self.found.len(), false);
         let mut resource = Message::without(content, resource_items::SCOPES);
         for scope in messages(content, resource_items::SCOPES) {
             has_rest |= self.scope(&mut resource, scope)?;
@@ -85,7 +99,8 @@ impl<'b> Search<'_, 'b> {
 
     /// Returns false if nothing of the scope is left.
     fn scope(&mut self, resource: &mut Message<'b>, field: WholeField<'b>) -> Result<bool, Fault> {
-        let (content, begin, mut has_rest) = (field.content().unwrap_or_default(), self.found.len(), false);
+        let (content, begin, mut has_rest) =
+            (field.content().unwrap_or_default(), self.found.len(), false);
         if self.context == Context::Scope {
             let mut scope = Message::of(&field);
             let [one, two] = &mut <[Message<'_>; 2]>::default();
@@ -102,25 +117,36 @@ impl<'b> Search<'_, 'b> {
     }
 
     /// Returns false if nothing of the span, log record or metric is left.
-    fn item(&mut self, around: [&mut Message<'b>; 2], field: WholeField<'b>) -> Result<bool, Fault> {
+    fn item(
+        &mut self,
+        around: [&mut Message<'b>; 2],
+        field: WholeField<'b>,
+    ) -> Result<bool, Fault> {
         let [resource, scope] = around;
         let content = field.content().unwrap_or_default();
         let mut item = Message::of(&field);
         match self.context {
             Context::SpanEvent => {
                 for event in messages(content, span::EVENTS) {
-                    if self.judge([resource, scope, &mut item, &mut Message::of(&event)], Point::Number)? {
+                    if self.judge(
+                        [resource, scope, &mut item, &mut Message::of(&event)],
+                        Point::Number,
+                    )? {
                         self.found.push(event.whole);
                     }
                 }
                 Ok(true)
             }
             Context::DataPoint => {
-                let Some(number) = data_field(&item) else { return Ok(true) };
+                let Some(number) = data_field(&item) else {
+                    return Ok(true);
+                };
                 let point = Point::in_field(number).expect("a field with data");
                 let (begin, mut has_rest) = (self.found.len(), false);
-                let data =
-                    messages(content, number).last().and_then(|data| data.content()).unwrap_or_default();
+                let data = messages(content, number)
+                    .last()
+                    .and_then(|data| data.content())
+                    .unwrap_or_default();
                 *item.inner(number) = Message::without(data, metric_data::DATA_POINTS);
                 for one in messages(data, metric_data::DATA_POINTS) {
                     if self.judge([resource, scope, &mut item, &mut Message::of(&one)], point)? {
@@ -133,8 +159,10 @@ impl<'b> Search<'_, 'b> {
                 Ok(has_rest)
             }
             _ => {
-                let is_found =
-                    self.judge([resource, scope, &mut item, &mut Message::default()], Point::Number)?;
+                let is_found = self.judge(
+                    [resource, scope, &mut item, &mut Message::default()],
+                    Point::Number,
+                )?;
                 if is_found {
                     self.found.push(field.whole);
                 }

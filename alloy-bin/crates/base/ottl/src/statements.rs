@@ -77,7 +77,11 @@ fn parse_all<T>(
     for (index, text) in texts.iter().enumerate() {
         match parse(text) {
             Ok(tree) => parsed.push((index, tree)),
-            Err(problem) => refused.push(Refused { is_condition, index, problem }),
+            Err(problem) => refused.push(Refused {
+                is_condition,
+                index,
+                problem,
+            }),
         }
     }
     parsed
@@ -101,28 +105,60 @@ impl Statements {
             return Err(refused);
         }
         let compiler = match context {
-            Some(context) => Compiler { context, has_default: true },
+            Some(context) => Compiler {
+                context,
+                has_default: true,
+            },
             None => {
                 let mut hints = Hints::default();
-                parsed.iter().for_each(|(_, statement)| hints.statement(statement));
-                parsed_conditions.iter().for_each(|(_, condition)| hints.condition(condition));
+                parsed
+                    .iter()
+                    .for_each(|(_, statement)| hints.statement(statement));
+                parsed_conditions
+                    .iter()
+                    .for_each(|(_, condition)| hints.condition(condition));
                 let context = hints.context(signal);
-                let refuse = |problem| vec![Refused { is_condition: false, index: 0, problem }];
-                Compiler { context: context.map_err(refuse)?, has_default: false }
+                let refuse = |problem| {
+                    vec![Refused {
+                        is_condition: false,
+                        index: 0,
+                        problem,
+                    }]
+                };
+                Compiler {
+                    context: context.map_err(refuse)?,
+                    has_default: false,
+                }
             }
         };
         let mut programs = Vec::new();
         for (index, statement) in &parsed {
             match compiler.statement(statement) {
-                Ok(compiled) => programs.push(Source { text: statements[*index].clone(), compiled }),
-                Err(problem) => refused.push(Refused { is_condition: false, index: *index, problem }),
+                Ok(compiled) => programs.push(Source {
+                    text: statements[*index].clone(),
+                    compiled,
+                }),
+                Err(problem) => refused.push(Refused {
+                    is_condition: false,
+                    index: *index,
+                    problem,
+                }),
             }
         }
         let conditions = compile_conditions(compiler, &parsed_conditions, conditions, &mut refused);
         let context = compiler.context;
-        let conditions = Conditions { context, conditions, error_mode };
+        let conditions = Conditions {
+            context,
+            conditions,
+            error_mode,
+        };
         if refused.is_empty() {
-            Ok(Statements { context, conditions, programs, error_mode })
+            Ok(Statements {
+                context,
+                conditions,
+                programs,
+                error_mode,
+            })
         } else {
             Err(refused)
         }
@@ -133,9 +169,15 @@ impl Statements {
         self.context
     }
 
-    fn execute<'b>(&'b self, scene: &mut Scene<'_, 'b>, report: &mut Report<'_>) -> Result<(), Fault> {
+    fn execute<'b>(
+        &'b self,
+        scene: &mut Scene<'_, 'b>,
+        report: &mut Report<'_>,
+    ) -> Result<(), Fault> {
         let conditions = &self.conditions;
-        if !conditions.conditions.is_empty() && !conditions.hold(scene, &mut Memory::default(), report)? {
+        if !conditions.conditions.is_empty()
+            && !conditions.hold(scene, &mut Memory::default(), report)?
+        {
             return Ok(());
         }
         for program in &self.programs {
@@ -159,8 +201,15 @@ fn compile_conditions(
     let mut compiled = Vec::new();
     for (index, condition) in parsed {
         match compiler.condition(condition) {
-            Ok(condition) => compiled.push(Source { text: texts[*index].clone(), compiled: condition }),
-            Err(problem) => refused.push(Refused { is_condition: true, index: *index, problem }),
+            Ok(condition) => compiled.push(Source {
+                text: texts[*index].clone(),
+                compiled: condition,
+            }),
+            Err(problem) => refused.push(Refused {
+                is_condition: true,
+                index: *index,
+                problem,
+            }),
         }
     }
     compiled
@@ -180,28 +229,49 @@ impl Conditions {
         let mut groups: Vec<Conditions> = Vec::new();
         for (index, condition) in parsed {
             let compiler = match context {
-                Some(context) => Ok(Compiler { context, has_default: true }),
+                Some(context) => Ok(Compiler {
+                    context,
+                    has_default: true,
+                }),
                 None => {
                     let mut hints = Hints::default();
                     hints.condition(&condition);
-                    hints.context(signal).map(|context| Compiler { context, has_default: false })
+                    hints.context(signal).map(|context| Compiler {
+                        context,
+                        has_default: false,
+                    })
                 }
             };
-            let compiled =
-                compiler.and_then(|compiler| Ok((compiler.context, compiler.condition(&condition)?)));
+            let compiled = compiler
+                .and_then(|compiler| Ok((compiler.context, compiler.condition(&condition)?)));
             match compiled {
                 Ok((context, compiled)) => {
-                    let source = Source { text: conditions[index].clone(), compiled };
+                    let source = Source {
+                        text: conditions[index].clone(),
+                        compiled,
+                    };
                     match groups.iter_mut().find(|group| group.context == context) {
                         Some(group) => group.conditions.push(source),
-                        None => groups.push(Conditions { context, conditions: vec![source], error_mode }),
+                        None => groups.push(Conditions {
+                            context,
+                            conditions: vec![source],
+                            error_mode,
+                        }),
                     }
                 }
-                Err(problem) => refused.push(Refused { is_condition: true, index, problem }),
+                Err(problem) => refused.push(Refused {
+                    is_condition: true,
+                    index,
+                    problem,
+                }),
             }
         }
         groups.sort_by_key(|group| group.context);
-        if refused.is_empty() { Ok(groups) } else { Err(refused) }
+        if refused.is_empty() {
+            Ok(groups)
+        } else {
+            Err(refused)
+        }
     }
 
     /// Returns true if one of the conditions holds.
@@ -245,13 +315,17 @@ pub(crate) struct Memory(Vec<Option<Option<bool>>>);
 
 impl Memory {
     fn of(conditions: &Conditions) -> Self {
-        let place = |condition: &Source<Condition>| condition.compiled.is_about_resource().then_some(None);
+        let place =
+            |condition: &Source<Condition>| condition.compiled.is_about_resource().then_some(None);
         Memory(conditions.conditions.iter().map(place).collect())
     }
 
     /// Forgets the results, because there is another resource.
     pub(crate) fn forget(&mut self) {
-        self.0.iter_mut().flatten().for_each(|result| *result = None);
+        self.0
+            .iter_mut()
+            .flatten()
+            .for_each(|result| *result = None);
     }
 }
 
@@ -264,19 +338,28 @@ pub fn transform(
 ) -> Result<OtlpBatch, Fault> {
     let mut request = Message::outermost(&batch.body);
     for group in groups {
-        walk(&mut request, group.context, &mut |scene| group.execute(scene, report))?;
+        walk(&mut request, group.context, &mut |scene| {
+            group.execute(scene, report)
+        })?;
     }
     finish(batch, &request)
 }
 
 /// Leaves out the items for which a condition holds. Resources, scopes and metrics without items go with
 /// them. The result may have no items.
-pub fn filter(batch: &OtlpBatch, groups: &[Conditions], report: &mut Report<'_>) -> Result<OtlpBatch, Fault> {
+pub fn filter(
+    batch: &OtlpBatch,
+    groups: &[Conditions],
+    report: &mut Report<'_>,
+) -> Result<OtlpBatch, Fault> {
     let mut rest = batch.clone();
     for group in groups {
-        let gone = search(&rest.body, group.context, Memory::of(group), &mut |scene, memory| {
-            group.hold(scene, memory, report)
-        })?;
+        let gone = search(
+            &rest.body,
+            group.context,
+            Memory::of(group),
+            &mut |scene, memory| group.hold(scene, memory, report),
+        )?;
         if !gone.is_empty() {
             let mut body = Vec::with_capacity(rest.body.len());
             copy_without(&rest.body, &mut &gone[..], &mut body);
@@ -288,13 +371,22 @@ pub fn filter(batch: &OtlpBatch, groups: &[Conditions], report: &mut Report<'_>)
 }
 
 /// Returns true if a condition holds for at least one item.
-pub fn holds(batch: &OtlpBatch, groups: &[Conditions], report: &mut Report<'_>) -> Result<bool, Fault> {
+pub fn holds(
+    batch: &OtlpBatch,
+    groups: &[Conditions],
+    report: &mut Report<'_>,
+) -> Result<bool, Fault> {
     let mut is_found = false;
     for group in groups {
-        search(&batch.body, group.context, Memory::of(group), &mut |scene, memory| {
-            is_found = is_found || group.hold(scene, memory, report)?;
-            Ok(false)
-        })?;
+        search(
+            &batch.body,
+            group.context,
+            Memory::of(group),
+            &mut |scene, memory| {
+                is_found = is_found || group.hold(scene, memory, report)?;
+                Ok(false)
+            },
+        )?;
     }
     Ok(is_found)
 }
@@ -308,6 +400,10 @@ fn finish(batch: &OtlpBatch, request: &Message<'_>) -> Result<OtlpBatch, Fault> 
     request.write_content(&mut body);
     // Nobody behind this checks the message again, and the items have to be counted.
     let checked = check_otlp(batch.signal, body.into());
-    let checked = checked.map_err(|error| Fault::from(format!("the changed message is {error}")))?;
-    Ok(OtlpBatch { dropped: Arc::clone(&batch.dropped), ..checked })
+    let checked =
+        checked.map_err(|error| Fault::from(format!("the changed message is {error}")))?;
+    Ok(OtlpBatch {
+        dropped: Arc::clone(&batch.dropped),
+        ..checked
+    })
 }

@@ -17,8 +17,7 @@ fn message(signal: Signal, items: &str) -> OtlpBatch {
         Signal::Metrics => ("resourceMetrics", "scopeMetrics", "metrics"),
         Signal::Logs => ("resourceLogs", "scopeLogs", "logRecords"),
     };
-    let resource =
-        r#"{"attributes":[{"key":"pod","value":{"stringValue":"p"}},{"key":"pid","value":{"intValue":7}}]}"#;
+    let resource = r#"{"attributes":[{"key":"pod","value":{"stringValue":"p"}},{"key":"pid","value":{"intValue":7}}]}"#;
     let text = format!(
         r#"{{"{resources}":[{{"resource":{resource},"{scopes}":[{{"scope":{{"name":"lib"}},"{list}":[{items}]}}]}}]}}"#
     );
@@ -40,7 +39,13 @@ fn texts(all: &[&str]) -> Vec<String> {
 
 /// Executes statements and returns the message with the errors.
 fn execute(batch: &OtlpBatch, context: Context, statements: &[&str]) -> (OtlpBatch, Vec<String>) {
-    let group = Statements::compile(batch.signal, Some(context), &texts(statements), &[], ErrorMode::Ignore);
+    let group = Statements::compile(
+        batch.signal,
+        Some(context),
+        &texts(statements),
+        &[],
+        ErrorMode::Ignore,
+    );
     let group = group.unwrap_or_else(|refused| panic!("{refused:?}"));
     let mut faults = Vec::new();
     let mut report = |_: &str, _, fault: &Fault| faults.push(fault.to_string());
@@ -52,5 +57,8 @@ fn execute(batch: &OtlpBatch, context: Context, statements: &[&str]) -> (OtlpBat
 fn without(batch: &OtlpBatch, context: Option<Context>, conditions: &[&str]) -> OtlpBatch {
     let groups = Conditions::compile(batch.signal, context, &texts(conditions), ErrorMode::Ignore);
     let groups = groups.unwrap_or_else(|refused| panic!("{refused:?}"));
-    filter(batch, &groups, &mut |text, _, fault| panic!("{text}: {fault}")).expect("no errors")
+    filter(batch, &groups, &mut |text, _, fault| {
+        panic!("{text}: {fault}")
+    })
+    .expect("no errors")
 }

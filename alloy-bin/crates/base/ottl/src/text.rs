@@ -93,7 +93,10 @@ fn quote(text: &str, out: &mut String) {
 pub(crate) fn change_case<I: Iterator<Item = char>>(text: &str, change: fn(char) -> I) -> String {
     let letter = |c: char| {
         let mut changed = change(c);
-        changed.next().filter(|_| changed.next().is_none()).unwrap_or(c)
+        changed
+            .next()
+            .filter(|_| changed.next().is_none())
+            .unwrap_or(c)
     };
     text.chars().map(letter).collect()
 }
@@ -127,7 +130,9 @@ pub(crate) fn snake_case(text: &str) -> String {
     while let Some(c) = rest.next() {
         let letter = Letter::of(c);
         let starts_word = match (before, letter) {
-            (Some(Small), Capital | Digit) | (Some(Digit), Capital | Small) | (Some(Capital), Digit) => true,
+            (Some(Small), Capital | Digit)
+            | (Some(Digit), Capital | Small)
+            | (Some(Capital), Digit) => true,
             // The last capital letter belongs to the next word.
             (Some(Capital), Capital) => rest.peek().is_some_and(|next| Letter::of(*next) == Small),
             _ => false,
@@ -135,7 +140,11 @@ pub(crate) fn snake_case(text: &str) -> String {
         if starts_word {
             out.push('_');
         }
-        out.push(if matches!(c, ' ' | '-' | '.') { '_' } else { c.to_ascii_lowercase() });
+        out.push(if matches!(c, ' ' | '-' | '.') {
+            '_'
+        } else {
+            c.to_ascii_lowercase()
+        });
         before = Some(letter);
     }
     out

@@ -15,9 +15,12 @@ pub(crate) struct Time {
 impl Time {
     /// Returns the time with this number of nanoseconds since the Unix epoch, in UTC.
     pub(crate) fn from_nanos(nanos: i64) -> Self {
-        let at =
-            Timestamp::from_nanosecond(nanos.into()).expect("64 bits of nanoseconds are three centuries");
-        Time { at, offset: Offset::UTC }
+        let at = Timestamp::from_nanosecond(nanos.into())
+            .expect("64 bits of nanoseconds are three centuries");
+        Time {
+            at,
+            offset: Offset::UTC,
+        }
     }
 
     /// Returns the nanoseconds since the Unix epoch.
@@ -33,7 +36,8 @@ impl Time {
     /// Returns the time that is later by this duration.
     pub(crate) fn plus(self, nanos: i64) -> Result<Self, &'static str> {
         let at = Timestamp::from_nanosecond(self.at.as_nanosecond() + i128::from(nanos));
-        at.map(|at| Time { at, ..self }).map_err(|_| "the time is out of range")
+        at.map(|at| Time { at, ..self })
+            .map_err(|_| "the time is out of range")
     }
 
     /// Returns the text of RFC 3339, with the digits that the fraction needs.
@@ -60,11 +64,16 @@ impl TimeFormat {
     pub fn new(format: &str, location: Option<&str>) -> Result<Self, String> {
         strptime::check_format(format)?;
         let zone = match location {
-            Some(name) => TimeZone::get(name).map_err(|_| format!("there is no time zone {name:?}"))?,
+            Some(name) => {
+                TimeZone::get(name).map_err(|_| format!("there is no time zone {name:?}"))?
+            }
             None if format.ends_with('Z') && !format.ends_with("%Z") => TimeZone::UTC,
             None => TimeZone::try_system().unwrap_or(TimeZone::UTC),
         };
-        Ok(TimeFormat { format: format.to_owned(), zone })
+        Ok(TimeFormat {
+            format: format.to_owned(),
+            zone,
+        })
     }
 
     /// Reads a time, and returns nanoseconds since the Unix epoch. The error is human-readable.

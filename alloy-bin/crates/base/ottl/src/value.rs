@@ -61,7 +61,9 @@ impl<'b> Value<'b> {
                 }
                 (any_value::BOOL_VALUE, Field::Varint(value)) => Value::Bool(value != 0),
                 (any_value::INT_VALUE, Field::Varint(value)) => Value::Int(value as i64),
-                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
+                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => {
+                    Value::Double(f64::from_bits(bits))
+                }
                 (any_value::ARRAY_VALUE, Field::Bytes(list)) => {
                     let members = Fields::of(list).flatten().filter_map(|field| match field {
                         (array_value::VALUES, Field::Bytes(member)) => Some(Value::read(member)),
@@ -113,13 +115,21 @@ impl<'b> Value<'b> {
                         Some(field) if field.number == key_value_list::VALUES => {
                             object.extend_from_slice(field.whole)
                         }
-                        _ => object.extend(pair_field(key_value_list::VALUES, &entry.key, &entry.value)),
+                        _ => object.extend(pair_field(
+                            key_value_list::VALUES,
+                            &entry.key,
+                            &entry.value,
+                        )),
                     }
                 }
                 put_delimited(out, any_value::KVLIST_VALUE, &object);
             }
             Value::Bytes(bytes) => put_delimited(out, any_value::BYTES_VALUE, bytes),
-            Value::Nil | Value::Id(_) | Value::Time(_) | Value::Duration(_) | Value::Messages(..) => {}
+            Value::Nil
+            | Value::Id(_)
+            | Value::Time(_)
+            | Value::Duration(_)
+            | Value::Messages(..) => {}
         }
     }
 
@@ -130,11 +140,17 @@ impl<'b> Value<'b> {
 
     fn check_within(&self, depth: usize) -> Result<(), String> {
         if depth == 0 {
-            return Err(format!("lists and maps can be nested {DEPTH_MAX} levels deep, not deeper"));
+            return Err(format!(
+                "lists and maps can be nested {DEPTH_MAX} levels deep, not deeper"
+            ));
         }
         match self {
-            Value::List(members) => members.iter().try_for_each(|member| member.check_within(depth - 1)),
-            Value::Map(map) => map.iter().try_for_each(|(_, value)| value.check_within(depth - 1)),
+            Value::List(members) => members
+                .iter()
+                .try_for_each(|member| member.check_within(depth - 1)),
+            Value::Map(map) => map
+                .iter()
+                .try_for_each(|(_, value)| value.check_within(depth - 1)),
             Value::Id(_) | Value::Time(_) | Value::Duration(_) | Value::Messages(..) => {
                 Err(format!("{} cannot be stored here; convert it", self.kind()))
             }
@@ -169,14 +185,19 @@ impl<'b> Value<'b> {
             Value::Double(value) => Value::Double(value),
             Value::Text(text) => Value::Text(text.into_owned().into()),
             Value::Bytes(bytes) => Value::Bytes(bytes.into_owned().into()),
-            Value::List(members) => Value::List(members.into_iter().map(Value::into_owned).collect()),
+            Value::List(members) => {
+                Value::List(members.into_iter().map(Value::into_owned).collect())
+            }
             Value::Map(map) => Value::Map(map.into_owned()),
             Value::Id(id) => Value::Id(id.into_owned().into()),
             Value::Time(time) => Value::Time(time),
             Value::Duration(duration) => Value::Duration(duration),
-            Value::Messages(name, all) => {
-                Value::Messages(name, all.into_iter().map(|message| message.into_owned().into()).collect())
-            }
+            Value::Messages(name, all) => Value::Messages(
+                name,
+                all.into_iter()
+                    .map(|message| message.into_owned().into())
+                    .collect(),
+            ),
         }
     }
 
@@ -194,9 +215,12 @@ impl<'b> Value<'b> {
             Value::Id(id) => Value::Id(Cow::Borrowed(id)),
             Value::Time(time) => Value::Time(*time),
             Value::Duration(duration) => Value::Duration(*duration),
-            Value::Messages(name, all) => {
-                Value::Messages(name, all.iter().map(|message| Cow::Borrowed(&**message)).collect())
-            }
+            Value::Messages(name, all) => Value::Messages(
+                name,
+                all.iter()
+                    .map(|message| Cow::Borrowed(&**message))
+                    .collect(),
+            ),
         }
     }
 }

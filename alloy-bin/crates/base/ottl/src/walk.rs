@@ -40,7 +40,13 @@ pub(crate) fn walk<'b>(
 }
 
 pub(crate) fn scene<'s, 'b>(places: [&'s mut Message<'b>; 4], point: Point) -> Scene<'s, 'b> {
-    Scene { places, point, cache: Map::default(), created: Vec::new(), room: CREATED_MAX }
+    Scene {
+        places,
+        point,
+        cache: Map::default(),
+        created: Vec::new(),
+        room: CREATED_MAX,
+    }
 }
 
 fn walk_scope<'b>(
@@ -51,7 +57,10 @@ fn walk_scope<'b>(
 ) -> Result<(), Fault> {
     let (mut one, mut two) = (Message::default(), Message::default());
     if context == Context::Scope {
-        return visit(&mut scene([resource, scope, &mut one, &mut two], Point::Number));
+        return visit(&mut scene(
+            [resource, scope, &mut one, &mut two],
+            Point::Number,
+        ));
     }
     let mut items = VecDeque::from(scope.take(scope_items::ITEMS));
     let mut done = Vec::with_capacity(items.len());
@@ -62,7 +71,10 @@ fn walk_scope<'b>(
             Context::SpanEvent => {
                 let mut events = item.take(span::EVENTS);
                 for event in &mut events {
-                    visit(&mut scene([resource, scope, &mut item, event], Point::Number))?;
+                    visit(&mut scene(
+                        [resource, scope, &mut item, event],
+                        Point::Number,
+                    ))?;
                 }
                 item.put(span::EVENTS, events);
             }

@@ -35,7 +35,11 @@ pub struct Step {
 impl Rules {
     /// Applies the rules one by one and describes the effect of each.
     pub fn explain(&self, labels: &Labels) -> Explained {
-        let mut set = LabelSet::new(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let mut set = LabelSet::new(
+            labels
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        );
         let mut before = current(&set);
         let mut steps = Vec::new();
         for (index, rule) in self.iter().enumerate() {
@@ -43,19 +47,33 @@ impl Rules {
             let after = current(&set);
             let changes = changes(&before, &after);
             if drops || !changes.is_empty() {
-                steps.push(Step { number: index + 1, rule: rule.to_string(), changes, drops });
+                steps.push(Step {
+                    number: index + 1,
+                    rule: rule.to_string(),
+                    changes,
+                    drops,
+                });
             }
             if drops {
-                return Explained { steps, result: None };
+                return Explained {
+                    steps,
+                    result: None,
+                };
             }
             before = after;
         }
-        Explained { steps, result: Some(before).filter(|labels| !labels.is_empty()) }
+        Explained {
+            steps,
+            result: Some(before).filter(|labels| !labels.is_empty()),
+        }
     }
 }
 
 fn current(set: &LabelSet<'_>) -> Labels {
-    set.pairs().iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    set.pairs()
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 fn changes(before: &Labels, after: &Labels) -> Vec<(String, String, String)> {
@@ -63,6 +81,8 @@ fn changes(before: &Labels, after: &Labels) -> Vec<(String, String, String)> {
     names.sort_unstable();
     names.dedup();
     let value = |labels: &Labels, name: &String| labels.get(name).cloned().unwrap_or_default();
-    let pairs = names.into_iter().map(|name| (name.clone(), value(before, name), value(after, name)));
+    let pairs = names
+        .into_iter()
+        .map(|name| (name.clone(), value(before, name), value(after, name)));
     pairs.filter(|(_, old, new)| old != new).collect()
 }

@@ -34,14 +34,20 @@ impl KnownSeries {
 
     /// Returns the number of series in all groups.
     pub(super) fn series(&self) -> usize {
-        self.lock().values().flat_map(ByGroup::values).map(|kept| kept.count).sum()
+        self.lock()
+            .values()
+            .flat_map(ByGroup::values)
+            .map(|kept| kept.count)
+            .sum()
     }
 }
 
 impl KeptSeries {
     /// Returns the place that a series has after the rules. `None`: it is dropped.
     fn place(&self, before: u32) -> Option<u32> {
-        let run = self.runs.get(self.runs.partition_point(|run| run.end <= before))?;
+        let run = self
+            .runs
+            .get(self.runs.partition_point(|run| run.end <= before))?;
         Some(run.kept_start + before.checked_sub(run.start)?)
     }
 }
@@ -50,21 +56,27 @@ impl Relabeler {
     /// Does the same as [`relabel`](Relabeler::relabel). If the series of the batch are known from an earlier one, its
     /// labels are only read when somebody needs those of the result.
     pub fn relabel_known(self: &Arc<Self>, batch: &SampleBatch, now: Instant) -> SampleBatch {
-        let Some(groups) = batch.groups() else { return self.relabel(batch, now) };
+        let Some(groups) = batch.groups() else {
+            return self.relabel(batch, now);
+        };
         let mut known = self.known.lock().remove(batch.source()).unwrap_or_default();
         let (mut results, mut kept_groups, mut hits) = (Vec::new(), Vec::new(), 0);
         for group in groups.iter() {
-            let (kept, labels) =
-                match known.take(group.series).filter(|kept| kept.count == group.points.len()) {
-                    Some(kept) => {
-                        hits += group.len();
-                        (kept, None)
-                    }
-                    None => {
-                        let Some(applied) = self.apply_to_group(group) else { continue };
-                        applied
-                    }
-                };
+            let (kept, labels) = match known
+                .take(group.series)
+                .filter(|kept| kept.count == group.points.len())
+            {
+                Some(kept) => {
+                    hits += group.len();
+                    (kept, None)
+                }
+                None => {
+                    let Some(applied) = self.apply_to_group(group) else {
+                        continue;
+                    };
+                    applied
+                }
+            };
             let samples = self.keep(group, &kept);
             if !samples.is_empty() {
                 kept_groups.push(match labels {
@@ -76,7 +88,8 @@ impl Relabeler {
         }
         known.put(results);
         self.known.lock().insert(batch.source(), known, now);
-        let mut kept = SampleBatch::of_groups(batch.lane(), kept_groups, batch.shared_metadata().cloned());
+        let mut kept =
+            SampleBatch::of_groups(batch.lane(), kept_groups, batch.shared_metadata().cloned());
         kept.set_source(batch.source());
         self.figures.count(batch.len(), hits, kept.len());
         kept
@@ -89,14 +102,21 @@ impl Relabeler {
 
     /// Runs the rules on the series of a new group. The result has their new labels, unless the group is read in parts. `None`:
     /// the labels do not fit the group.
-    fn apply_to_group(&self, group: &KnownSamples) -> Option<(KeptSeries, Option<Arc<SampleBatch>>)> {
+    fn apply_to_group(
+        &self,
+        group: &KnownSamples,
+    ) -> Option<(KeptSeries, Option<Arc<SampleBatch>>)> {
         let (mut runs, mut labels, mut count, mut kept_count) = (Vec::<Run>::new(), None, 0, 0);
         let fits = group.for_each_part(&mut |part| {
             let kept = self.apply_to_part(part, |index| {
                 let place = count + index;
                 match runs.last_mut() {
                     Some(last) if last.end == place => last.end += 1,
-                    _ => runs.push(Run { start: place, end: place + 1, kept_start: kept_count }),
+                    _ => runs.push(Run {
+                        start: place,
+                        end: place + 1,
+                        kept_start: kept_count,
+                    }),
                 }
                 kept_count += 1;
             });
@@ -104,7 +124,14 @@ impl Relabeler {
             labels = group.parts().is_none().then(|| Arc::new(kept));
         });
         fits.then(|| {
-            (KeptSeries { series: SeriesId::new(), runs: runs.into(), count: count as usize }, labels)
+            (
+                KeptSeries {
+                    series: SeriesId::new(),
+                    runs: runs.into(),
+                    count: count as usize,
+                },
+                labels,
+            )
         })
     }
 
@@ -132,12 +159,19 @@ impl Relabeler {
         let mut samples = KnownSamples::new(kept.series, points, Arc::new(read));
         if let Some(parts) = group.parts() {
             let (relabeler, parts) = (self.clone(), parts.clone());
-            samples = samples
-                .with_parts(Arc::new(move |visit| parts(&mut |part| visit(&relabeler.relabel_once(part)))));
+            samples = samples.with_parts(Arc::new(move |visit| {
+                parts(&mut |part| visit(&relabeler.relabel_once(part)))
+            }));
         }
-        samples.ended = group.ended.iter().filter_map(|place| kept.place(*place)).collect();
-        let extras =
-            group.extras.iter().filter_map(|(place, extras)| Some((kept.place(*place)?, extras.clone())));
+        samples.ended = group
+            .ended
+            .iter()
+            .filter_map(|place| kept.place(*place))
+            .collect();
+        let extras = group
+            .extras
+            .iter()
+            .filter_map(|(place, extras)| Some((kept.place(*place)?, extras.clone())));
         samples.extras = extras.collect();
         samples
     }
@@ -155,17 +189,25 @@ mod tests {
 
     #[test]
     fn known_series_are_kept_or_dropped_as_before() {
-        let rules =
-            rules(&["action = \"drop\"\nsource_labels = [\"n\"]\nregex = \"[357]\""]).expect("a rule");
+        let rules = rules(&["action = \"drop\"\nsource_labels = [\"n\"]\nregex = \"[357]\""])
+            .expect("a rule");
         let none = || Labels::new::<&str, &str>([]);
-        let relabeler = Arc::new(Relabeler::new(rules.clone(), none(), CacheLimit::Entries(100)));
+        let relabeler = Arc::new(Relabeler::new(
+            rules.clone(),
+            none(),
+            CacheLimit::Entries(100),
+        ));
         let whole = |turn: i64| {
             let mut batch = SampleBatch::new(3);
-            (0..9).for_each(|n| batch.push([("n", n.to_string().as_str())], turn, (n * turn) as f64));
+            (0..9)
+                .for_each(|n| batch.push([("n", n.to_string().as_str())], turn, (n * turn) as f64));
             batch
         };
         let text = |batch: &SampleBatch| -> Vec<String> {
-            batch.iter().map(|one| format!("{} {} {}", one.labels, one.timestamp_ms, one.value)).collect()
+            batch
+                .iter()
+                .map(|one| format!("{} {} {}", one.labels, one.timestamp_ms, one.value))
+                .collect()
         };
         let expected = |turn: i64| {
             let fresh = Relabeler::new(rules.clone(), none(), CacheLimit::Entries(100));
@@ -184,11 +226,21 @@ mod tests {
             }
         });
         for turn in 2..4 {
-            let points = whole(turn).iter().map(|one| (one.timestamp_ms, one.value)).collect();
+            let points = whole(turn)
+                .iter()
+                .map(|one| (one.timestamp_ms, one.value))
+                .collect();
             let batch = SampleBatch::again(3, id, points, read.clone());
             let again = relabeler.relabel_known(&batch, Instant::now());
-            assert_eq!((again.series_id(), again.len(), again.lane()), (kept.series_id(), 6, 3));
-            assert_eq!(reads.load(Ordering::Relaxed), turn as usize - 2, "nobody has needed the labels");
+            assert_eq!(
+                (again.series_id(), again.len(), again.lane()),
+                (kept.series_id(), 6, 3)
+            );
+            assert_eq!(
+                reads.load(Ordering::Relaxed),
+                turn as usize - 2,
+                "nobody has needed the labels"
+            );
             assert_eq!(text(&again), expected(turn));
         }
         let processed = relabeler.figures.processed.load(Ordering::Relaxed);

@@ -17,9 +17,14 @@ impl<'a> LabelSet<'a> {
     /// Creates a set of these labels. No name may occur twice.
     pub fn new(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let present = pairs.into_iter().filter(|(_, value)| !value.is_empty());
-        let mut pairs: Vec<_> = present.map(|(name, value)| (name.into(), value.into())).collect();
+        let mut pairs: Vec<_> = present
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect();
         pairs.sort_unstable();
-        LabelSet { untouched: pairs.len(), pairs }
+        LabelSet {
+            untouched: pairs.len(),
+            pairs,
+        }
     }
 
     /// Returns the label's value, or an empty text.
@@ -31,7 +36,9 @@ impl<'a> LabelSet<'a> {
     pub fn set(&mut self, name: impl Into<Cow<'a, str>>, value: impl Into<Cow<'a, str>>) {
         let (name, value) = (name.into(), value.into());
         match self.find(&name) {
-            Some(index) if index >= self.untouched && !value.is_empty() => self.pairs[index].1 = value,
+            Some(index) if index >= self.untouched && !value.is_empty() => {
+                self.pairs[index].1 = value
+            }
             found => {
                 if let Some(index) = found {
                     self.take(index);
@@ -61,7 +68,9 @@ impl<'a> LabelSet<'a> {
     pub(super) fn join(&self, names: &[String], separator: &str) -> Cow<'a, str> {
         match names {
             [] => Cow::Borrowed(""),
-            [name] => self.find(name).map_or(Cow::Borrowed(""), |index| self.pairs[index].1.clone()),
+            [name] => self
+                .find(name)
+                .map_or(Cow::Borrowed(""), |index| self.pairs[index].1.clone()),
             names => {
                 let values: Vec<&str> = names.iter().map(|name| self.get(name)).collect();
                 Cow::Owned(values.join(separator))

@@ -42,7 +42,10 @@ impl Pattern {
             ANYTHING => None,
             text => Some(anchored_go_regex(text)?),
         };
-        Ok(Pattern { text: text.to_owned(), regex })
+        Ok(Pattern {
+            text: text.to_owned(),
+            regex,
+        })
     }
 
     /// Returns the original text.
@@ -63,6 +66,9 @@ impl Pattern {
 
     /// Returns the index of the group with that name.
     pub(super) fn group(&self, name: &str) -> Option<usize> {
-        self.regex.as_ref()?.capture_names().position(|other| other == Some(name))
+        self.regex
+            .as_ref()?
+            .capture_names()
+            .position(|other| other == Some(name))
     }
 }

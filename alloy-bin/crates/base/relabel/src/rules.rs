@@ -35,7 +35,9 @@ impl Rules {
 
     /// Reads all blocks with that name, for the labels of targets, which may have any name.
     pub fn read_for_targets(body: &mut Body<'_>, block: &str) -> Self {
-        Rules(Arc::new(body.blocks_of(&[block], |_, body| Rule::read(body, Names::Any))))
+        Rules(Arc::new(
+            body.blocks_of(&[block], |_, body| Rule::read(body, Names::Any)),
+        ))
     }
 
     /// True if there are no rules.
@@ -128,13 +130,19 @@ const ACTIONS: [(&str, Action); 11] = [
 impl FromValue for Action {
     /// Accepts upper and lower case, like Prometheus.
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(&Value::from(String::from_value(value)?.to_lowercase()), &ACTIONS)
+        ConversionError::one_of(
+            &Value::from(String::from_value(value)?.to_lowercase()),
+            &ACTIONS,
+        )
     }
 }
 
 impl Action {
     fn name(self) -> &'static str {
-        ACTIONS.iter().find(|(_, action)| *action == self).map_or("", |(name, _)| name)
+        ACTIONS
+            .iter()
+            .find(|(_, action)| *action == self)
+            .map_or("", |(name, _)| name)
     }
 }
 
@@ -181,25 +189,39 @@ impl Rule {
         let (action, name) = (self.action, self.action.name());
         let (target, replacement) = (self.target.text(), self.replacement.text());
         let has_pattern = self.pattern.text() != ANYTHING;
-        let has_others = self.modulus != 0 || self.separator != SEPARATOR || replacement != REPLACEMENT;
+        let has_others =
+            self.modulus != 0 || self.separator != SEPARATOR || replacement != REPLACEMENT;
         if action == HashMod && self.modulus == 0 {
             return Some((
                 "modulus",
                 "relabel configuration for hashmod requires non-zero modulus".to_owned(),
             ));
         }
-        let needs_target =
-            matches!(action, Replace | HashMod | Lowercase | Uppercase | KeepEqual | DropEqual);
+        let needs_target = matches!(
+            action,
+            Replace | HashMod | Lowercase | Uppercase | KeepEqual | DropEqual
+        );
         if needs_target && target.is_empty() {
-            let problem = format!("relabel configuration for {name} action requires 'target_label' value");
+            let problem =
+                format!("relabel configuration for {name} action requires 'target_label' value");
             return Some(("target_label", problem));
         }
         let may_have_groups = action == Replace && target.contains('$');
-        if needs_target && !(self.names.have(target) || may_have_groups && self.names.have_template(target)) {
-            return Some(("target_label", format!("{target:?} is invalid 'target_label' for {name} action")));
+        if needs_target
+            && !(self.names.have(target) || may_have_groups && self.names.have_template(target))
+        {
+            return Some((
+                "target_label",
+                format!("{target:?} is invalid 'target_label' for {name} action"),
+            ));
         }
-        if matches!(action, Lowercase | Uppercase | KeepEqual | DropEqual) && replacement != REPLACEMENT {
-            return Some(("replacement", format!("'replacement' can not be set for {name} action")));
+        if matches!(action, Lowercase | Uppercase | KeepEqual | DropEqual)
+            && replacement != REPLACEMENT
+        {
+            return Some((
+                "replacement",
+                format!("'replacement' can not be set for {name} action"),
+            ));
         }
         if action == LabelMap && !self.names.have_template(replacement) {
             return Some((
@@ -215,7 +237,10 @@ impl Rule {
         }
         let has_labels = !self.source_labels.is_empty() || !target.is_empty();
         if matches!(action, LabelDrop | LabelKeep) && (has_labels || has_others) {
-            return Some(("action", format!("{name} action requires only 'regex', and no other fields")));
+            return Some((
+                "action",
+                format!("{name} action requires only 'regex', and no other fields"),
+            ));
         }
         None
     }
@@ -230,7 +255,9 @@ impl Rule {
             Action::Replace => self.replace(labels, &text),
             Action::Lowercase => labels.set(self.target.text(), map_chars(&text, lowercase)),
             Action::Uppercase => labels.set(self.target.text(), map_chars(&text, uppercase)),
-            Action::HashMod => labels.set(self.target.text(), (hash(&text) % self.modulus).to_string()),
+            Action::HashMod => {
+                labels.set(self.target.text(), (hash(&text) % self.modulus).to_string())
+            }
             Action::LabelMap => self.map(labels),
             Action::LabelDrop => labels.retain(|name| !self.pattern.is_match(name)),
             Action::LabelKeep => labels.retain(|name| self.pattern.is_match(name)),
@@ -245,7 +272,9 @@ impl Rule {
             }
             return;
         }
-        let Some(found) = self.pattern.find(text) else { return };
+        let Some(found) = self.pattern.find(text) else {
+            return;
+        };
         let expand = |template: &'a Replacement| match template.fixed() {
             Some(text) => Cow::Borrowed(text),
             None => Cow::Owned(template.expand(|group| found.group(group))),
@@ -260,7 +289,10 @@ impl Rule {
     fn map(&self, labels: &mut LabelSet<'_>) {
         let mapped = labels.pairs().iter().filter_map(|(name, value)| {
             let found = self.pattern.find(name)?;
-            Some((self.replacement.expand(|group| found.group(group)), value.clone()))
+            Some((
+                self.replacement.expand(|group| found.group(group)),
+                value.clone(),
+            ))
         });
         let mapped: Vec<_> = mapped.collect();
         for (name, value) in mapped {
@@ -305,7 +337,11 @@ fn map_chars(text: &str, map: impl Fn(char) -> char) -> String {
 /// Go maps one character to exactly one: where Unicode has several, Go uses a different one or
 /// leaves the character unchanged.
 fn lowercase(c: char) -> char {
-    if c == 'İ' { 'i' } else { single(c, c.to_lowercase()) }
+    if c == 'İ' {
+        'i'
+    } else {
+        single(c, c.to_lowercase())
+    }
 }
 
 fn uppercase(c: char) -> char {
@@ -322,7 +358,11 @@ fn single(c: char, mut mapped: impl Iterator<Item = char>) -> char {
 /// True for a classic name: `[a-zA-Z_][a-zA-Z0-9_]*`.
 fn is_label_name(name: &str) -> bool {
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    name.bytes().all(is_word) && name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+    name.bytes().all(is_word)
+        && name
+            .bytes()
+            .next()
+            .is_some_and(|first| !first.is_ascii_digit())
 }
 
 /// True if this is a label's name with references to groups, by the rule of Prometheus.

@@ -109,7 +109,15 @@ impl Relabeler {
     pub fn new(rules: Rules, added: Labels, limit: CacheLimit) -> Self {
         let (entries, figures) = (AtomicUsize::new(0), RelabelMetrics::default());
         let known = KnownSeries::default();
-        Relabeler { rules, added, limit, shards: Default::default(), entries, known, figures }
+        Relabeler {
+            rules,
+            added,
+            limit,
+            shards: Default::default(),
+            entries,
+            known,
+            figures,
+        }
     }
 
     /// Returns the rules.
@@ -141,7 +149,9 @@ impl Relabeler {
         let mut kept = SampleBatch::with_room_of(batch);
         let (mut hits, mut change) = (0, 0);
         let index = batch.lane() % SHARDS as u64;
-        let mut shard = self.shards[index as usize].lock().expect("no code panics while holding it");
+        let mut shard = self.shards[index as usize]
+            .lock()
+            .expect("no code panics while holding it");
         if let CacheLimit::Age(age) = self.limit {
             let expired = shard.sweep(age, now);
             self.figures.expired.fetch_add(expired as u64, Relaxed);
@@ -180,7 +190,10 @@ impl Relabeler {
 
     /// Runs the rules on one series, without the cache.
     pub fn outcome(&self, series: LabelsRef<'_>) -> Outcome {
-        let added = self.added.iter().filter(|(name, _)| series.get(name).is_none());
+        let added = self
+            .added
+            .iter()
+            .filter(|(name, _)| series.get(name).is_none());
         let mut labels = LabelSet::new(series.iter().chain(added));
         if !self.rules.apply(&mut labels) {
             return Outcome::Dropped;
@@ -199,8 +212,15 @@ impl Relabeler {
 impl Shard {
     fn insert(&mut self, series: u64, outcome: Outcome) -> usize {
         let place = self.slots.len();
-        self.slots.push(Slot { series, seen: true, outcome });
-        self.places.insert(series, u32::try_from(place).expect("four billion series do not fit into memory"));
+        self.slots.push(Slot {
+            series,
+            seen: true,
+            outcome,
+        });
+        self.places.insert(
+            series,
+            u32::try_from(place).expect("four billion series do not fit into memory"),
+        );
         place
     }
 

@@ -26,13 +26,21 @@ pub(super) fn rules(bodies: &[&str]) -> Result<Rules, String> {
 }
 
 fn decode<C: Decode>(bodies: &[&str]) -> Result<C, String> {
-    let text: String =
-        bodies.iter().map(|body| format!("rule {{\n{}\n}}\n", body.replace("; ", "\n"))).collect();
+    let text: String = bodies
+        .iter()
+        .map(|body| format!("rule {{\n{}\n}}\n", body.replace("; ", "\n")))
+        .collect();
     let mut sources = Sources::default();
     let id = sources.add("main.alloy", text);
     let (file, diagnostics) = parse(&sources, id);
-    assert!(!diagnostics.has_errors(), "{}", diagnostics.render(&sources));
-    let Some(Statement::Block(first)) = file.statements.first() else { panic!("there is a rule") };
+    assert!(
+        !diagnostics.has_errors(),
+        "{}",
+        diagnostics.render(&sources)
+    );
+    let Some(Statement::Block(first)) = file.statements.first() else {
+        panic!("there is a rule")
+    };
     let decoded = decode_statements(&file.statements, first.header(), &Scope::default());
     decoded.map_err(|diagnostics| diagnostics.render(&sources))
 }
@@ -43,9 +51,20 @@ fn check(bodies: &[&str], before: &str, after: &str) {
     let pairs = before.split(',').filter_map(|pair| pair.split_once('='));
     let mut labels = LabelSet::new(pairs);
     let kept = rules.apply(&mut labels);
-    let pairs: Vec<String> =
-        labels.into_pairs().iter().map(|(name, value)| format!("{name}={value}")).collect();
-    assert_eq!(if kept { pairs.join(",") } else { "-".to_owned() }, after, "{bodies:?} on {before}");
+    let pairs: Vec<String> = labels
+        .into_pairs()
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    assert_eq!(
+        if kept {
+            pairs.join(",")
+        } else {
+            "-".to_owned()
+        },
+        after,
+        "{bodies:?} on {before}"
+    );
 }
 
 #[test]
@@ -53,16 +72,56 @@ fn replace() {
     let from_a = |more: &str| format!("source_labels = [\"a\"]; {more}");
     let check = |more: &str, before: &str, after: &str| check(&[&from_a(more)], before, after);
     check(r#"target_label = "d""#, "a=foo", "a=foo,d=foo");
-    check(r#"target_label = "d"; regex = "f(.*)"; replacement = "x$1-${1}y$$""#, "a=foo", "a=foo,d=xoo-ooy$");
-    check(r#"target_label = "d"; regex = "o"; replacement = "x""#, "a=foo", "a=foo");
-    check(r#"target_label = "d"; regex = "f(?P<rest>.*)"; replacement = "${rest}""#, "a=foo", "a=foo,d=oo");
-    check(r#"target_label = "d"; regex = "f(.*)"; replacement = "$1x""#, "a=foo,d=1", "a=foo");
-    check(r#"target_label = "a"; regex = ".*"; replacement = """#, "a=foo,b=1", "b=1");
-    check(r#"target_label = "d"; regex = ".*"; replacement = "c""#, "b=1", "b=1,d=c");
-    check(r#"target_label = "${1}_x"; regex = "(.*)"; replacement = "v""#, "a=foo", "a=foo,foo_x=v");
-    check(r#"target_label = "${1}"; regex = "(.*)"; replacement = "v""#, "a=1-2", "a=1-2");
-    check(r#"target_label = "d"; regex = "a.b""#, "a=a\nb,d=1", "a=a\nb");
-    check(r#"target_label = "d"; regex = "a(.)b""#, "a=a\nb", "a=a\nb,d=\n");
+    check(
+        r#"target_label = "d"; regex = "f(.*)"; replacement = "x$1-${1}y$$""#,
+        "a=foo",
+        "a=foo,d=xoo-ooy$",
+    );
+    check(
+        r#"target_label = "d"; regex = "o"; replacement = "x""#,
+        "a=foo",
+        "a=foo",
+    );
+    check(
+        r#"target_label = "d"; regex = "f(?P<rest>.*)"; replacement = "${rest}""#,
+        "a=foo",
+        "a=foo,d=oo",
+    );
+    check(
+        r#"target_label = "d"; regex = "f(.*)"; replacement = "$1x""#,
+        "a=foo,d=1",
+        "a=foo",
+    );
+    check(
+        r#"target_label = "a"; regex = ".*"; replacement = """#,
+        "a=foo,b=1",
+        "b=1",
+    );
+    check(
+        r#"target_label = "d"; regex = ".*"; replacement = "c""#,
+        "b=1",
+        "b=1,d=c",
+    );
+    check(
+        r#"target_label = "${1}_x"; regex = "(.*)"; replacement = "v""#,
+        "a=foo",
+        "a=foo,foo_x=v",
+    );
+    check(
+        r#"target_label = "${1}"; regex = "(.*)"; replacement = "v""#,
+        "a=1-2",
+        "a=1-2",
+    );
+    check(
+        r#"target_label = "d"; regex = "a.b""#,
+        "a=a\nb,d=1",
+        "a=a\nb",
+    );
+    check(
+        r#"target_label = "d"; regex = "a(.)b""#,
+        "a=a\nb",
+        "a=a\nb,d=\n",
+    );
 }
 
 #[test]
@@ -81,8 +140,11 @@ fn labels_of_targets_may_have_any_name() {
     let Targets(rules) = decode(&bodies).unwrap();
     let mut labels = LabelSet::new([("a", "1")]);
     assert!(rules.apply(&mut labels));
-    let pairs: Vec<String> =
-        labels.into_pairs().iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let pairs: Vec<String> = labels
+        .into_pairs()
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     assert_eq!(pairs, ["a=1", "größe-1=x", "service.name=1"]);
     assert!(decode::<Targets>(&["target_label = \"\""]).is_err());
 }
@@ -91,50 +153,134 @@ fn labels_of_targets_may_have_any_name() {
 fn several_labels_are_joined() {
     let rule = r#"source_labels = ["a", "b", "none"]; target_label = "d"; regex = "(.*)""#;
     check(&[rule], "a=1,b=2", "a=1,b=2,d=1;2;");
-    check(&[&format!("{rule}; separator = \"-\"")], "a=1,b=2", "a=1,b=2,d=1-2-");
-    check(&[&format!("{rule}; separator = \"\"")], "a=1,b=2", "a=1,b=2,d=12");
+    check(
+        &[&format!("{rule}; separator = \"-\"")],
+        "a=1,b=2",
+        "a=1,b=2,d=1-2-",
+    );
+    check(
+        &[&format!("{rule}; separator = \"\"")],
+        "a=1,b=2",
+        "a=1,b=2,d=12",
+    );
 }
 
 #[test]
 fn keep_and_drop() {
-    check(&[r#"action = "keep"; source_labels = ["a"]; regex = "f|foo""#], "a=foo", "a=foo");
-    check(&[r#"action = "keep"; source_labels = ["a"]; regex = "f""#], "a=foo", "-");
-    check(&[r#"action = "drop"; source_labels = ["a"]; regex = ".*o""#], "a=foo", "-");
-    check(&[r#"action = "drop"; source_labels = ["a"]; regex = "o""#], "a=foo", "a=foo");
-    check(&[r#"action = "DROP"; source_labels = ["none"]; regex = """#], "a=foo", "-");
-    check(&[r#"action = "keepequal"; source_labels = ["a"]; target_label = "b""#], "a=1,b=1", "a=1,b=1");
-    check(&[r#"action = "keepequal"; source_labels = ["a"]; target_label = "b""#], "a=1,b=2", "-");
-    check(&[r#"action = "dropequal"; source_labels = ["a"]; target_label = "b""#], "a=1,b=1", "-");
-    check(&[r#"action = "dropequal"; source_labels = ["a", "b"]; target_label = "b""#], "a=1,b=1", "a=1,b=1");
+    check(
+        &[r#"action = "keep"; source_labels = ["a"]; regex = "f|foo""#],
+        "a=foo",
+        "a=foo",
+    );
+    check(
+        &[r#"action = "keep"; source_labels = ["a"]; regex = "f""#],
+        "a=foo",
+        "-",
+    );
+    check(
+        &[r#"action = "drop"; source_labels = ["a"]; regex = ".*o""#],
+        "a=foo",
+        "-",
+    );
+    check(
+        &[r#"action = "drop"; source_labels = ["a"]; regex = "o""#],
+        "a=foo",
+        "a=foo",
+    );
+    check(
+        &[r#"action = "DROP"; source_labels = ["none"]; regex = """#],
+        "a=foo",
+        "-",
+    );
+    check(
+        &[r#"action = "keepequal"; source_labels = ["a"]; target_label = "b""#],
+        "a=1,b=1",
+        "a=1,b=1",
+    );
+    check(
+        &[r#"action = "keepequal"; source_labels = ["a"]; target_label = "b""#],
+        "a=1,b=2",
+        "-",
+    );
+    check(
+        &[r#"action = "dropequal"; source_labels = ["a"]; target_label = "b""#],
+        "a=1,b=1",
+        "-",
+    );
+    check(
+        &[r#"action = "dropequal"; source_labels = ["a", "b"]; target_label = "b""#],
+        "a=1,b=1",
+        "a=1,b=1",
+    );
 }
 
 #[test]
 fn hashes_and_letters() {
     let hash = |label: &str| {
-        format!("action = \"hashmod\"; source_labels = [{label:?}]; target_label = \"d\"; modulus = 1000")
+        format!(
+            "action = \"hashmod\"; source_labels = [{label:?}]; target_label = \"d\"; modulus = 1000"
+        )
     };
     // Derived from the MD5 of "baz" and of an empty text: echo -n baz | md5sum.
     check(&[&hash("c")], "c=baz", "c=baz,d=976");
     check(&[&hash("none")], "c=baz", "c=baz,d=958");
-    check(&[r#"action = "lowercase"; source_labels = ["a"]; target_label = "d""#], "a=ÄbİΣ", "a=ÄbİΣ,d=äbiσ");
-    check(&[r#"action = "uppercase"; source_labels = ["a"]; target_label = "d""#], "a=äbß", "a=äbß,d=ÄBß");
+    check(
+        &[r#"action = "lowercase"; source_labels = ["a"]; target_label = "d""#],
+        "a=ÄbİΣ",
+        "a=ÄbİΣ,d=äbiσ",
+    );
+    check(
+        &[r#"action = "uppercase"; source_labels = ["a"]; target_label = "d""#],
+        "a=äbß",
+        "a=äbß,d=ÄBß",
+    );
 }
 
 #[test]
 fn many_labels_at_once() {
-    check(&[r#"action = "labelmap"; regex = "__meta_(.+)""#], "__meta_a=1,b=2", "__meta_a=1,a=1,b=2");
-    check(&[r#"action = "labelmap"; regex = "(a|b)"; replacement = "x""#], "a=1,b=2", "a=1,b=2,x=2");
-    check(&[r#"action = "labelmap"; regex = "x(.)"; replacement = "${1}_""#], "xa=1,a_=2", "a_=1,xa=1");
-    check(&[r#"action = "labeldrop"; regex = "a.""#], "a=1,ab=2,abc=3", "a=1,abc=3");
-    check(&[r#"action = "labelkeep"; regex = "a.?""#], "a=1,ab=2,abc=3", "a=1,ab=2");
+    check(
+        &[r#"action = "labelmap"; regex = "__meta_(.+)""#],
+        "__meta_a=1,b=2",
+        "__meta_a=1,a=1,b=2",
+    );
+    check(
+        &[r#"action = "labelmap"; regex = "(a|b)"; replacement = "x""#],
+        "a=1,b=2",
+        "a=1,b=2,x=2",
+    );
+    check(
+        &[r#"action = "labelmap"; regex = "x(.)"; replacement = "${1}_""#],
+        "xa=1,a_=2",
+        "a_=1,xa=1",
+    );
+    check(
+        &[r#"action = "labeldrop"; regex = "a.""#],
+        "a=1,ab=2,abc=3",
+        "a=1,abc=3",
+    );
+    check(
+        &[r#"action = "labelkeep"; regex = "a.?""#],
+        "a=1,ab=2,abc=3",
+        "a=1,ab=2",
+    );
     // Labels that were set come after the untouched ones, so they win.
     let set_a = r#"target_label = "a"; replacement = "new""#;
     check(
-        &[set_a, r#"action = "labelmap"; regex = "(a|b)"; replacement = "x""#],
+        &[
+            set_a,
+            r#"action = "labelmap"; regex = "(a|b)"; replacement = "x""#,
+        ],
         "a=1,b=2",
         "a=new,b=2,x=new",
     );
-    check(&[set_a, r#"action = "keep"; source_labels = ["a"]; regex = "old""#], "a=old", "-");
+    check(
+        &[
+            set_a,
+            r#"action = "keep"; source_labels = ["a"]; regex = "old""#,
+        ],
+        "a=old",
+        "-",
+    );
     check(&[], "a=1", "a=1");
 }
 
@@ -144,12 +290,30 @@ fn what_prometheus_refuses_is_refused() {
         let error = rules(&[body]).expect_err(body);
         assert!(error.contains(expected), "{body}\n{error}");
     };
-    check(r#"action = "nothing""#, "expected one of \"replace\", \"keep\"");
-    check("", "relabel configuration for replace action requires 'target_label' value");
-    check(r#"action = "hashmod"; target_label = "a""#, "requires non-zero modulus");
-    check(r#"target_label = "0a""#, "\"0a\" is invalid 'target_label' for replace action");
-    check(r#"target_label = "a-${1}""#, "is invalid 'target_label' for replace action");
-    check(r#"action = "lowercase"; target_label = "${1}""#, "is invalid 'target_label' for lowercase action");
+    check(
+        r#"action = "nothing""#,
+        "expected one of \"replace\", \"keep\"",
+    );
+    check(
+        "",
+        "relabel configuration for replace action requires 'target_label' value",
+    );
+    check(
+        r#"action = "hashmod"; target_label = "a""#,
+        "requires non-zero modulus",
+    );
+    check(
+        r#"target_label = "0a""#,
+        "\"0a\" is invalid 'target_label' for replace action",
+    );
+    check(
+        r#"target_label = "a-${1}""#,
+        "is invalid 'target_label' for replace action",
+    );
+    check(
+        r#"action = "lowercase"; target_label = "${1}""#,
+        "is invalid 'target_label' for lowercase action",
+    );
     check(
         r#"action = "uppercase"; target_label = "a"; replacement = "x""#,
         "'replacement' can not be set for uppercase",
@@ -162,14 +326,23 @@ fn what_prometheus_refuses_is_refused() {
         r#"action = "keepequal"; target_label = "a"; regex = "x""#,
         "keepequal action requires only 'source_labels'",
     );
-    check(r#"action = "dropequal"; target_label = "a"; separator = "x""#, "dropequal action requires only");
+    check(
+        r#"action = "dropequal"; target_label = "a"; separator = "x""#,
+        "dropequal action requires only",
+    );
     check(
         r#"action = "labeldrop"; regex = "a"; source_labels = ["b"]"#,
         "labeldrop action requires only 'regex'",
     );
-    check(r#"action = "labelkeep"; regex = "a"; modulus = 3"#, "labelkeep action requires only 'regex'");
+    check(
+        r#"action = "labelkeep"; regex = "a"; modulus = 3"#,
+        "labelkeep action requires only 'regex'",
+    );
     check(r#"target_label = "a"; regex = "(x""#, "unclosed group");
-    check(r#"target_label = "a"; regex = "\\1x""#, "refers back to a group");
+    check(
+        r#"target_label = "a"; regex = "\\1x""#,
+        "refers back to a group",
+    );
     check(r#"target_label = "a"; regex = "[a""#, "has no ]");
 }
 
@@ -182,7 +355,10 @@ fn batch(series: &[(&str, f64)]) -> SampleBatch {
 }
 
 fn names(batch: &SampleBatch) -> Vec<String> {
-    batch.iter().map(|sample| sample.labels.to_string()).collect()
+    batch
+        .iter()
+        .map(|sample| sample.labels.to_string())
+        .collect()
 }
 
 #[test]
@@ -200,17 +376,38 @@ fn a_series_is_worked_out_once_and_forgotten_with_its_marker() {
         r#"{__name__="c", job="j", x="y", zone="z"}"#.to_owned(),
     ];
     for _ in 0..3 {
-        assert_eq!(names(&relabeler.relabel(&batch(&[("a", 1.0), ("b", 1.0), ("c", 1.0)]), now)), expected);
+        assert_eq!(
+            names(&relabeler.relabel(&batch(&[("a", 1.0), ("b", 1.0), ("c", 1.0)]), now)),
+            expected
+        );
     }
     let figures = |relabeler: &Relabeler| {
         let figures = &relabeler.figures;
-        [&figures.processed, &figures.written, &figures.hits, &figures.misses]
-            .map(|counter| counter.load(std::sync::atomic::Ordering::Relaxed))
+        [
+            &figures.processed,
+            &figures.written,
+            &figures.hits,
+            &figures.misses,
+        ]
+        .map(|counter| counter.load(std::sync::atomic::Ordering::Relaxed))
     };
-    assert_eq!((figures(&relabeler), relabeler.remembered()), ([9, 6, 6, 3], 3));
-    let ended = relabeler.relabel(&batch(&[("a", STALE_NAN), ("b", STALE_NAN), ("c", STALE_NAN)]), now);
-    assert_eq!((names(&ended), relabeler.remembered()), (expected.to_vec(), 0));
-    assert!(ended.iter().all(|sample| sample.value.to_bits() == STALE_NAN.to_bits()));
+    assert_eq!(
+        (figures(&relabeler), relabeler.remembered()),
+        ([9, 6, 6, 3], 3)
+    );
+    let ended = relabeler.relabel(
+        &batch(&[("a", STALE_NAN), ("b", STALE_NAN), ("c", STALE_NAN)]),
+        now,
+    );
+    assert_eq!(
+        (names(&ended), relabeler.remembered()),
+        (expected.to_vec(), 0)
+    );
+    assert!(
+        ended
+            .iter()
+            .all(|sample| sample.value.to_bits() == STALE_NAN.to_bits())
+    );
 }
 
 #[test]
@@ -220,13 +417,21 @@ fn a_series_without_labels_is_dropped() {
         Labels::new([("a", "b")]),
         CacheLimit::Entries(10),
     );
-    assert!(relabeler.relabel(&batch(&[("a", 1.0)]), Instant::now()).is_empty());
+    assert!(
+        relabeler
+            .relabel(&batch(&[("a", 1.0)]), Instant::now())
+            .is_empty()
+    );
 }
 
 #[test]
 fn what_is_not_seen_for_its_age_is_forgotten() {
     let age = Duration::from_secs(10);
-    let relabeler = Relabeler::new(Rules::default(), Labels::new([("a", "b")]), CacheLimit::Age(age));
+    let relabeler = Relabeler::new(
+        Rules::default(),
+        Labels::new([("a", "b")]),
+        CacheLimit::Age(age),
+    );
     let start = Instant::now();
     relabeler.relabel(&batch(&[("a", 1.0), ("b", 1.0)]), start);
     relabeler.relabel(&batch(&[("a", 1.0)]), start + age);
@@ -248,19 +453,34 @@ fn each_rule_that_has_an_effect_is_explained() {
     ];
     let rules = rules(&bodies).unwrap();
     let labels = |pairs: &[(&str, &str)]| {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect::<super::Labels>()
+        pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect::<super::Labels>()
     };
     let kept = rules.explain(&labels(&[("a", "1"), ("b", "2")]));
     assert_eq!(kept.result, Some(labels(&[("b", "2"), ("c", "1")])));
-    assert_eq!(kept.steps.iter().map(|step| step.number).collect::<Vec<_>>(), [1, 3]);
-    assert_eq!(kept.steps[0].changes, [("c".to_owned(), String::new(), "1".to_owned())]);
+    assert_eq!(
+        kept.steps
+            .iter()
+            .map(|step| step.number)
+            .collect::<Vec<_>>(),
+        [1, 3]
+    );
+    assert_eq!(
+        kept.steps[0].changes,
+        [("c".to_owned(), String::new(), "1".to_owned())]
+    );
     assert_eq!(kept.steps[1].rule, r#"action = "labeldrop", regex = "a""#);
 
     let dropped = rules.explain(&labels(&[("a", "9"), ("b", "2")]));
     assert_eq!(dropped.result, None);
     let last = dropped.steps.last().unwrap();
     assert!(last.drops && last.number == 4, "{last:?}");
-    assert_eq!(last.rule, r#"action = "drop", source_labels = ["c", "b"], regex = "9;.*""#);
+    assert_eq!(
+        last.rule,
+        r#"action = "drop", source_labels = ["c", "b"], regex = "9;.*""#
+    );
 }
 
 proptest! {

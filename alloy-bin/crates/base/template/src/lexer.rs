@@ -46,15 +46,22 @@ pub(crate) fn pieces(text: &str) -> Result<Vec<Piece>, Mistake> {
     while let Some(found) = text[at..].find("{{") {
         let begin = at + found;
         let mut inside = begin + 2;
-        let trims_before = text[inside..].strip_prefix('-').is_some_and(|rest| rest.starts_with(BLANKS));
+        let trims_before = text[inside..]
+            .strip_prefix('-')
+            .is_some_and(|rest| rest.starts_with(BLANKS));
         inside += if trims_before { 2 } else { 0 };
         push_text(&mut pieces, &text[at..begin], trims, trims_before);
         let after_blanks = text[inside..].trim_start_matches(BLANKS);
-        let is_comment = text[inside..].starts_with("/*") || (trims_before && after_blanks.starts_with("/*"));
+        let is_comment =
+            text[inside..].starts_with("/*") || (trims_before && after_blanks.starts_with("/*"));
         let end = if is_comment {
             comment(text, begin, inside)?
         } else {
-            let mut lexer = Lexer { text, at: inside, begin };
+            let mut lexer = Lexer {
+                text,
+                at: inside,
+                begin,
+            };
             let tokens = lexer.tokens()?;
             pieces.push(Piece::Action(tokens, lexer.at));
             lexer.at
@@ -67,8 +74,16 @@ pub(crate) fn pieces(text: &str) -> Result<Vec<Piece>, Mistake> {
 }
 
 fn push_text(pieces: &mut Vec<Piece>, text: &str, trims_start: bool, trims_end: bool) {
-    let text = if trims_start { text.trim_start_matches(BLANKS) } else { text };
-    let text = if trims_end { text.trim_end_matches(BLANKS) } else { text };
+    let text = if trims_start {
+        text.trim_start_matches(BLANKS)
+    } else {
+        text
+    };
+    let text = if trims_end {
+        text.trim_end_matches(BLANKS)
+    } else {
+        text
+    };
     if !text.is_empty() {
         pieces.push(Piece::Text(text.to_owned()));
     }
@@ -76,15 +91,23 @@ fn push_text(pieces: &mut Vec<Piece>, text: &str, trims_start: bool, trims_end: 
 
 /// Returns the position behind a comment, at `}}` or `-}}`.
 fn comment(text: &str, begin: usize, inside: usize) -> Result<usize, Mistake> {
-    let mistake = |message: &str| Mistake { at: begin, message: message.to_owned() };
-    let length = text[inside..].find("*/").ok_or_else(|| mistake("a comment has no end: */ is missing"))?;
+    let mistake = |message: &str| Mistake {
+        at: begin,
+        message: message.to_owned(),
+    };
+    let length = text[inside..]
+        .find("*/")
+        .ok_or_else(|| mistake("a comment has no end: */ is missing"))?;
     let end = inside + length + 2;
     let rest = text[end..].trim_start_matches(BLANKS);
     let is_trimmed = rest.len() < text.len() - end && rest.starts_with("-}}");
     if is_trimmed {
         return Ok(text.len() - rest.len());
     }
-    text[end..].starts_with("}}").then_some(end).ok_or_else(|| mistake("a comment must end with */}}"))
+    text[end..]
+        .starts_with("}}")
+        .then_some(end)
+        .ok_or_else(|| mistake("a comment must end with */}}"))
 }
 
 struct Lexer<'t> {
@@ -115,9 +138,14 @@ impl Lexer<'_> {
             let at = self.at;
             let kind = self.token(first)?;
             let touches = !matches!(kind, Kind::Sign(_) | Kind::Field(_))
-                && tokens.last().is_some_and(|last| !matches!(last.kind, Kind::Sign(_)));
+                && tokens
+                    .last()
+                    .is_some_and(|last| !matches!(last.kind, Kind::Sign(_)));
             if touches && !is_apart {
-                return Err(Mistake { at, message: "a blank is missing here".to_owned() });
+                return Err(Mistake {
+                    at,
+                    message: "a blank is missing here".to_owned(),
+                });
             }
             tokens.push(Token { kind, at, is_apart });
         }
@@ -125,7 +153,10 @@ impl Lexer<'_> {
 
     fn token(&mut self, first: char) -> Result<Kind, Mistake> {
         let rest = &self.text[self.at..];
-        if let Some(sign) = [":=", "|", "(", ")", ",", "="].into_iter().find(|sign| rest.starts_with(sign)) {
+        if let Some(sign) = [":=", "|", "(", ")", ",", "="]
+            .into_iter()
+            .find(|sign| rest.starts_with(sign))
+        {
             self.at += sign.len();
             return Ok(Kind::Sign(sign));
         }
@@ -133,7 +164,9 @@ impl Lexer<'_> {
         match first {
             '"' => self.quoted(),
             '`' => {
-                let end = rest[1..].find('`').ok_or_else(|| self.mistake("a backquote is missing"))?;
+                let end = rest[1..]
+                    .find('`')
+                    .ok_or_else(|| self.mistake("a backquote is missing"))?;
                 let text = rest[1..=end].to_owned();
                 self.at += end + 2;
                 Ok(Kind::Text(text))
@@ -142,7 +175,11 @@ impl Lexer<'_> {
             '.' if !second.is_ascii_digit() => {
                 self.at += 1;
                 let name = self.word();
-                Ok(if name.is_empty() { Kind::Dot } else { Kind::Field(name) })
+                Ok(if name.is_empty() {
+                    Kind::Dot
+                } else {
+                    Kind::Field(name)
+                })
             }
             '$' => {
                 self.at += 1;
@@ -156,25 +193,42 @@ impl Lexer<'_> {
 
     fn word(&mut self) -> String {
         let rest = &self.text[self.at..];
-        let end = rest.find(|c: char| !is_letter(c) && !c.is_numeric()).unwrap_or(rest.len());
+        let end = rest
+            .find(|c: char| !is_letter(c) && !c.is_numeric())
+            .unwrap_or(rest.len());
         self.at += end;
         rest[..end].to_owned()
     }
 
     fn number(&mut self) -> Result<Kind, Mistake> {
         let rest = &self.text[self.at..];
-        let is_hexadecimal = matches!(rest.trim_start_matches(['+', '-']).get(..2), Some("0x" | "0X"));
+        let is_hexadecimal = matches!(
+            rest.trim_start_matches(['+', '-']).get(..2),
+            Some("0x" | "0X")
+        );
         let is_part = |(index, c): (usize, char)| {
             let is_sign = matches!(c, '+' | '-');
-            let after_exponent = index > 0 && rest[..index].ends_with(['e', 'E']) && !is_hexadecimal;
-            c.is_alphanumeric() || matches!(c, '.' | '_') || (is_sign && (index == 0 || after_exponent))
+            let after_exponent =
+                index > 0 && rest[..index].ends_with(['e', 'E']) && !is_hexadecimal;
+            c.is_alphanumeric()
+                || matches!(c, '.' | '_')
+                || (is_sign && (index == 0 || after_exponent))
         };
-        let end = rest.char_indices().find(|part| !is_part(*part)).map_or(rest.len(), |(index, _)| index);
+        let end = rest
+            .char_indices()
+            .find(|part| !is_part(*part))
+            .map_or(rest.len(), |(index, _)| index);
         let plain = rest[..end].replace('_', "");
         let kind = integer(&plain).map(Kind::Integer);
+        let kind = kind.or_else(|| {
+            plain
+                .parse()
+                .ok()
+                .filter(|number: &f64| number.is_finite())
+                .map(Kind::Float)
+        });
         let kind =
-            kind.or_else(|| plain.parse().ok().filter(|number: &f64| number.is_finite()).map(Kind::Float));
-        let kind = kind.ok_or_else(|| self.mistake(&format!("{:?} is not a number", &rest[..end])))?;
+            kind.ok_or_else(|| self.mistake(&format!("{:?} is not a number", &rest[..end])))?;
         self.at += end;
         Ok(kind)
     }
@@ -198,7 +252,10 @@ impl Lexer<'_> {
                 }
             }
         }
-        Err(Mistake { at: begin, message: "a quote is missing".to_owned() })
+        Err(Mistake {
+            at: begin,
+            message: "a quote is missing".to_owned(),
+        })
     }
 
     /// Reads a character in single quotes, which stands for its number.
@@ -217,17 +274,23 @@ impl Lexer<'_> {
         self.at += 1;
         let character = text.chars().next().filter(|_| is_closed);
         let number = character.map(|character| Kind::Integer(i64::from(u32::from(character))));
-        number.ok_or_else(|| Mistake { at: begin, message: "single quotes contain one character".to_owned() })
+        number.ok_or_else(|| Mistake {
+            at: begin,
+            message: "single quotes contain one character".to_owned(),
+        })
     }
 
     fn escape(&mut self, bytes: &mut Vec<u8>) -> Result<(), Mistake> {
-        self.at +=
-            unescape(&self.text[self.at..], bytes).map_err(|_| self.mistake("an escape is not known"))?;
+        self.at += unescape(&self.text[self.at..], bytes)
+            .map_err(|_| self.mistake("an escape is not known"))?;
         Ok(())
     }
 
     fn mistake(&self, message: &str) -> Mistake {
-        Mistake { at: self.at, message: message.to_owned() }
+        Mistake {
+            at: self.at,
+            message: message.to_owned(),
+        }
     }
 }
 
@@ -250,5 +313,9 @@ pub(crate) fn integer(text: &str) -> Option<i64> {
         _ => (10, lower.as_str()),
     };
     let is_number = !digits.is_empty() && digits.chars().all(|digit| digit.is_digit(radix));
-    if is_number { i64::from_str_radix(&format!("{sign}{digits}"), radix).ok() } else { None }
+    if is_number {
+        i64::from_str_radix(&format!("{sign}{digits}"), radix).ok()
+    } else {
+        None
+    }
 }

@@ -52,7 +52,9 @@ impl Fields for BTreeMap<&str, &str> {
     }
 
     fn all(&self) -> BTreeMap<String, String> {
-        self.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        self.iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 }
 
@@ -74,7 +76,9 @@ pub struct Template {
 impl Template {
     /// Compiles a template.
     pub fn new(text: &str) -> Result<Self, Mistake> {
-        Ok(Template { tree: parser::parse(text)? })
+        Ok(Template {
+            tree: parser::parse(text)?,
+        })
     }
 
     /// Returns the names of the fields that the template uses, or `None` if it may use any field.

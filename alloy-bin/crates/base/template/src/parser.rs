@@ -24,13 +24,31 @@ pub(crate) fn parse(text: &str) -> Result<Tree, Mistake> {
     };
     let (nodes, end) = parser.nodes()?;
     if let Some(End { at, word, .. }) = end {
-        return Err(Mistake { at, message: format!("{word:?} belongs to no if, range or with") });
+        return Err(Mistake {
+            at,
+            message: format!("{word:?} belongs to no if, range or with"),
+        });
     }
-    let Parser { defined, called, fields, .. } = parser;
-    if let Some((at, name)) = called.into_iter().find(|(_, name)| !defined.contains_key(name)) {
-        return Err(Mistake { at, message: format!("template {name:?} does not exist") });
+    let Parser {
+        defined,
+        called,
+        fields,
+        ..
+    } = parser;
+    if let Some((at, name)) = called
+        .into_iter()
+        .find(|(_, name)| !defined.contains_key(name))
+    {
+        return Err(Mistake {
+            at,
+            message: format!("template {name:?} does not exist"),
+        });
     }
-    Ok(Tree { nodes, defined, fields })
+    Ok(Tree {
+        nodes,
+        defined,
+        fields,
+    })
 }
 
 struct Parser {
@@ -67,11 +85,15 @@ impl Action {
     }
 
     fn take_sign(&mut self, sign: &'static str) -> bool {
-        self.tokens.next_if(|token| token.kind == Kind::Sign(sign)).is_some()
+        self.tokens
+            .next_if(|token| token.kind == Kind::Sign(sign))
+            .is_some()
     }
 
     fn take_word(&mut self, words: &[&'static str]) -> Option<(usize, &'static str)> {
-        let Kind::Word(word) = &self.tokens.peek()?.kind else { return None };
+        let Kind::Word(word) = &self.tokens.peek()?.kind else {
+            return None;
+        };
         let word = *words.iter().find(|other| *other == word)?;
         self.tokens.next().map(|token| (token.at, word))
     }
@@ -79,7 +101,10 @@ impl Action {
     /// Returns an error if there are more tokens.
     fn finish(&mut self) -> Result<(), Mistake> {
         match self.tokens.next() {
-            Some(token) => Err(Mistake { at: token.at, message: "this is not expected here".to_owned() }),
+            Some(token) => Err(Mistake {
+                at: token.at,
+                message: "this is not expected here".to_owned(),
+            }),
             None => Ok(()),
         }
     }
@@ -88,13 +113,17 @@ impl Action {
         let at = self.at();
         match self.tokens.next().map(|token| token.kind) {
             Some(Kind::Text(text)) => Ok(text),
-            _ => Err(Mistake { at, message: "the name of a template in quotes is missing".to_owned() }),
+            _ => Err(Mistake {
+                at,
+                message: "the name of a template in quotes is missing".to_owned(),
+            }),
         }
     }
 }
 
-const WORDS: [&str; 11] =
-    ["if", "range", "with", "template", "define", "block", "break", "continue", "else", "end", "nil"];
+const WORDS: [&str; 11] = [
+    "if", "range", "with", "template", "define", "block", "break", "continue", "else", "end", "nil",
+];
 
 impl Parser {
     /// Reads nodes up to an `end` or `else`, or up to the end of the template.
@@ -108,11 +137,21 @@ impl Parser {
                 }
                 Piece::Action(tokens, end) => (tokens, end),
             };
-            let mut action = Action { tokens: tokens.into_iter().peekable(), end };
+            let mut action = Action {
+                tokens: tokens.into_iter().peekable(),
+                end,
+            };
             match action.take_word(&WORDS[..10]) {
                 None => nodes.push(Node::Print(self.whole(&mut action)?)),
                 Some((at, word @ ("end" | "else"))) => {
-                    return Ok((nodes, Some(End { at, word, rest: action })));
+                    return Ok((
+                        nodes,
+                        Some(End {
+                            at,
+                            word,
+                            rest: action,
+                        }),
+                    ));
                 }
                 Some((at, word)) => nodes.extend(self.control(at, word, action)?),
             }
@@ -120,7 +159,12 @@ impl Parser {
         Ok((nodes, None))
     }
 
-    fn control(&mut self, at: usize, word: &str, mut action: Action) -> Result<Option<Node>, Mistake> {
+    fn control(
+        &mut self,
+        at: usize,
+        word: &str,
+        mut action: Action,
+    ) -> Result<Option<Node>, Mistake> {
         Ok(Some(match word {
             "if" => Node::If(self.branch(at, word, action)?),
             "with" => Node::With(self.branch(at, word, action)?),
@@ -128,16 +172,26 @@ impl Parser {
             "break" | "continue" => {
                 action.finish()?;
                 if self.loops == 0 {
-                    return Err(Mistake { at, message: format!("{word} is only possible inside a range") });
+                    return Err(Mistake {
+                        at,
+                        message: format!("{word} is only possible inside a range"),
+                    });
                 }
-                if word == "break" { Node::Break } else { Node::Continue }
+                if word == "break" {
+                    Node::Break
+                } else {
+                    Node::Continue
+                }
             }
             "template" => {
                 let name_at = action.at();
                 let name = action.text()?;
                 self.called.push((name_at, name.clone()));
-                let argument =
-                    if action.tokens.peek().is_some() { Some(self.whole(&mut action)?) } else { None };
+                let argument = if action.tokens.peek().is_some() {
+                    Some(self.whole(&mut action)?)
+                } else {
+                    None
+                };
                 Node::Template(name, argument)
             }
             "define" => {
@@ -183,14 +237,20 @@ impl Parser {
         self.loops -= usize::from(is_range);
         let (then, end) = body?;
         let otherwise = match end {
-            Some(End { word: "else", rest, .. }) => self.otherwise(at, word, rest)?,
+            Some(End {
+                word: "else", rest, ..
+            }) => self.otherwise(at, word, rest)?,
             end => {
                 self.expect_end(at, end)?;
                 Vec::new()
             }
         };
         self.variables.truncate(mark);
-        Ok(Branch { pipeline, then, otherwise })
+        Ok(Branch {
+            pipeline,
+            then,
+            otherwise,
+        })
     }
 
     /// Reads what follows an `else`: `else if` and `else with` have the same `end` as the first `if`.
@@ -216,7 +276,10 @@ impl Parser {
         read: impl FnOnce(&mut Self) -> Result<T, Mistake>,
     ) -> Result<T, Mistake> {
         if self.depth == DEPTH_MAX {
-            return Err(Mistake { at, message: format!("nested more than {DEPTH_MAX} levels deep") });
+            return Err(Mistake {
+                at,
+                message: format!("nested more than {DEPTH_MAX} levels deep"),
+            });
         }
         self.depth += 1;
         let mark = self.variables.len();
@@ -228,9 +291,19 @@ impl Parser {
 
     fn expect_end(&self, begin: usize, end: Option<End>) -> Result<(), Mistake> {
         match end {
-            Some(End { word: "end", mut rest, .. }) => rest.finish(),
-            Some(End { at, .. }) => Err(Mistake { at, message: "a second else".to_owned() }),
-            None => Err(Mistake { at: begin.min(self.end), message: "{{ end }} is missing".to_owned() }),
+            Some(End {
+                word: "end",
+                mut rest,
+                ..
+            }) => rest.finish(),
+            Some(End { at, .. }) => Err(Mistake {
+                at,
+                message: "a second else".to_owned(),
+            }),
+            None => Err(Mistake {
+                at: begin.min(self.end),
+                message: "{{ end }} is missing".to_owned(),
+            }),
         }
     }
 
@@ -249,12 +322,25 @@ impl Parser {
         if !assigns {
             self.variables.extend(names.iter().cloned());
         }
-        Ok(Pipeline { variables: names, assigns, commands })
+        Ok(Pipeline {
+            variables: names,
+            assigns,
+            commands,
+        })
     }
 
     /// Reads `$x :=`, `$x =` or, for `range`, `$i, $x :=`.
-    fn declared(&mut self, action: &mut Action, is_range: bool) -> Result<(Vec<String>, bool), Mistake> {
-        let signs: Vec<Kind> = action.tokens.clone().take(4).map(|token| token.kind).collect();
+    fn declared(
+        &mut self,
+        action: &mut Action,
+        is_range: bool,
+    ) -> Result<(Vec<String>, bool), Mistake> {
+        let signs: Vec<Kind> = action
+            .tokens
+            .clone()
+            .take(4)
+            .map(|token| token.kind)
+            .collect();
         let is_sign = |index: usize, sign| signs.get(index) == Some(&Kind::Sign(sign));
         let is_variable = |index: usize| matches!(signs.get(index), Some(Kind::Variable(_)));
         let count = match () {
@@ -265,14 +351,21 @@ impl Parser {
         let mut names = Vec::new();
         for _ in 0..count {
             let at = action.at();
-            if let Some(Token { kind: Kind::Variable(name), .. }) = action.tokens.next() {
+            if let Some(Token {
+                kind: Kind::Variable(name),
+                ..
+            }) = action.tokens.next()
+            {
                 names.push((at, name));
             }
             action.take_sign(",");
         }
         let assigns = action.take_sign("=");
         if !assigns && !action.take_sign(":=") {
-            return Err(Mistake { at: action.at(), message: "\":=\" is expected".to_owned() });
+            return Err(Mistake {
+                at: action.at(),
+                message: "\":=\" is expected".to_owned(),
+            });
         }
         for (at, name) in names.iter().filter(|_| assigns) {
             self.check_variable(*at, name)?;
@@ -282,30 +375,42 @@ impl Parser {
 
     fn check_variable(&self, at: usize, name: &str) -> Result<(), Mistake> {
         let is_known = self.variables.iter().any(|known| known == name);
-        is_known
-            .then_some(())
-            .ok_or_else(|| Mistake { at, message: format!("variable ${name} does not exist") })
+        is_known.then_some(()).ok_or_else(|| Mistake {
+            at,
+            message: format!("variable ${name} does not exist"),
+        })
     }
 
     fn command(&mut self, action: &mut Action, is_piped: bool) -> Result<Command, Mistake> {
         let at = action.at();
         let function = match action.tokens.peek() {
-            Some(Token { kind: Kind::Word(name), .. }) if constant(name).is_none() => {
-                Some(function(at, name)?)
-            }
+            Some(Token {
+                kind: Kind::Word(name),
+                ..
+            }) if constant(name).is_none() => Some(function(at, name)?),
             _ => None,
         };
         let Some(function) = function else {
             let value = self.operand(action)?;
             if is_piped {
-                return Err(Mistake { at, message: "only a function can follow a \"|\"".to_owned() });
+                return Err(Mistake {
+                    at,
+                    message: "only a function can follow a \"|\"".to_owned(),
+                });
             }
             if matches!(value.term, Term::Constant(Value::Nil)) {
-                return Err(Mistake { at, message: "nil alone is no value".to_owned() });
+                return Err(Mistake {
+                    at,
+                    message: "nil alone is no value".to_owned(),
+                });
             }
             if !self.is_end(action) {
-                let message = "a value takes no arguments: a function is missing before it, or a \"|\"";
-                return Err(Mistake { at, message: message.to_owned() });
+                let message =
+                    "a value takes no arguments: a function is missing before it, or a \"|\"";
+                return Err(Mistake {
+                    at,
+                    message: message.to_owned(),
+                });
             }
             return Ok(Command::Value(value));
         };
@@ -326,7 +431,10 @@ impl Parser {
 
     fn operand(&mut self, action: &mut Action) -> Result<Operand, Mistake> {
         let at = action.at();
-        let missing = || Mistake { at, message: "a value is missing".to_owned() };
+        let missing = || Mistake {
+            at,
+            message: "a value is missing".to_owned(),
+        };
         let mut path = Vec::new();
         let term = match action.tokens.next().ok_or_else(missing)?.kind {
             Kind::Dot => {
@@ -336,7 +444,11 @@ impl Parser {
             Kind::Field(name) => {
                 // Inside `with` and `range`, the field may be one of another value. Then the name
                 // is noted in vain, which does no harm.
-                if let Some(fields) = self.fields.as_mut().filter(|fields| !fields.contains(&name)) {
+                if let Some(fields) = self
+                    .fields
+                    .as_mut()
+                    .filter(|fields| !fields.contains(&name))
+                {
                     fields.push(name.clone());
                 }
                 path.push(name);
@@ -357,23 +469,38 @@ impl Parser {
                 None => {
                     let call = call(at, function(at, &name)?, Vec::new(), false)?;
                     let commands = vec![Command::Call(call)];
-                    Term::Pipeline(Box::new(Pipeline { variables: Vec::new(), assigns: false, commands }))
+                    Term::Pipeline(Box::new(Pipeline {
+                        variables: Vec::new(),
+                        assigns: false,
+                        commands,
+                    }))
                 }
             },
             Kind::Sign("(") => {
                 let pipeline = self.inside(at, |parser| parser.pipeline(action, false))?;
                 if !action.take_sign(")") {
-                    return Err(Mistake { at, message: "a closing parenthesis is missing".to_owned() });
+                    return Err(Mistake {
+                        at,
+                        message: "a closing parenthesis is missing".to_owned(),
+                    });
                 }
                 Term::Pipeline(Box::new(pipeline))
             }
             Kind::Sign(_) => return Err(missing()),
         };
-        while let Some(Token { kind: Kind::Field(name), at, .. }) =
-            action.tokens.next_if(|token| !token.is_apart && matches!(token.kind, Kind::Field(_)))
+        while let Some(Token {
+            kind: Kind::Field(name),
+            at,
+            ..
+        }) = action
+            .tokens
+            .next_if(|token| !token.is_apart && matches!(token.kind, Kind::Field(_)))
         {
             if matches!(term, Term::Constant(_)) {
-                return Err(Mistake { at, message: format!("a constant has no field .{name}") });
+                return Err(Mistake {
+                    at,
+                    message: format!("a constant has no field .{name}"),
+                });
             }
             path.push(name);
         }
@@ -411,20 +538,34 @@ fn call(
     is_piped: bool,
 ) -> Result<Call, Mistake> {
     let count = arguments.len() + usize::from(is_piped);
-    let functions::Function { name, least, most, .. } = function;
+    let functions::Function {
+        name, least, most, ..
+    } = function;
     if count < *least || count > *most {
         let expected = match (least, most) {
             (least, most) if least == most => format!("{least}"),
             (least, &usize::MAX) => format!("at least {least}"),
             (least, most) => format!("{least} to {most}"),
         };
-        return Err(Mistake { at, message: format!("{name} takes {expected} arguments, not {count}") });
+        return Err(Mistake {
+            at,
+            message: format!("{name} takes {expected} arguments, not {count}"),
+        });
     }
     let mut regex = None;
-    if let (Work::Regex(_), Some(Operand { term: Term::Constant(Value::Text(pattern)), .. })) =
-        (&function.work, arguments.first())
+    if let (
+        Work::Regex(_),
+        Some(Operand {
+            term: Term::Constant(Value::Text(pattern)),
+            ..
+        }),
+    ) = (&function.work, arguments.first())
     {
         regex = Some(go_regex(pattern).map_err(|message| Mistake { at, message })?);
     }
-    Ok(Call { function, arguments, regex })
+    Ok(Call {
+        function,
+        arguments,
+        regex,
+    })
 }

@@ -36,7 +36,14 @@ struct Run<'t> {
 /// Returns the text of the template with the values of the fields.
 pub(crate) fn expand(tree: &Tree, fields: &dyn Fields) -> Result<String, String> {
     let variables = vec![("", Value::Fields)];
-    let mut run = Run { tree, fields, out: String::new(), variables, work: 0, depth: 0 };
+    let mut run = Run {
+        tree,
+        fields,
+        out: String::new(),
+        variables,
+        work: 0,
+        depth: 0,
+    };
     run.nodes(&tree.nodes, &Value::Fields)?;
     Ok(run.out)
 }
@@ -75,7 +82,11 @@ impl<'t> Run<'t> {
             Node::If(branch) => {
                 let mark = self.variables.len();
                 let value = self.pipeline(&branch.pipeline, dot)?;
-                let nodes = if value.is_true() { &branch.then } else { &branch.otherwise };
+                let nodes = if value.is_true() {
+                    &branch.then
+                } else {
+                    &branch.otherwise
+                };
                 let flow = self.nodes(nodes, dot)?;
                 self.variables.truncate(mark);
                 return Ok(flow);
@@ -99,9 +110,18 @@ impl<'t> Run<'t> {
         Ok(Flow::Next)
     }
 
-    fn template(&mut self, name: &str, argument: Option<&'t Pipeline>, dot: &Value) -> Result<(), String> {
+    fn template(
+        &mut self,
+        name: &str,
+        argument: Option<&'t Pipeline>,
+        dot: &Value,
+    ) -> Result<(), String> {
         let value = argument.map_or(Ok(Value::Nil), |pipeline| self.pipeline(pipeline, dot))?;
-        let nodes = self.tree.defined.get(name).ok_or("the template does not exist")?;
+        let nodes = self
+            .tree
+            .defined
+            .get(name)
+            .ok_or("the template does not exist")?;
         if self.depth == DEPTH_MAX {
             return Err(format!("more than {DEPTH_MAX} templates call each other"));
         }
@@ -124,12 +144,15 @@ impl<'t> Run<'t> {
                 .enumerate()
                 .map(|(index, value)| (Value::Integer(index as i64), value))
                 .collect(),
-            Value::Map(values) => {
-                values.iter().map(|(name, value)| (Value::text(name), value.clone())).collect()
-            }
+            Value::Map(values) => values
+                .iter()
+                .map(|(name, value)| (Value::text(name), value.clone()))
+                .collect(),
             Value::Integer(count) => {
                 self.count(usize::try_from(count).unwrap_or(0))?;
-                (0..count).map(|index| (Value::Integer(index), Value::Integer(index))).collect()
+                (0..count)
+                    .map(|index| (Value::Integer(index), Value::Integer(index)))
+                    .collect()
             }
             other => return Err(format!("range cannot take a {}", other.kind())),
         };
@@ -162,7 +185,11 @@ impl<'t> Run<'t> {
 
     fn set(&mut self, pipeline: &'t Pipeline, values: Vec<Value>) {
         for (name, value) in pipeline.variables.iter().zip(values) {
-            let known = self.variables.iter_mut().rev().find(|(other, _)| other == name);
+            let known = self
+                .variables
+                .iter_mut()
+                .rev()
+                .find(|(other, _)| other == name);
             match known.filter(|_| pipeline.assigns) {
                 Some((_, old)) => *old = value,
                 None => self.variables.push((name, value)),
@@ -192,14 +219,18 @@ impl<'t> Run<'t> {
             }
             Term::Pipeline(pipeline) => self.pipeline(pipeline, dot)?,
         };
-        operand.path.iter().try_fold(value, |value, name| self.field(&value, name))
+        operand
+            .path
+            .iter()
+            .try_fold(value, |value, name| self.field(&value, name))
     }
 
     fn field(&self, value: &Value, name: &str) -> Result<Value, String> {
         match value {
-            Value::Fields => {
-                Ok(self.fields.field(name).map_or(Value::Nil, |text| Value::Text(text.into_owned())))
-            }
+            Value::Fields => Ok(self
+                .fields
+                .field(name)
+                .map_or(Value::Nil, |text| Value::Text(text.into_owned()))),
             Value::Map(values) => Ok(values.get(name).cloned().unwrap_or(Value::Nil)),
             Value::Nil => Ok(Value::Nil),
             other => Err(format!("a {} has no field .{name}", other.kind())),
@@ -250,7 +281,10 @@ impl<'t> Run<'t> {
         match value {
             Value::Fields => {
                 let all: BTreeMap<String, String> = self.fields.all();
-                Value::map(all.into_iter().map(|(name, value)| (name, Value::Text(value))))
+                Value::map(
+                    all.into_iter()
+                        .map(|(name, value)| (name, Value::Text(value))),
+                )
             }
             other => other,
         }

@@ -74,8 +74,10 @@ impl Value {
                 format!("[{}]", all.join(" "))
             }
             Value::Map(values) => {
-                let all: Vec<String> =
-                    values.iter().map(|(name, value)| format!("{name}:{}", value.printed())).collect();
+                let all: Vec<String> = values
+                    .iter()
+                    .map(|(name, value)| format!("{name}:{}", value.printed()))
+                    .collect();
                 format!("map[{}]", all.join(" "))
             }
             Value::Fields => String::new(),
@@ -91,9 +93,12 @@ impl Value {
             Value::Float(value) => Argument::Float(*value),
             Value::Text(value) => Argument::Text(value.into()),
             Value::List(values) => Argument::List(values.iter().map(Value::argument).collect()),
-            Value::Map(values) => {
-                Argument::Map(values.iter().map(|(name, value)| (name.as_str(), value.argument())).collect())
-            }
+            Value::Map(values) => Argument::Map(
+                values
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.argument()))
+                    .collect(),
+            ),
             Value::Fields => Argument::Map(Vec::new()),
         }
     }

@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::stages::Pipeline;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow, LogsReceiver,
-    Unfinished, export, report,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow,
+    LogsReceiver, Unfinished, export, report,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
@@ -42,7 +42,10 @@ impl Decode for Arguments {
         if let Some(conflict) = pipeline.conflict() {
             body.error(conflict);
         }
-        Arguments { forward_to, pipeline }
+        Arguments {
+            forward_to,
+            pipeline,
+        }
     }
 }
 
@@ -71,13 +74,20 @@ struct ActiveSettings {
 
 impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
-        ActiveSettings { pipeline: arguments.pipeline, next: Fanout::new(arguments.forward_to) }
+        ActiveSettings {
+            pipeline: arguments.pipeline,
+            next: Fanout::new(arguments.forward_to),
+        }
     }
 }
 
 impl Receiver {
     fn new(now: ActiveSettings) -> Self {
-        Receiver { now: Current::new(now), dropped: Mutex::default(), cut: Mutex::default() }
+        Receiver {
+            now: Current::new(now),
+            dropped: Mutex::default(),
+            cut: Mutex::default(),
+        }
     }
 }
 
@@ -91,7 +101,9 @@ impl Component for Process {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         databases::open(&arguments.pipeline)?;
         let receiver = Arc::new(Receiver::new(ActiveSettings::new(arguments)));
-        context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as LogsReceiver));
         Ok(Process { receiver })
     }
 
@@ -162,7 +174,10 @@ impl Consumer<LogBatch> for Receiver {
 
     fn unfinished(&self, batch: &LogBatch) -> Option<Unfinished> {
         let now = self.now.get();
-        let own = now.pipeline.unfinished(batch).map(|(from, wait)| Unfinished { from, wait });
+        let own = now
+            .pipeline
+            .unfinished(batch)
+            .map(|(from, wait)| Unfinished { from, wait });
         if !now.next.joins() {
             return own;
         }
@@ -171,7 +186,10 @@ impl Consumer<LogBatch> for Receiver {
         let next = now.next.unfinished(&outcome.batch).and_then(|next| {
             // The resulting lines may be in another order than the original ones.
             let from = outcome.from.get(next.from..)?.iter().min()?;
-            Some(Unfinished { from: outcome.whole(*from), ..next })
+            Some(Unfinished {
+                from: outcome.whole(*from),
+                ..next
+            })
         });
         Unfinished::both(own, next)
     }

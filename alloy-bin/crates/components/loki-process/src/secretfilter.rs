@@ -16,12 +16,14 @@ use tokio_util::sync::CancellationToken;
 
 use self::rules::Rules;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver, Unfinished,
-    export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver,
+    Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value, ignore_with_warning};
 use alloy_formats::hex;
-use alloy_formats::telemetry::{Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics};
+use alloy_formats::telemetry::{
+    Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics,
+};
 use alloy_go_compat::regex::go_regex;
 
 /// The length from which on `partial_mask` shows a part of a secret.
@@ -54,9 +56,18 @@ impl Decode for Arguments {
         const LINEAR: &str = "the time for a line grows only with its length";
         ignore_with_warning(
             body,
-            &[("drop_on_timeout", LINEAR), ("label_timed_out", LINEAR), ("processing_timeout", LINEAR)],
+            &[
+                ("drop_on_timeout", LINEAR),
+                ("label_timed_out", LINEAR),
+                ("processing_timeout", LINEAR),
+            ],
         );
-        alloy_config::always(body, "enable_entropy", true, "the rule generic-api-key always checks it");
+        alloy_config::always(
+            body,
+            "enable_entropy",
+            true,
+            "the rule generic-api-key always checks it",
+        );
         let gitleaks_config: String = body.optional("gitleaks_config", String::new());
         let rate = body.optional("rate", 1.0);
         if !(0.0..=1.0).contains(&rate) {
@@ -72,13 +83,20 @@ impl Decode for Arguments {
             }
         }
         let types: Vec<String> = body.optional("types", Vec::new());
-        for unknown in types.iter().filter(|name| gitleaks_config.is_empty() && !rules::is_type(name)) {
+        for unknown in types
+            .iter()
+            .filter(|name| gitleaks_config.is_empty() && !rules::is_type(name))
+        {
             body.error_at("types", format!("no rule begins with {unknown:?}"));
         }
         let settings = Settings {
             redact_with: body.optional("redact_with", String::new()),
             // As in Alloy, other numbers stand for the default.
-            redact_percent: if (1..=100).contains(&percent) { percent as usize } else { 80 },
+            redact_percent: if (1..=100).contains(&percent) {
+                percent as usize
+            } else {
+                80
+            },
             shown: body.optional("partial_mask", 0),
             origin_label: body.optional("origin_label", String::new()),
             rate,
@@ -87,7 +105,10 @@ impl Decode for Arguments {
             types,
             finds_generic: body.optional("include_generic", true),
         };
-        Arguments { forward_to: body.required("forward_to"), settings }
+        Arguments {
+            forward_to: body.required("forward_to"),
+            settings,
+        }
     }
 }
 
@@ -115,8 +136,11 @@ type Counts = BTreeMap<(Arc<str>, String), u64>;
 
 impl Settings {
     fn wants(&self, rule: &str) -> bool {
-        let is_chosen =
-            self.types.is_empty() || self.types.iter().any(|name| rule.starts_with(name.as_str()));
+        let is_chosen = self.types.is_empty()
+            || self
+                .types
+                .iter()
+                .any(|name| rule.starts_with(name.as_str()));
         is_chosen && (rule != rules::GENERIC || self.finds_generic)
     }
 
@@ -128,7 +152,12 @@ impl Settings {
     }
 
     /// Returns the line without its secrets, or `None` if it has none. `found` is called for each secret.
-    fn redact(&self, rules: &Rules, line: &str, mut found: impl FnMut(&Arc<str>)) -> Option<String> {
+    fn redact(
+        &self,
+        rules: &Rules,
+        line: &str,
+        mut found: impl FnMut(&Arc<str>),
+    ) -> Option<String> {
         let (mut redacted, mut from) = (String::new(), 0);
         for finding in rules.find(line) {
             let secret = &line[finding.at.clone()];
@@ -148,11 +177,18 @@ impl Settings {
         if !self.redact_with.is_empty() {
             let hash = || hex(&Sha1::digest(secret));
             let text = self.redact_with.replace("$SECRET_NAME", rule);
-            let text =
-                if text.contains("$SECRET_HASH") { text.replace("$SECRET_HASH", &hash()) } else { text };
+            let text = if text.contains("$SECRET_HASH") {
+                text.replace("$SECRET_HASH", &hash())
+            } else {
+                text
+            };
             // The rest must stay too long to guess.
             let length = secret.chars().count();
-            return first(if length < SHOWN_FROM { 0 } else { self.shown.min(length / 2) }) + &text;
+            return first(if length < SHOWN_FROM {
+                0
+            } else {
+                self.shown.min(length / 2)
+            }) + &text;
         }
         match self.redact_percent {
             100 => "REDACTED".to_owned(),
@@ -162,7 +198,12 @@ impl Settings {
 }
 
 impl ActiveSettings {
-    fn new(Arguments { forward_to, settings }: Arguments) -> anyhow::Result<Self> {
+    fn new(
+        Arguments {
+            forward_to,
+            settings,
+        }: Arguments,
+    ) -> anyhow::Result<Self> {
         let mut rules = match settings.gitleaks_config.as_str() {
             "" => rules::built_in(),
             path => gitleaks::read(path.as_ref()).context("gitleaks_config")?,
@@ -174,7 +215,11 @@ impl ActiveSettings {
             );
         }
         rules.retain(|rule| settings.wants(&rule.name));
-        Ok(ActiveSettings { settings, rules: Rules::new(rules)?, next: Fanout::new(forward_to) })
+        Ok(ActiveSettings {
+            settings,
+            rules: Rules::new(rules)?,
+            next: Fanout::new(forward_to),
+        })
     }
 
     /// Returns the batch without secrets, and the number of those that were found. Streams and entries stay in
@@ -182,20 +227,34 @@ impl ActiveSettings {
     fn redact(&self, batch: &LogBatch) -> (LogBatch, Counts, u64) {
         let (mut counts, mut bypassed) = (Counts::new(), 0);
         let streams = batch.streams.iter().map(|stream| {
-            let origin = stream.labels.get(&self.settings.origin_label).unwrap_or_default();
+            let origin = stream
+                .labels
+                .get(&self.settings.origin_label)
+                .unwrap_or_default();
             let entries = stream.entries.iter().map(|entry| {
                 if !self.settings.is_sampled(entry) {
                     bypassed += 1;
                     return entry.clone();
                 }
-                let count =
-                    |rule: &Arc<str>| *counts.entry((rule.clone(), origin.to_owned())).or_default() += 1;
-                match self.settings.redact(&self.rules, &String::from_utf8_lossy(&entry.line), count) {
-                    Some(line) => LogEntry { line: line.into(), ..entry.clone() },
+                let count = |rule: &Arc<str>| {
+                    *counts.entry((rule.clone(), origin.to_owned())).or_default() += 1
+                };
+                match self.settings.redact(
+                    &self.rules,
+                    &String::from_utf8_lossy(&entry.line),
+                    count,
+                ) {
+                    Some(line) => LogEntry {
+                        line: line.into(),
+                        ..entry.clone()
+                    },
                     None => entry.clone(),
                 }
             });
-            LogStream { labels: stream.labels.clone(), entries: entries.collect() }
+            LogStream {
+                labels: stream.labels.clone(),
+                entries: entries.collect(),
+            }
         });
         (batch.with_streams(streams.collect()), counts, bypassed)
     }
@@ -215,7 +274,9 @@ impl Component for SecretFilter {
             redacted: Mutex::default(),
             bypassed: AtomicU64::new(0),
         });
-        context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as LogsReceiver));
         Ok(SecretFilter(receiver))
     }
 
@@ -231,7 +292,11 @@ impl Component for SecretFilter {
 
     fn collect(&self, page: &mut Page) {
         self.0.collect(page);
-        let redacted = self.0.redacted.lock().unwrap_or_else(PoisonError::into_inner);
+        let redacted = self
+            .0
+            .redacted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         write_metrics! { page,
             /// Total number of secrets that have been redacted.
             counter("loki_secretfilter_secrets_redacted_total") = redacted.values().sum::<u64>(),
@@ -254,7 +319,9 @@ impl Consumer<LogBatch> for Receiver {
         now.next.hand_on(&batch).await?;
         self.bypassed.fetch_add(bypassed, Relaxed);
         let mut redacted = self.redacted.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.into_iter().for_each(|(key, count)| *redacted.entry(key).or_default() += count);
+        counts
+            .into_iter()
+            .for_each(|(key, count)| *redacted.entry(key).or_default() += count);
         Ok(())
     }
 
@@ -298,40 +365,72 @@ mod tests {
         let mut fields = arguments.as_object().unwrap().clone();
         fields.insert("forward_to".to_owned(), json!([]));
         let now = ActiveSettings::new(decode_foreign(&fields, &[]).unwrap()).unwrap();
-        now.settings.redact(&now.rules, line, |_| {}).unwrap_or_else(|| line.to_owned())
+        now.settings
+            .redact(&now.rules, line, |_| {})
+            .unwrap_or_else(|| line.to_owned())
     }
 
     #[test]
     fn secrets_are_replaced_as_the_arguments_say() {
-        let check = |arguments: Json, expected: &str| assert_eq!(redacted(arguments, LINE), expected);
+        let check =
+            |arguments: Json, expected: &str| assert_eq!(redacted(arguments, LINE), expected);
         check(json!({}), "a AKIA... b AKIA...");
         check(json!({"redact_percent": 100}), "a REDACTED b REDACTED");
         check(json!({"redact_percent": 0}), "a AKIA... b AKIA...");
-        check(json!({"redact_with": "<$SECRET_NAME>"}), "a <aws-access-token> b <aws-access-token>");
-        check(json!({"redact_with": "<x>", "partial_mask": 2}), "a AK<x> b AK<x>");
-        check(json!({"redact_with": "<x>", "allowlist": ["^AKIA2"]}), "a <x> b AKIA23456789ABCDEFGH");
-        check(json!({"redact_with": "<x>", "partial_mask": 30}), "a AKIAABCDEF<x> b AKIA234567<x>");
+        check(
+            json!({"redact_with": "<$SECRET_NAME>"}),
+            "a <aws-access-token> b <aws-access-token>",
+        );
+        check(
+            json!({"redact_with": "<x>", "partial_mask": 2}),
+            "a AK<x> b AK<x>",
+        );
+        check(
+            json!({"redact_with": "<x>", "allowlist": ["^AKIA2"]}),
+            "a <x> b AKIA23456789ABCDEFGH",
+        );
+        check(
+            json!({"redact_with": "<x>", "partial_mask": 30}),
+            "a AKIAABCDEF<x> b AKIA234567<x>",
+        );
         check(json!({"types": ["github"]}), LINE);
-        check(json!({"rate": 0.5, "types": ["aws"]}), "a AKIA... b AKIA...");
-        let hash = redacted(json!({"redact_with": "$SECRET_HASH"}), "AKIAABCDEFGH23456789");
+        check(
+            json!({"rate": 0.5, "types": ["aws"]}),
+            "a AKIA... b AKIA...",
+        );
+        let hash = redacted(
+            json!({"redact_with": "$SECRET_HASH"}),
+            "AKIAABCDEFGH23456789",
+        );
         assert_eq!(hash, hex(&Sha1::digest("AKIAABCDEFGH23456789")));
     }
 
     #[test]
     fn secrets_are_counted_by_rule_and_origin_and_the_rate_decides_by_line() {
         let arguments = json!({"forward_to": [], "origin_label": "job", "rate": 0.5});
-        let now = ActiveSettings::new(decode_foreign(arguments.as_object().unwrap(), &[]).unwrap()).unwrap();
+        let now = ActiveSettings::new(decode_foreign(arguments.as_object().unwrap(), &[]).unwrap())
+            .unwrap();
         let entries: Vec<LogEntry> = (0..1000).map(|time| LogEntry::new(time, LINE)).collect();
         let labels = alloy_formats::telemetry::Labels::new([("job", "shop")]);
-        let batch = LogBatch { streams: vec![LogStream { labels, entries }], ..LogBatch::default() };
+        let batch = LogBatch {
+            streams: vec![LogStream { labels, entries }],
+            ..LogBatch::default()
+        };
         let (first, counts, bypassed) = now.redact(&batch);
         assert!((400..600).contains(&bypassed), "{bypassed}");
         assert_eq!(
             counts,
-            Counts::from([(("aws-access-token".into(), "shop".to_owned()), 2 * (1000 - bypassed))])
+            Counts::from([(
+                ("aws-access-token".into(), "shop".to_owned()),
+                2 * (1000 - bypassed)
+            )])
         );
         let lines = |batch: &LogBatch| {
-            batch.streams[0].entries.iter().map(|entry| entry.line.clone()).collect::<Vec<_>>()
+            batch.streams[0]
+                .entries
+                .iter()
+                .map(|entry| entry.line.clone())
+                .collect::<Vec<_>>()
         };
         assert_eq!(lines(&first), lines(&now.redact(&batch).0));
     }

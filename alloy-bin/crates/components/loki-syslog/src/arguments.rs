@@ -85,7 +85,10 @@ impl Decode for Listener {
         let protocol = body.optional("protocol", Protocol::default());
         let address: String = body.required("address");
         if body.has("address") && !is_listen_address(&address) {
-            body.error_at("address", "must be an address with a port, such as \"0.0.0.0:1514\"");
+            body.error_at(
+                "address",
+                "must be an address with a port, such as \"0.0.0.0:1514\"",
+            );
         }
         let tls = body.block_or_empty("tls_config", TlsBlock::read_listener);
         if protocol == Protocol::Udp && tls.is_some() {
@@ -96,7 +99,11 @@ impl Decode for Listener {
         // Times without a year get the one that is closest: Loki would refuse the year 0.
         let _: bool = body.optional("rfc3164_default_to_current_year", false);
         let reading = Reading {
-            dialect: Dialect { format, cisco: cisco.unwrap_or_default(), zones: zones(body) },
+            dialect: Dialect {
+                format,
+                cisco: cisco.unwrap_or_default(),
+                zones: zones(body),
+            },
             labels: body.optional("labels", BTreeMap::new()),
             label_structured_data: body.optional("label_structured_data", false),
             use_incoming_timestamp: body.optional("use_incoming_timestamp", false),
@@ -104,7 +111,11 @@ impl Decode for Listener {
             allow_empty: body.optional("rfc5424_allow_empty_msg", false),
         };
         check(body, format, raw.is_some(), cisco.is_some());
-        let end = if raw.is_some_and(|RawOptions(is_null)| is_null) { 0 } else { b'\n' };
+        let end = if raw.is_some_and(|RawOptions(is_null)| is_null) {
+            0
+        } else {
+            b'\n'
+        };
         let socket = Socket {
             address,
             protocol,
@@ -118,7 +129,11 @@ impl Decode for Listener {
         // All listeners share one cache of names, which is larger.
         let _: usize = body.optional("udp_host_cache_size", 128);
         if !LENGTHS.contains(&socket.bytes_max) {
-            let message = format!("must be between {} and {} bytes", LENGTHS.start(), LENGTHS.end());
+            let message = format!(
+                "must be between {} and {} bytes",
+                LENGTHS.start(),
+                LENGTHS.end()
+            );
             body.error_at("max_message_length", message);
         }
         if socket.queue > UDP_MAX {
@@ -130,7 +145,11 @@ impl Decode for Listener {
 
 /// Zero stands for the default, as in Alloy. Its converter writes zeros for arguments that are not set.
 fn unless_zero<T: Default + PartialEq>(value: T, default: T) -> T {
-    if value == T::default() { default } else { value }
+    if value == T::default() {
+        default
+    } else {
+        value
+    }
 }
 
 /// Returns the time zones in which a time without a zone may be.
@@ -153,20 +172,33 @@ fn zones(body: &mut Body<'_>) -> Vec<TimeZone> {
 fn check(body: &mut Body<'_>, format: Format, has_raw: bool, has_cisco: bool) {
     let mut only = |name: &str, is_set: bool, needed: Format| {
         if is_set && format != needed {
-            body.error_at(name, format!("{name} needs syslog_format = \"{}\"", needed.name()));
+            body.error_at(
+                name,
+                format!("{name} needs syslog_format = \"{}\"", needed.name()),
+            );
         }
     };
     only("raw_format_options", has_raw, Format::Raw);
     only("rfc3164_cisco_components", has_cisco, Format::Rfc3164);
     if format == Format::Raw {
-        for name in ["use_rfc5424_message", "use_incoming_timestamp", "rfc3164_default_to_current_year"] {
+        for name in [
+            "use_rfc5424_message",
+            "use_incoming_timestamp",
+            "rfc3164_default_to_current_year",
+        ] {
             if body.optional(name, false) {
-                body.error_at(name, format!("{name} has no effect on syslog_format = \"raw\"; leave it out"));
+                body.error_at(
+                    name,
+                    format!("{name} has no effect on syslog_format = \"raw\"; leave it out"),
+                );
             }
         }
     }
     if format != Format::Rfc5424 && body.optional("rfc5424_allow_empty_msg", false) {
-        body.error_at("rfc5424_allow_empty_msg", "needs syslog_format = \"rfc5424\"");
+        body.error_at(
+            "rfc5424_allow_empty_msg",
+            "needs syslog_format = \"rfc5424\"",
+        );
     }
 }
 
@@ -209,7 +241,8 @@ impl Format {
 
 impl FromValue for Format {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices = [Format::Rfc5424, Format::Rfc3164, Format::Raw].map(|format| (format.name(), format));
+        let choices =
+            [Format::Rfc5424, Format::Rfc3164, Format::Raw].map(|format| (format.name(), format));
         ConversionError::one_of(value, &choices)
     }
 }

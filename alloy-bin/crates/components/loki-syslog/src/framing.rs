@@ -91,14 +91,27 @@ impl Frames {
     /// Splits messages of up to this length. The byte `end` ends a message that has no length.
     pub(crate) fn new(bytes_max: usize, end: u8, is_raw: bool) -> Self {
         let (buffer, skip) = (BytesMut::new(), Skip::Nothing);
-        Frames { buffer, framing: None, is_raw, end, bytes_max, searched: 0, skip, head: None }
+        Frames {
+            buffer,
+            framing: None,
+            is_raw,
+            end,
+            bytes_max,
+            searched: 0,
+            skip,
+            head: None,
+        }
     }
 
     /// Returns the messages of a datagram, which is not a part of a stream.
     pub(crate) fn of_datagram(mut self, datagram: &[u8]) -> Vec<Frame> {
         self.buffer.extend_from_slice(datagram);
         let is_counted = self.is_counted(Rest::Ended) == Some(true);
-        self.framing = Some(if is_counted { Framing::Counted } else { Framing::Separated });
+        self.framing = Some(if is_counted {
+            Framing::Counted
+        } else {
+            Framing::Separated
+        });
         std::iter::from_fn(|| self.next(Rest::Ended)).collect()
     }
 
@@ -110,11 +123,16 @@ impl Frames {
                 Skip::Bytes(count) => {
                     let now = count.min(self.buffer.len());
                     self.buffer.advance(now);
-                    self.skip = if now == count { Skip::Nothing } else { Skip::Bytes(count - now) };
+                    self.skip = if now == count {
+                        Skip::Nothing
+                    } else {
+                        Skip::Bytes(count - now)
+                    };
                 }
                 Skip::Message { has_priority } => {
                     let end = self.find_end(has_priority, rest);
-                    self.buffer.advance(end.unwrap_or(self.searched.saturating_sub(1)));
+                    self.buffer
+                        .advance(end.unwrap_or(self.searched.saturating_sub(1)));
                     self.searched = 0;
                     end?;
                     self.skip = Skip::Nothing;
@@ -127,7 +145,11 @@ impl Frames {
                 continue;
             }
             if self.framing.is_none() {
-                self.framing = Some(if self.is_counted(rest)? { Framing::Counted } else { Framing::Unknown });
+                self.framing = Some(if self.is_counted(rest)? {
+                    Framing::Counted
+                } else {
+                    Framing::Unknown
+                });
             }
             return if self.framing == Some(Framing::Counted) {
                 self.counted(rest)
@@ -141,7 +163,8 @@ impl Frames {
     fn is_counted(&self, rest: Rest) -> Option<bool> {
         let undecided = matches!(rest, Rest::Stalls | Rest::Ended).then_some(false);
         let Some((length, message)) = length(&self.buffer) else {
-            let may_be = self.buffer.len() <= DIGITS_MAX && self.buffer.iter().all(u8::is_ascii_digit);
+            let may_be =
+                self.buffer.len() <= DIGITS_MAX && self.buffer.iter().all(u8::is_ascii_digit);
             return if may_be { undecided } else { Some(false) };
         };
         if priority(message).is_some() {
@@ -149,7 +172,11 @@ impl Frames {
         }
         // A text may begin with a number, too. A length leads exactly to the end, or to the next length.
         let Some(behind) = message.get(length..) else {
-            return if message.len() > LINE_BYTES_MAX { Some(false) } else { undecided };
+            return if message.len() > LINE_BYTES_MAX {
+                Some(false)
+            } else {
+                undecided
+            };
         };
         let next = behind.trim_ascii_start();
         if next.len() <= DIGITS_MAX && next.iter().all(u8::is_ascii_digit) {
@@ -173,16 +200,26 @@ impl Frames {
         if taken < length && rest != Rest::Ended {
             self.skip = Skip::Bytes(length - taken);
         }
-        Some(if length > self.bytes_max { Frame::Cut(message) } else { Frame::Whole(message) })
+        Some(if length > self.bytes_max {
+            Frame::Cut(message)
+        } else {
+            Frame::Whole(message)
+        })
     }
 
     /// Takes the bytes up to the next line end, which have no length before them.
     fn uncounted(&mut self, rest: Rest) -> Option<Frame> {
-        let may_be_length = self.buffer.len() <= DIGITS_MAX && self.buffer.iter().all(u8::is_ascii_digit);
+        let may_be_length =
+            self.buffer.len() <= DIGITS_MAX && self.buffer.iter().all(u8::is_ascii_digit);
         let is_over = rest == Rest::Ended || rest != Rest::Comes && !may_be_length;
-        let end = self.buffer.iter().position(|byte| *byte == b'\n').map(|at| at + 1);
-        let end =
-            end.or_else(|| (is_over || self.buffer.len() >= self.bytes_max).then_some(self.buffer.len()))?;
+        let end = self
+            .buffer
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .map(|at| at + 1);
+        let end = end.or_else(|| {
+            (is_over || self.buffer.len() >= self.bytes_max).then_some(self.buffer.len())
+        })?;
         Some(Frame::Whole(self.buffer.split_to(end).freeze()))
     }
 
@@ -201,11 +238,14 @@ impl Frames {
         self.searched = 0;
         if has_priority && !self.is_raw {
             let may_go_on = matches!(self.buffer[..], [] | [b'\n']) && rest != Rest::Ended;
-            self.head =
-                may_go_on.then(|| Bytes::copy_from_slice(&message[..message.len().min(HEAD_BYTES_MAX)]));
+            self.head = may_go_on
+                .then(|| Bytes::copy_from_slice(&message[..message.len().min(HEAD_BYTES_MAX)]));
         }
         Some(match self.head.clone().filter(|_| !has_priority) {
-            Some(head) => Frame::Late { head, line: message },
+            Some(head) => Frame::Late {
+                head,
+                line: message,
+            },
             None => Frame::Whole(message),
         })
     }
@@ -237,14 +277,19 @@ impl Frames {
             if is_end? {
                 if self.framing == Some(Framing::Unknown) {
                     let is_separator = self.buffer[at] != b'<';
-                    self.framing = Some(if is_separator { Framing::Separated } else { Framing::Unseparated });
+                    self.framing = Some(if is_separator {
+                        Framing::Separated
+                    } else {
+                        Framing::Unseparated
+                    });
                 }
                 return Some(at);
             }
             self.searched = at + 1;
         }
         self.searched = self.buffer.len();
-        let is_over = rest == Rest::Ended || rest == Rest::Stalls && self.framing != Some(Framing::Separated);
+        let is_over =
+            rest == Rest::Ended || rest == Rest::Stalls && self.framing != Some(Framing::Separated);
         is_over.then_some(self.buffer.len())
     }
 
@@ -262,9 +307,9 @@ impl Frames {
         }
         Some(match priority(next).map(|(_, header)| header) {
             Some([b'1', b' ', b'1' | b'2', _, _, _, b'-', ..]) => true,
-            Some([a, b, c, b' ', _, _, b' ', _, _, b':', ..]) => {
-                MONTHS.iter().any(|month| month.as_bytes().starts_with(&[*a, *b, *c]))
-            }
+            Some([a, b, c, b' ', _, _, b' ', _, _, b':', ..]) => MONTHS
+                .iter()
+                .any(|month| month.as_bytes().starts_with(&[*a, *b, *c])),
             _ => false,
         })
     }
@@ -272,8 +317,16 @@ impl Frames {
 
 /// Splits off the length of a message, and the blank after it.
 fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
-    let digits = bytes.iter().take(DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
-    let length = std::str::from_utf8(&bytes[..digits]).ok()?.parse().ok().filter(|length| *length > 0)?;
+    let digits = bytes
+        .iter()
+        .take(DIGITS_MAX)
+        .take_while(|byte| byte.is_ascii_digit())
+        .count();
+    let length = std::str::from_utf8(&bytes[..digits])
+        .ok()?
+        .parse()
+        .ok()
+        .filter(|length| *length > 0)?;
     Some((length, bytes[digits..].strip_prefix(b" ")?))
 }
 
@@ -310,7 +363,11 @@ mod tests {
     fn messages_are_split_however_they_arrive() {
         for size in [1, 2, 3, 7, 1000] {
             let check = |stream: &str, expected: &[&str]| {
-                assert_eq!(split(stream.as_bytes(), size, 20), expected, "{stream:?} in pieces of {size}");
+                assert_eq!(
+                    split(stream.as_bytes(), size, 20),
+                    expected,
+                    "{stream:?} in pieces of {size}"
+                );
             };
             check("<1>a\n<1>b\n", &["<1>a", "<1>b"]);
             check("<1>a\r\n<1>b", &["<1>a\r", "<1>b"]);
@@ -318,19 +375,37 @@ mod tests {
             check("4 <1>a4 <1>b", &["<1>a", "<1>b"]);
             check("4 <1>a\n4 <1>b\n", &["<1>a", "<1>b"]);
             check("6 <1>a\nb4 <1>b", &["<1>a\nb", "<1>b"]);
-            check("25 <1>0123456789012345678901 4 <1>b", &["!<1>01234567890123456", " 4 <1>b"]);
-            check("25 <1>01234567890123456789014 <1>b", &["!<1>01234567890123456", "<1>b"]);
+            check(
+                "25 <1>0123456789012345678901 4 <1>b",
+                &["!<1>01234567890123456", " 4 <1>b"],
+            );
+            check(
+                "25 <1>01234567890123456789014 <1>b",
+                &["!<1>01234567890123456", "<1>b"],
+            );
             check("4 <1>aold\n4 <1>b", &["<1>a", "old\n", "<1>b"]);
             check("0 x\n4 <1>b", &["0 x", "4 <1>b"]);
             check("9 <1>a", &["<1>a"]);
             check("hello\n<1>b\n", &["hello", "<1>b"]);
             check("<1>a\0<1>b\nc\0", &["<1>a", "<1>b\nc"]);
             check("<1>a\n<b/>\n<2 c\n<1>d\n", &["<1>a\n<b/>\n<2 c", "<1>d"]);
-            check("25 Dec 2026 one\n26 Dec 2026 two three\n", &["25 Dec 2026 one", "26 Dec 2026 two three"]);
+            check(
+                "25 Dec 2026 one\n26 Dec 2026 two three\n",
+                &["25 Dec 2026 one", "26 Dec 2026 two three"],
+            );
             check("237: a\n238: b\n", &["237: a", "238: b"]);
-            let (old, new) = ("<14>Oct 11 22:14:15 h a", "<14>1 2026-01-01T00:00:00Z h a - - - b ");
-            check(&format!("{old}{new}{old}\n at c\n{old}"), &[old, new, &format!("{old}\n at c"), old]);
-            check(&format!("<1>got {old}\n<1>x{old}\n"), &[&format!("<1>got {old}"), &format!("<1>x{old}")]);
+            let (old, new) = (
+                "<14>Oct 11 22:14:15 h a",
+                "<14>1 2026-01-01T00:00:00Z h a - - - b ",
+            );
+            check(
+                &format!("{old}{new}{old}\n at c\n{old}"),
+                &[old, new, &format!("{old}\n at c"), old],
+            );
+            check(
+                &format!("<1>got {old}\n<1>x{old}\n"),
+                &[&format!("<1>got {old}"), &format!("<1>x{old}")],
+            );
             check("", &[]);
         }
     }
@@ -340,13 +415,25 @@ mod tests {
         let mut frames = Frames::new(20, b'\n', false);
         frames.buffer.extend_from_slice(b"<1>a\n");
         assert_eq!(frames.next(Rest::Comes), None);
-        assert_eq!(frames.next(Rest::Pauses), Some(Frame::Whole(Bytes::from_static(b"<1>a"))));
+        assert_eq!(
+            frames.next(Rest::Pauses),
+            Some(Frame::Whole(Bytes::from_static(b"<1>a")))
+        );
         frames.buffer.extend_from_slice(b"<1>b");
         assert_eq!(frames.next(Rest::Pauses), None);
         frames.buffer.extend_from_slice(b"c\n");
-        assert_eq!(frames.next(Rest::Pauses), Some(Frame::Whole(Bytes::from_static(b"<1>bc"))));
+        assert_eq!(
+            frames.next(Rest::Pauses),
+            Some(Frame::Whole(Bytes::from_static(b"<1>bc")))
+        );
         frames.buffer.extend_from_slice(b"d\n");
-        assert_eq!(frames.next(Rest::Comes), Some(Frame::Late { head: "<1>bc".into(), line: "d".into() }));
+        assert_eq!(
+            frames.next(Rest::Comes),
+            Some(Frame::Late {
+                head: "<1>bc".into(),
+                line: "d".into()
+            })
+        );
         assert_eq!(frames.next(Rest::Ended), None);
     }
 
@@ -363,7 +450,10 @@ mod tests {
         let line = "<1>".to_owned() + &"x".repeat(LINE_BYTES_MAX + 100_000);
         for size in [1000, 65536] {
             let all = split(format!("{line}\n<1>b\n").as_bytes(), size, 100);
-            assert_eq!((all.len(), all[0].len(), all[1].as_str()), (2, LINE_BYTES_MAX + 1, "<1>b"));
+            assert_eq!(
+                (all.len(), all[0].len(), all[1].as_str()),
+                (2, LINE_BYTES_MAX + 1, "<1>b")
+            );
         }
     }
 
@@ -373,14 +463,24 @@ mod tests {
             let mut frames = Frames::new(100, end, true);
             frames.buffer.extend_from_slice(stream);
             let all: Vec<Frame> = std::iter::from_fn(|| frames.next(Rest::Ended)).collect();
-            let expected: Vec<Frame> =
-                expected.iter().map(|text| Frame::Whole(Bytes::copy_from_slice(text.as_bytes()))).collect();
+            let expected: Vec<Frame> = expected
+                .iter()
+                .map(|text| Frame::Whole(Bytes::copy_from_slice(text.as_bytes())))
+                .collect();
             assert_eq!(all, expected);
         };
         check(b"CEF:0|a\n<1>b\nc", b'\n', &["CEF:0|a", "<1>b", "c"]);
-        check(b"2024-01-01 a\n2024-01-02 b\n", b'\n', &["2024-01-01 a", "2024-01-02 b"]);
+        check(
+            b"2024-01-01 a\n2024-01-02 b\n",
+            b'\n',
+            &["2024-01-01 a", "2024-01-02 b"],
+        );
         check(b"a\nb\0c\0", 0, &["a\nb", "c"]);
-        check(b"25 Dec 2026 is a day with a long text\n", b'\n', &["25 Dec 2026 is a day with a long text"]);
+        check(
+            b"25 Dec 2026 is a day with a long text\n",
+            b'\n',
+            &["25 Dec 2026 is a day with a long text"],
+        );
         check(b"5 CEF:05 CEF:1", b'\n', &["CEF:0", "CEF:1"]);
     }
 

@@ -98,7 +98,11 @@ impl Intake {
 
     /// Returns the sender with this address. Only rules can make a label of its names.
     pub(crate) fn sender(&self, address: IpAddr) -> Sender {
-        let names = if self.now().rules.is_empty() { Arc::default() } else { self.names.of(address) };
+        let names = if self.now().rules.is_empty() {
+            Arc::default()
+        } else {
+            self.names.of(address)
+        };
         Sender { address, names }
     }
 
@@ -106,18 +110,25 @@ impl Intake {
     /// sender has to wait.
     pub(crate) async fn take(&self, listener: usize, messages: &[(Sender, Frame)]) {
         let now = self.now();
-        let Some(reading) = now.readings.get(listener) else { return };
+        let Some(reading) = now.readings.get(listener) else {
+            return;
+        };
         let first_ns = self.times.reserve(messages.len());
         let mut lanes: [Vec<Line>; LANES] = Default::default();
         for ((sender, frame), taken_ns) in messages.iter().zip(first_ns..) {
-            lanes[Lanes::of(sender.address)].extend(self.line(&now.rules, reading, sender, frame, taken_ns));
+            lanes[Lanes::of(sender.address)]
+                .extend(self.line(&now.rules, reading, sender, frame, taken_ns));
         }
         let left_out = messages.len() - lanes.iter().map(Vec::len).sum::<usize>();
         if left_out > 0 {
             // These messages are empty, or the rules drop them.
             discard(&Reason::filtered("configuration"), left_out as u64, "");
         }
-        for (lane, lines) in lanes.into_iter().enumerate().filter(|(_, lines)| !lines.is_empty()) {
+        for (lane, lines) in lanes
+            .into_iter()
+            .enumerate()
+            .filter(|(_, lines)| !lines.is_empty())
+        {
             self.forward(lane, lines).await;
         }
     }
@@ -155,7 +166,11 @@ impl Intake {
                 discard(
                     &TOO_LONG,
                     0,
-                    format_args!("{} has sent more than {} bytes", sender.address, bytes.len()),
+                    format_args!(
+                        "{} has sent more than {} bytes",
+                        sender.address,
+                        bytes.len()
+                    ),
                 );
                 (bytes, None)
             }
@@ -181,29 +196,52 @@ impl Intake {
             None if reading.use_whole_message && message.is_5424 => whole.as_bytes(),
             None => message.text.as_bytes(),
         };
-        let is_used =
-            |own_ns: &i64| reading.use_incoming_timestamp && own_ns.saturating_sub(taken_ns) <= AHEAD_NS_MAX;
-        let timestamp_ns = message.timestamp_ns.filter(is_used).map_or(taken_ns, |own_ns| {
-            self.incoming_times.lock().unwrap_or_else(PoisonError::into_inner).separate(own_ns)
-        });
+        let is_used = |own_ns: &i64| {
+            reading.use_incoming_timestamp && own_ns.saturating_sub(taken_ns) <= AHEAD_NS_MAX
+        };
+        let timestamp_ns = message
+            .timestamp_ns
+            .filter(is_used)
+            .map_or(taken_ns, |own_ns| {
+                self.incoming_times
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .separate(own_ns)
+            });
         Some((labels, timestamp_ns, Bytes::copy_from_slice(text)))
     }
 }
 
 /// Returns the labels of a line, or `None` if the rules drop it.
-fn labels(rules: &Rules, reading: &Reading, sender: &Sender, message: &Message<'_>) -> Option<Labels> {
-    let fixed = reading.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+fn labels(
+    rules: &Rules,
+    reading: &Reading,
+    sender: &Sender,
+    message: &Message<'_>,
+) -> Option<Labels> {
+    let fixed = reading
+        .labels
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
     if rules.is_empty() {
         // Without rules, no internal label can become a label.
-        return Some(Labels::new(fixed.filter(|(name, _)| !name.starts_with("__"))));
+        return Some(Labels::new(
+            fixed.filter(|(name, _)| !name.starts_with("__")),
+        ));
     }
     let address = sender.address.to_string();
     let mut set = LabelSet::new([]);
     let internal = [
         ("__syslog_connection_ip_address", address.as_str()),
         ("__syslog_connection_hostname", &sender.names),
-        ("__syslog_message_severity", message.severity().unwrap_or_default()),
-        ("__syslog_message_facility", message.facility().unwrap_or_default()),
+        (
+            "__syslog_message_severity",
+            message.severity().unwrap_or_default(),
+        ),
+        (
+            "__syslog_message_facility",
+            message.facility().unwrap_or_default(),
+        ),
         ("__syslog_message_hostname", message.hostname),
         ("__syslog_message_app_name", message.app_name),
         ("__syslog_message_proc_id", message.proc_id),
@@ -215,7 +253,11 @@ fn labels(rules: &Rules, reading: &Reading, sender: &Sender, message: &Message<'
         .chain(internal)
         .filter(|(_, value)| !value.is_empty())
         .for_each(|(name, value)| set.set(name, value));
-    for (id, name, value) in message.data.iter().filter(|_| reading.label_structured_data) {
+    for (id, name, value) in message
+        .data
+        .iter()
+        .filter(|_| reading.label_structured_data)
+    {
         let name = format!("__syslog_message_sd_{id}_{name}");
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         set.set(name, Cow::Borrowed(value.as_ref()));
@@ -223,7 +265,11 @@ fn labels(rules: &Rules, reading: &Reading, sender: &Sender, message: &Message<'
     if !rules.apply(&mut set) {
         return None;
     }
-    Some(Labels::new(set.into_pairs().into_iter().filter(|(name, _)| !name.starts_with("__"))))
+    Some(Labels::new(
+        set.into_pairs()
+            .into_iter()
+            .filter(|(name, _)| !name.starts_with("__")),
+    ))
 }
 
 impl Format {

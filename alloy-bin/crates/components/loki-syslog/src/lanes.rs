@@ -44,7 +44,12 @@ pub(crate) struct Lanes {
 
 impl Lanes {
     pub(crate) fn new(id: &str, health: Health) -> Self {
-        let queue = |lane: usize| Mutex::new(LineQueue::new(XxHash64::oneshot(lane as u64, id.as_bytes())));
+        let queue = |lane: usize| {
+            Mutex::new(LineQueue::new(XxHash64::oneshot(
+                lane as u64,
+                id.as_bytes(),
+            )))
+        };
         Lanes {
             queues: std::array::from_fn(queue),
             holds: Notify::new(),
@@ -65,13 +70,27 @@ impl Lanes {
     }
 
     /// Forwards the lines of a lane, except those that wait for their continuation. Returns the number of forwarded lines.
-    pub(crate) async fn forward(&self, lane: usize, lines: Vec<Line>, next: &Fanout<LogBatch>) -> usize {
+    pub(crate) async fn forward(
+        &self,
+        lane: usize,
+        lines: Vec<Line>,
+        next: &Fanout<LogBatch>,
+    ) -> usize {
         let mut queue = self.queues[lane].lock().await;
         let before = queue.deadline();
-        lines.into_iter().for_each(|(labels, timestamp_ns, text)| queue.push(&labels, timestamp_ns, text));
-        let release = if self.closed.is_cancelled() { Release::All } else { Release::Finished };
+        lines
+            .into_iter()
+            .for_each(|(labels, timestamp_ns, text)| queue.push(&labels, timestamp_ns, text));
+        let release = if self.closed.is_cancelled() {
+            Release::All
+        } else {
+            Release::Finished
+        };
         let batch = queue.take(next, release);
-        if queue.deadline().is_some_and(|deadline| before.is_none_or(|before| deadline < before)) {
+        if queue
+            .deadline()
+            .is_some_and(|deadline| before.is_none_or(|before| deadline < before))
+        {
             self.holds.notify_one();
         }
         match batch {
@@ -126,12 +145,23 @@ impl Lanes {
                 return true;
             }
         }
-        let patience = if self.has_given_up.load(Relaxed) { Duration::ZERO } else { STOP_PATIENCE };
+        let patience = if self.has_given_up.load(Relaxed) {
+            Duration::ZERO
+        } else {
+            STOP_PATIENCE
+        };
         let into_reserve = Attempt::Committed.scope(next.complete(batch));
-        let is_taken = matches!(tokio::time::timeout(patience, into_reserve).await, Ok(Ok(())));
+        let is_taken = matches!(
+            tokio::time::timeout(patience, into_reserve).await,
+            Ok(Ok(()))
+        );
         if !is_taken {
             self.has_given_up.store(true, Relaxed);
-            discard(&NO_ROOM_AT_STOP, batch.len() as u64, format_args!("the reserve of a WAL is full, too"));
+            discard(
+                &NO_ROOM_AT_STOP,
+                batch.len() as u64,
+                format_args!("the reserve of a WAL is full, too"),
+            );
         }
         is_taken
     }

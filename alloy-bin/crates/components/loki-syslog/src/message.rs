@@ -53,13 +53,21 @@ pub(crate) struct Message<'t> {
     pub(crate) text: &'t str,
 }
 
-const SEVERITIES: [&str; 8] =
-    ["emergency", "alert", "critical", "error", "warning", "notice", "informational", "debug"];
+const SEVERITIES: [&str; 8] = [
+    "emergency",
+    "alert",
+    "critical",
+    "error",
+    "warning",
+    "notice",
+    "informational",
+    "debug",
+];
 
 const FACILITIES: [&str; 24] = [
-    "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp",
-    "ntp", "security", "console", "cron2", "local0", "local1", "local2", "local3", "local4", "local5",
-    "local6", "local7",
+    "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
+    "ftp", "ntp", "security", "console", "cron2", "local0", "local1", "local2", "local3", "local4",
+    "local5", "local6", "local7",
 ];
 
 impl<'t> Message<'t> {
@@ -74,39 +82,65 @@ impl<'t> Message<'t> {
             None => (None, text),
         };
         let message = if dialect.format == Format::Raw {
-            Message { text: rest.trim(), ..Message::default() }
+            Message {
+                text: rest.trim(),
+                ..Message::default()
+            }
         } else if priority.is_some() {
             rfc5424::parse(rest).unwrap_or_else(|| rfc3164::parse(rest, dialect, now_ns))
         } else {
             // Only a time shows that there is a header at all.
             let with_header =
                 Some(rfc3164::parse(rest, dialect, now_ns)).filter(|it| it.timestamp_ns.is_some());
-            Message { is_malformed: true, ..with_header.unwrap_or(Message { text, ..Message::default() }) }
+            Message {
+                is_malformed: true,
+                ..with_header.unwrap_or(Message {
+                    text,
+                    ..Message::default()
+                })
+            }
         };
-        Message { priority, ..message }
+        Message {
+            priority,
+            ..message
+        }
     }
 
     pub(crate) fn severity(&self) -> Option<&'static str> {
-        self.priority.map(|priority| SEVERITIES[usize::from(priority % 8)])
+        self.priority
+            .map(|priority| SEVERITIES[usize::from(priority % 8)])
     }
 
     pub(crate) fn facility(&self) -> Option<&'static str> {
-        self.priority.and_then(|priority| FACILITIES.get(usize::from(priority / 8))).copied()
+        self.priority
+            .and_then(|priority| FACILITIES.get(usize::from(priority / 8)))
+            .copied()
     }
 }
 
 /// Splits off the priority: `<13>`.
 pub(crate) fn priority(bytes: &[u8]) -> Option<(u8, &[u8])> {
     let rest = bytes.strip_prefix(b"<")?;
-    let (digits, rest) = rest.split_at(rest.iter().take(3).take_while(|byte| byte.is_ascii_digit()).count());
-    let priority = std::str::from_utf8(digits).ok()?.parse().ok().filter(|priority| *priority < 192)?;
+    let (digits, rest) = rest.split_at(
+        rest.iter()
+            .take(3)
+            .take_while(|byte| byte.is_ascii_digit())
+            .count(),
+    );
+    let priority = std::str::from_utf8(digits)
+        .ok()?
+        .parse()
+        .ok()
+        .filter(|priority| *priority < 192)?;
     Some((priority, rest.strip_prefix(b">")?))
 }
 
 /// Returns true if the word can be the name or the address of a machine.
 pub(crate) fn is_hostname(word: &str) -> bool {
     let is_name = word.starts_with(char::is_alphanumeric)
-        && word.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '.' | '_' | '/'))
+        && word
+            .chars()
+            .all(|c| c.is_alphanumeric() || matches!(c, '-' | '.' | '_' | '/'))
         && !word.bytes().all(|byte| byte.is_ascii_digit());
     is_name && word.len() <= 255 || word.parse::<std::net::IpAddr>().is_ok()
 }

@@ -50,7 +50,11 @@ impl SenderNames {
                 cache.known(address).names = names.join(",").into();
             }
         }
-        if cache.known(address).asked.is_none_or(|asked| asked.elapsed() >= REFRESH) {
+        if cache
+            .known(address)
+            .asked
+            .is_none_or(|asked| asked.elapsed() >= REFRESH)
+        {
             cache.ask(address);
         }
         cache.known(address).names.clone()
@@ -66,13 +70,20 @@ impl Cache {
         if self.recent.len() >= SENDERS {
             self.older = std::mem::take(&mut self.recent);
         }
-        self.recent.entry(address).or_insert_with(|| self.older.remove(&address).unwrap_or_default())
+        self.recent
+            .entry(address)
+            .or_insert_with(|| self.older.remove(&address).unwrap_or_default())
     }
 
     /// Finds the names in the hosts file, or starts a lookup.
     fn ask(&mut self, address: IpAddr) {
         self.hosts.take_if(|(_, read)| read.elapsed() >= REFRESH);
-        let read = || (std::fs::read_to_string(HOSTS).unwrap_or_default(), Instant::now());
+        let read = || {
+            (
+                std::fs::read_to_string(HOSTS).unwrap_or_default(),
+                Instant::now(),
+            )
+        };
         let local = in_hosts(&self.hosts.get_or_insert_with(read).0, address).join(",");
         if !local.is_empty() {
             self.known(address).names = local.into();
@@ -81,7 +92,13 @@ impl Cache {
             self.known(address).names = "localhost".into();
         } else if self.lookups.len() < LOOKUPS_MAX {
             let lookup = async move {
-                (address, tokio::time::timeout(LOOKUP_TIMEOUT, look(address)).await.ok().flatten())
+                (
+                    address,
+                    tokio::time::timeout(LOOKUP_TIMEOUT, look(address))
+                        .await
+                        .ok()
+                        .flatten(),
+                )
             };
             self.lookups.spawn(alloy_system::inherit(lookup));
         } else {
@@ -93,16 +110,36 @@ impl Cache {
 
 /// Returns the names of an address in the text of a hosts file.
 fn in_hosts(hosts: &str, address: IpAddr) -> Vec<&str> {
-    let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
+    let lines = hosts.lines().map(|line| {
+        line.split('#')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace()
+    });
     let own = lines.filter_map(|mut words| (words.next()?.parse() == Ok(address)).then_some(words));
     own.flatten().collect()
 }
 
 async fn look(address: IpAddr) -> Option<Vec<String>> {
     let resolver = TokioResolver::builder_tokio().ok()?.build().ok()?;
-    let found = resolver.lookup(Name::from(address), RecordType::PTR).await.ok()?;
-    let name = |data: &RData| if let RData::PTR(name) = data { Some(name.to_string()) } else { None };
-    Some(found.answers().iter().filter_map(|record| name(&record.data)).collect())
+    let found = resolver
+        .lookup(Name::from(address), RecordType::PTR)
+        .await
+        .ok()?;
+    let name = |data: &RData| {
+        if let RData::PTR(name) = data {
+            Some(name.to_string())
+        } else {
+            None
+        }
+    };
+    Some(
+        found
+            .answers()
+            .iter()
+            .filter_map(|record| name(&record.data))
+            .collect(),
+    )
 }
 
 #[cfg(test)]
@@ -112,7 +149,10 @@ mod tests {
     #[test]
     fn names_of_the_hosts_file_are_found() {
         let hosts = "127.0.0.1 localhost # own\n# 10.0.0.1 no\n10.0.0.1\tweb  web.example\n10.0.0.1 other\n";
-        assert_eq!(in_hosts(hosts, [10, 0, 0, 1].into()), ["web", "web.example", "other"]);
+        assert_eq!(
+            in_hosts(hosts, [10, 0, 0, 1].into()),
+            ["web", "web.example", "other"]
+        );
         assert_eq!(in_hosts(hosts, [10, 0, 0, 2].into()), [""; 0]);
     }
 

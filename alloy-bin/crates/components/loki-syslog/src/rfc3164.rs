@@ -25,10 +25,16 @@ pub(crate) fn parse<'t>(text: &'t str, dialect: &Dialect, now_ns: i64) -> Messag
     }
     let has_numbers = !first.is_empty();
     let mut found = time(after_numbers, has_numbers, zones, now_ns);
-    let mut rest = if cisco.message_counter || cisco.sequence_number { after_numbers } else { text };
+    let mut rest = if cisco.message_counter || cisco.sequence_number {
+        after_numbers
+    } else {
+        text
+    };
     if found.is_none()
         && (has_numbers || cisco.hostname)
-        && let Some((hostname, behind)) = after_numbers.split_once(": ").filter(|(word, _)| is_hostname(word))
+        && let Some((hostname, behind)) = after_numbers
+            .split_once(": ")
+            .filter(|(word, _)| is_hostname(word))
     {
         // The sequence number may also follow the name.
         let (sequence, behind) = number(behind);
@@ -59,7 +65,14 @@ fn number(text: &str) -> (&str, &str) {
     match rest.strip_prefix(": ").filter(|_| !number.is_empty()) {
         Some(rest) => {
             let significant = number.trim_start_matches('0');
-            (if significant.is_empty() { "0" } else { significant }, rest)
+            (
+                if significant.is_empty() {
+                    "0"
+                } else {
+                    significant
+                },
+                rest,
+            )
         }
         None => ("", text),
     }
@@ -71,7 +84,12 @@ fn digits(text: &str) -> (&str, &str) {
 
 /// Splits off a time: `Oct 11 22:14:15`, perhaps with a year, a fraction and a zone, or a time by RFC 3339, which rsyslog
 /// can write. A `*` or `.` before it means that a Cisco device has not synchronized its clock.
-fn time<'t>(text: &'t str, is_cisco: bool, zones: &[TimeZone], now_ns: i64) -> Option<(i64, &'t str)> {
+fn time<'t>(
+    text: &'t str,
+    is_cisco: bool,
+    zones: &[TimeZone],
+    now_ns: i64,
+) -> Option<(i64, &'t str)> {
     let text = text.trim_start_matches([' ', ':']);
     let text = text.strip_prefix(['*', '.']).unwrap_or(text);
     let word = text.split(' ').next()?.trim_end_matches(':');
@@ -80,27 +98,45 @@ fn time<'t>(text: &'t str, is_cisco: bool, zones: &[TimeZone], now_ns: i64) -> O
     }
     let (year_first, rest) = year(text);
     let rest = rest.trim_start();
-    let month = MONTHS.iter().position(|month| rest.starts_with(&month[..3]))? as i8 + 1;
+    let month = MONTHS
+        .iter()
+        .position(|month| rest.starts_with(&month[..3]))? as i8
+        + 1;
     let (day, rest) = digits(rest[3..].strip_prefix(' ')?.trim_start());
     let (year_between, rest) = year(rest);
     let (time, rest) = time_of_day(rest.strip_prefix(' ')?)?;
     let (year_last, rest) = year(rest);
-    let year = year_first.or(year_between).or(year_last).or_else(|| year_near(month, now_ns))?;
-    let local = Date::new(year, month, day.parse().ok()?).ok()?.to_datetime(time);
+    let year = year_first
+        .or(year_between)
+        .or(year_last)
+        .or_else(|| year_near(month, now_ns))?;
+    let local = Date::new(year, month, day.parse().ok()?)
+        .ok()?
+        .to_datetime(time);
     let (zone, rest) = zone_name(rest, is_cisco);
-    let in_zone = |zone: &TimeZone| i64::try_from(zone.to_timestamp(local).ok()?.as_nanosecond()).ok();
+    let in_zone =
+        |zone: &TimeZone| i64::try_from(zone.to_timestamp(local).ok()?.as_nanosecond()).ok();
     let timestamp_ns = match zone {
         "UTC" | "GMT" => in_zone(&TimeZone::UTC),
-        _ => zones.iter().filter_map(in_zone).min_by_key(|time_ns| time_ns.abs_diff(now_ns)),
+        _ => zones
+            .iter()
+            .filter_map(in_zone)
+            .min_by_key(|time_ns| time_ns.abs_diff(now_ns)),
     };
-    Some((timestamp_ns.filter(|_| rest.is_empty() || rest.starts_with([' ', ':']))?, rest))
+    Some((
+        timestamp_ns.filter(|_| rest.is_empty() || rest.starts_with([' ', ':']))?,
+        rest,
+    ))
 }
 
 /// Splits off a year and the blank before it.
 fn year(text: &str) -> (Option<i16>, &str) {
     let (year, rest) = digits(text.strip_prefix(' ').unwrap_or(text));
     let is_year = |year: &i16| (1970..2100).contains(year) && rest.starts_with([' ', ':']);
-    year.parse().ok().filter(is_year).map_or((None, text), |year| (Some(year), rest))
+    year.parse()
+        .ok()
+        .filter(is_year)
+        .map_or((None, text), |year| (Some(year), rest))
 }
 
 /// Splits off `22:14:15` or `22:14:15.003`.
@@ -111,12 +147,23 @@ fn time_of_day(text: &str) -> Option<(Time, &str)> {
     let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), digits);
     let nine = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
     let nanosecond = nine.fold(0, |number, digit| number * 10 + i32::from(digit - b'0'));
-    Some((Time::new(hour.parse().ok()?, minute.parse().ok()?, second.parse().ok()?, nanosecond).ok()?, rest))
+    Some((
+        Time::new(
+            hour.parse().ok()?,
+            minute.parse().ok()?,
+            second.parse().ok()?,
+            nanosecond,
+        )
+        .ok()?,
+        rest,
+    ))
 }
 
 /// Splits off the abbreviation of a time zone. Only in Cisco's messages, `CET:` cannot be the name of a program.
 fn zone_name(text: &str, is_cisco: bool) -> (&str, &str) {
-    let Some(word) = text.strip_prefix(' ') else { return ("", text) };
+    let Some(word) = text.strip_prefix(' ') else {
+        return ("", text);
+    };
     let (name, rest) = word.split_at(word.bytes().take_while(u8::is_ascii_alphabetic).count());
     let is_zone = matches!(name, "UTC" | "GMT") && rest.starts_with([' ', ':'])
         || is_cisco && !name.is_empty() && rest.starts_with(':')

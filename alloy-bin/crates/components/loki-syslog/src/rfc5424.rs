@@ -14,16 +14,34 @@ const NIL: &str = "-";
 /// format.
 pub(crate) fn parse(text: &str) -> Option<Message<'_>> {
     let (version, rest) = text.split_once(' ')?;
-    let is_version = matches!(version.len(), 1..=3) && version.bytes().all(|byte| byte.is_ascii_digit());
-    let (time, rest) = rest.split_once(' ').filter(|_| is_version && !version.starts_with('0'))?;
-    let timestamp_ns = if time == NIL { None } else { Some(timestamp(time)?) };
+    let is_version =
+        matches!(version.len(), 1..=3) && version.bytes().all(|byte| byte.is_ascii_digit());
+    let (time, rest) = rest
+        .split_once(' ')
+        .filter(|_| is_version && !version.starts_with('0'))?;
+    let timestamp_ns = if time == NIL {
+        None
+    } else {
+        Some(timestamp(time)?)
+    };
     let message = header(rest).or_else(|| {
         // Many vendors write their own format after the time, or after the hostname.
-        let (hostname, text) =
-            rest.split_once(' ').filter(|(word, _)| is_hostname(word)).unwrap_or(("", rest));
-        timestamp_ns.map(|_| Message { hostname, text, is_malformed: true, ..Message::default() })
+        let (hostname, text) = rest
+            .split_once(' ')
+            .filter(|(word, _)| is_hostname(word))
+            .unwrap_or(("", rest));
+        timestamp_ns.map(|_| Message {
+            hostname,
+            text,
+            is_malformed: true,
+            ..Message::default()
+        })
     });
-    Some(Message { timestamp_ns, is_5424: true, ..message? })
+    Some(Message {
+        timestamp_ns,
+        is_5424: true,
+        ..message?
+    })
 }
 
 /// Parses what follows the time.
@@ -31,15 +49,27 @@ fn header(text: &str) -> Option<Message<'_>> {
     let mut parts = text.splitn(5, ' ');
     let mut part = || parts.next().map(|part| if part == NIL { "" } else { part });
     let (hostname, app_name, proc_id, msg_id) = (part()?, part()?, part()?, part()?);
-    let header = Message { hostname, app_name, proc_id, msg_id, ..Message::default() };
+    let header = Message {
+        hostname,
+        app_name,
+        proc_id,
+        msg_id,
+        ..Message::default()
+    };
     let rest = parts.next()?;
     match data(rest) {
         // The mark says that the text is UTF-8. It is no part of the text.
-        Some((data, text)) => {
-            Some(Message { data, text: text.strip_prefix('\u{feff}').unwrap_or(text), ..header })
-        }
+        Some((data, text)) => Some(Message {
+            data,
+            text: text.strip_prefix('\u{feff}').unwrap_or(text),
+            ..header
+        }),
         // Heroku leaves the structured data out, and Check Point has its own syntax. The dash shows the end of the header.
-        None => msg_id.is_empty().then_some(Message { text: rest, is_malformed: true, ..header }),
+        None => msg_id.is_empty().then_some(Message {
+            text: rest,
+            is_malformed: true,
+            ..header
+        }),
     }
 }
 
@@ -61,7 +91,9 @@ fn data(text: &str) -> Option<(Data<'_>, &str)> {
         let id = Some(&element[..element.find([' ', ']'])?]).filter(|id| is_name(id))?;
         rest = &element[id.len()..];
         while let Some(parameter) = rest.strip_prefix(' ') {
-            let (name, behind) = parameter.split_once("=\"").filter(|(name, _)| is_name(name))?;
+            let (name, behind) = parameter
+                .split_once("=\"")
+                .filter(|(name, _)| is_name(name))?;
             let (value, behind) = value(behind)?;
             data.push((id, name, value));
             rest = behind;
@@ -71,7 +103,14 @@ fn data(text: &str) -> Option<(Data<'_>, &str)> {
     if rest.len() == text.len() {
         rest = rest.strip_prefix(NIL)?;
     }
-    Some((data, if rest.is_empty() { rest } else { rest.strip_prefix(' ')? }))
+    Some((
+        data,
+        if rest.is_empty() {
+            rest
+        } else {
+            rest.strip_prefix(' ')?
+        },
+    ))
 }
 
 /// Reads a value up to its quote, with the escapes `\"`, `\\` and `\]`. Returns the rest.

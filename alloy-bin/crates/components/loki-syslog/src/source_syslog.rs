@@ -44,19 +44,37 @@ impl Component for SourceSyslog {
         let Context { id, health, .. } = context;
         let (sockets, now) = taken_apart(arguments);
         let with_tls = |socket: Socket| {
-            let tls = socket.tls.clone().map(|block| Tls::new(block, &[])).transpose();
-            let tls = tls.with_context(|| format!("tls_config of the listener {}", socket.address))?;
+            let tls = socket
+                .tls
+                .clone()
+                .map(|block| Tls::new(block, &[]))
+                .transpose();
+            let tls =
+                tls.with_context(|| format!("tls_config of the listener {}", socket.address))?;
             Ok((socket, tls.map(Arc::new)))
         };
-        let sockets: Vec<_> = sockets.into_iter().map(with_tls).collect::<anyhow::Result<_>>()?;
+        let sockets: Vec<_> = sockets
+            .into_iter()
+            .map(with_tls)
+            .collect::<anyhow::Result<_>>()?;
         let open = Arc::new(Mutex::new(vec![None; sockets.len()]));
-        Ok(SourceSyslog { intake: Arc::new(Intake::new(id, health.clone(), now)), sockets, open, health })
+        Ok(SourceSyslog {
+            intake: Arc::new(Intake::new(id, health.clone(), now)),
+            sockets,
+            open,
+            health,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
         let mut listeners = JoinSet::new();
         for (index, (socket, tls)) in self.sockets.iter().enumerate() {
-            let port = Port { intake: self.intake.clone(), index, socket: socket.clone(), tls: tls.clone() };
+            let port = Port {
+                intake: self.intake.clone(),
+                index,
+                socket: socket.clone(),
+                tls: tls.clone(),
+            };
             listeners.spawn(alloy_system::essential(listen(
                 Arc::new(port),
                 self.open.clone(),
@@ -75,7 +93,9 @@ impl Component for SourceSyslog {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let (sockets, now) = taken_apart(arguments);
-        let is_same = sockets.iter().eq(self.sockets.iter().map(|(socket, _)| socket));
+        let is_same = sockets
+            .iter()
+            .eq(self.sockets.iter().map(|(socket, _)| socket));
         anyhow::ensure!(is_same, "other listeners need other ports");
         self.intake.set(now);
         Ok(())
@@ -83,7 +103,11 @@ impl Component for SourceSyslog {
 
     fn collect(&self, page: &mut Page) {
         self.intake.metrics.collect(page);
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let open = self
+            .open
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         for ((socket, _), address) in self.sockets.iter().zip(open) {
             if let Some(address) = address.filter(|_| socket.protocol == Protocol::Udp) {
                 write_metrics! { page,
@@ -96,10 +120,25 @@ impl Component for SourceSyslog {
     }
 }
 
-fn taken_apart(Arguments { forward_to, rules, listeners }: Arguments) -> (Vec<Socket>, ActiveSettings) {
-    let parts = listeners.into_iter().map(|Listener { socket, reading }| (socket, reading));
+fn taken_apart(
+    Arguments {
+        forward_to,
+        rules,
+        listeners,
+    }: Arguments,
+) -> (Vec<Socket>, ActiveSettings) {
+    let parts = listeners
+        .into_iter()
+        .map(|Listener { socket, reading }| (socket, reading));
     let (sockets, readings) = parts.unzip();
-    (sockets, ActiveSettings { next: Fanout::new(forward_to), rules, readings })
+    (
+        sockets,
+        ActiveSettings {
+            next: Fanout::new(forward_to),
+            rules,
+            readings,
+        },
+    )
 }
 
 /// Opens the port and serves it. Another component may use the port until it has stopped, so this
@@ -112,7 +151,9 @@ async fn listen(
 ) {
     let mut wait = RETRY.start;
     while !stop.is_cancelled() {
-        let Socket { address, protocol, .. } = &port.socket;
+        let Socket {
+            address, protocol, ..
+        } = &port.socket;
         let note = |bound: std::io::Result<SocketAddr>| {
             health.ok();
             let id = &*port.intake.id;

@@ -79,8 +79,9 @@ impl Port {
             };
             match accepted {
                 Ok(accepted) => {
-                    _ = connections
-                        .spawn(alloy_system::inherit(self.clone().connection(accepted, closed.clone())))
+                    _ = connections.spawn(alloy_system::inherit(
+                        self.clone().connection(accepted, closed.clone()),
+                    ))
                 }
                 Err(error) => {
                     // The usual reason is a lack of file descriptors. The pause keeps the loop from spinning.
@@ -91,7 +92,9 @@ impl Port {
             while connections.try_join_next().is_some() {}
         }
         for accepted in accept_last(tcp, &room) {
-            connections.spawn(alloy_system::inherit(self.clone().connection(accepted, closed.clone())));
+            connections.spawn(alloy_system::inherit(
+                self.clone().connection(accepted, closed.clone()),
+            ));
         }
         closed.cancel();
         while connections.join_next().await.is_some() {}
@@ -117,7 +120,10 @@ impl Port {
                     () = stopped => None,
                 };
                 match accepted {
-                    Some(Ok(stream)) => self.read(Stream::Tls(Box::new(stream)), address, closed).await,
+                    Some(Ok(stream)) => {
+                        self.read(Stream::Tls(Box::new(stream)), address, closed)
+                            .await
+                    }
                     // The sender was informed by an alert.
                     Some(Err(error)) => alloy_server::report_handshake(&error),
                     None => {}
@@ -128,13 +134,23 @@ impl Port {
     }
 
     async fn read(&self, mut stream: Stream, sender: IpAddr, closed: CancellationToken) {
-        let Socket { bytes_max, end, format, idle_timeout, .. } = &self.socket;
+        let Socket {
+            bytes_max,
+            end,
+            format,
+            idle_timeout,
+            ..
+        } = &self.socket;
         let mut frames = Frames::new(*bytes_max, *end, format.is_raw());
         let mut room = *ROOM.start();
         let mut last = Instant::now();
         let mut memory = Budget::shared().reservation();
         loop {
-            let wait = if frames.buffer.is_empty() { *idle_timeout } else { PAUSE };
+            let wait = if frames.buffer.is_empty() {
+                *idle_timeout
+            } else {
+                PAUSE
+            };
             frames.buffer.reserve(room);
             let read = tokio::select! {
                 read = timeout(wait, stream.read(&mut frames.buffer)) => read,
@@ -143,17 +159,25 @@ impl Port {
             match read {
                 Ok(Ok(0) | Err(_)) => return self.take(&mut frames, sender, Rest::Ended).await,
                 Ok(Ok(count)) => {
-                    room = if count >= room { *ROOM.end() } else { *ROOM.start() };
+                    room = if count >= room {
+                        *ROOM.end()
+                    } else {
+                        *ROOM.start()
+                    };
                     // Without memory, the connection ends as after the idle time, which loses nothing.
                     let reserved = memory.resize_soon(frames.buffer.len() * MEMORY_RATIO).await;
-                    memory.process(Box::pin(self.take(&mut frames, sender, Rest::Comes))).await;
+                    memory
+                        .process(Box::pin(self.take(&mut frames, sender, Rest::Comes)))
+                        .await;
                     last = Instant::now();
                     if reserved.is_err() {
                         break;
                     }
                 }
                 Err(_) if last.elapsed() >= *idle_timeout => break,
-                Err(_) if last.elapsed() >= STALL => self.take(&mut frames, sender, Rest::Stalls).await,
+                Err(_) if last.elapsed() >= STALL => {
+                    self.take(&mut frames, sender, Rest::Stalls).await
+                }
                 Err(_) => self.take(&mut frames, sender, Rest::Pauses).await,
             }
             // A reservation can always shrink.
@@ -182,8 +206,9 @@ impl Port {
 
     async fn take(&self, frames: &mut Frames, sender: IpAddr, rest: Rest) {
         let sender = self.intake.sender(sender);
-        let messages: Vec<_> =
-            std::iter::from_fn(|| frames.next(rest)).map(|frame| (sender.clone(), frame)).collect();
+        let messages: Vec<_> = std::iter::from_fn(|| frames.next(rest))
+            .map(|frame| (sender.clone(), frame))
+            .collect();
         if !messages.is_empty() {
             self.intake.take(self.index, &messages).await;
         }
@@ -240,7 +265,9 @@ async fn accept(tcp: &TcpListener, room: &Arc<Semaphore>) -> std::io::Result<Acc
 /// Accepts the connections in the kernel's queue, which may have sent messages already, and closes the port.
 fn accept_last(tcp: TcpListener, room: &Arc<Semaphore>) -> Vec<Accepted> {
     // Tokio may not have learned of the latest ones yet, so the kernel is asked.
-    let Ok(tcp) = tcp.into_std() else { return Vec::new() };
+    let Ok(tcp) = tcp.into_std() else {
+        return Vec::new();
+    };
     let next = || {
         let permit = room.clone().try_acquire_owned().ok()?;
         let (stream, _) = tcp.accept().ok()?;

@@ -40,7 +40,9 @@ pub(crate) async fn serve(
                 () = stop.cancelled() => break,
             };
             match received {
-                Ok((length, from)) => _ = queue.send(datagram(&buffer[..length], from, socket)).await,
+                Ok((length, from)) => {
+                    _ = queue.send(datagram(&buffer[..length], from, socket)).await
+                }
                 Err(error) => tracing::debug!(%error, "cannot receive a datagram"),
             }
         }
@@ -53,17 +55,26 @@ pub(crate) async fn serve(
 
 fn datagram(bytes: &[u8], from: SocketAddr, socket: &Socket) -> Datagram {
     let length = bytes.len().min(socket.bytes_max);
-    (from, Bytes::copy_from_slice(&bytes[..length]), length < bytes.len())
+    (
+        from,
+        Bytes::copy_from_slice(&bytes[..length]),
+        length < bytes.len(),
+    )
 }
 
-async fn forward(mut waiting: mpsc::Receiver<Datagram>, intake: Arc<Intake>, index: usize, socket: &Socket) {
+async fn forward(
+    mut waiting: mpsc::Receiver<Datagram>,
+    intake: Arc<Intake>,
+    index: usize,
+    socket: &Socket,
+) {
     let mut datagrams = Vec::new();
     while waiting.recv_many(&mut datagrams, BATCH_MAX).await > 0 {
         let mut messages = Vec::new();
         for (from, bytes, is_cut) in datagrams.drain(..) {
             let sender = intake.sender(from.ip().to_canonical());
-            let mut all =
-                Frames::new(socket.bytes_max, socket.end, socket.format.is_raw()).of_datagram(&bytes);
+            let mut all = Frames::new(socket.bytes_max, socket.end, socket.format.is_raw())
+                .of_datagram(&bytes);
             if is_cut
                 && let Some(last) = all.last_mut()
                 && let Frame::Whole(bytes) = last

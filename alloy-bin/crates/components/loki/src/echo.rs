@@ -5,7 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::LogBatch;
 
@@ -34,8 +36,12 @@ impl Component for Echo {
     type Arguments = Arguments;
 
     fn build(_arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let receiver = Arc::new(Printer { id: context.id.clone() });
-        context.exports.set("receiver", Value::from(receiver as LogsReceiver));
+        let receiver = Arc::new(Printer {
+            id: context.id.clone(),
+        });
+        context
+            .exports
+            .set("receiver", Value::from(receiver as LogsReceiver));
         Ok(Echo)
     }
 

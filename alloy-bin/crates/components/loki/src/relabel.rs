@@ -12,7 +12,9 @@ use alloy_component::{
     LogsReceiver, Unfinished, export, report,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
-use alloy_formats::telemetry::{Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics};
+use alloy_formats::telemetry::{
+    Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics,
+};
 use alloy_relabel::{LabelSet, Rules};
 
 const NO_LABEL: Fault = Fault::notice(
@@ -75,8 +77,17 @@ struct ActiveSettings {
 
 impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
-        let Arguments { forward_to, rules, max_cache_size } = arguments;
-        ActiveSettings { rules, max_cache_size, next: Fanout::new(forward_to), known: Mutex::default() }
+        let Arguments {
+            forward_to,
+            rules,
+            max_cache_size,
+        } = arguments;
+        ActiveSettings {
+            rules,
+            max_cache_size,
+            next: Fanout::new(forward_to),
+            known: Mutex::default(),
+        }
     }
 
     /// Returns the remaining streams and, for each of them, the place of its first entry in the old
@@ -86,7 +97,10 @@ impl ActiveSettings {
         let (mut places, mut place) = (Vec::new(), 0);
         for stream in &batch.streams {
             if let Some(labels) = self.outcome(&stream.labels, metrics) {
-                kept.streams.push(LogStream { labels, entries: stream.entries.clone() });
+                kept.streams.push(LogStream {
+                    labels,
+                    entries: stream.entries.clone(),
+                });
                 places.push(place);
             }
             place += stream.entries.len();
@@ -102,8 +116,14 @@ impl ActiveSettings {
         }
         metrics.misses.fetch_add(1, Relaxed);
         let mut set = LabelSet::new(labels.iter());
-        let outcome = self.rules.apply(&mut set).then(|| Labels::new(set.into_pairs()));
-        if outcome.as_ref().is_some_and(|labels| labels.iter().next().is_none()) {
+        let outcome = self
+            .rules
+            .apply(&mut set)
+            .then(|| Labels::new(set.into_pairs()));
+        if outcome
+            .as_ref()
+            .is_some_and(|labels| labels.iter().next().is_none())
+        {
             // Such a stream cannot be sent. It stays out of the cache, so that it is reported as long as it has lines.
             report(&NO_LABEL, labels.as_ref());
             return None;
@@ -123,18 +143,28 @@ impl ActiveSettings {
 #[async_trait]
 impl Component for Relabel {
     const NAME: &'static str = "loki.relabel";
-    const EXPORTS: &'static [ExportType] =
-        &[("receiver", export::logs_receiver), ("rules", Rules::placeholder)];
+    const EXPORTS: &'static [ExportType] = &[
+        ("receiver", export::logs_receiver),
+        ("rules", Rules::placeholder),
+    ];
     const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let now = ActiveSettings::new(arguments);
         let rules = Value::from(Capsule::new(Arc::new(now.rules.clone())));
-        let receiver = Arc::new(Receiver { now: Current::new(now), metrics: RelabelMetrics::default() });
-        context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
+        let receiver = Arc::new(Receiver {
+            now: Current::new(now),
+            metrics: RelabelMetrics::default(),
+        });
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as LogsReceiver));
         context.exports.set("rules", rules);
-        Ok(Relabel { receiver, exports: context.exports })
+        Ok(Relabel {
+            receiver,
+            exports: context.exports,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -144,7 +174,8 @@ impl Component for Relabel {
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let (before, now) = (self.receiver.now.get(), ActiveSettings::new(arguments));
         if now.rules != before.rules {
-            self.exports.set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
+            self.exports
+                .set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
         }
         self.receiver.now.set(now);
         Ok(())
@@ -152,7 +183,14 @@ impl Component for Relabel {
 
     fn collect(&self, page: &mut Page) {
         self.receiver.metrics.collect(page);
-        let size = self.receiver.now.get().known.lock().unwrap_or_else(PoisonError::into_inner).len();
+        let size = self
+            .receiver
+            .now
+            .get()
+            .known
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len();
         write_metrics! { page,
             /// Total size of relabel cache.
             gauge("loki_relabel_cache_size") = size,
@@ -168,7 +206,9 @@ impl Consumer<LogBatch> for Receiver {
         if !kept.is_empty() {
             now.next.hand_on(&kept).await?;
         }
-        self.metrics.processed.fetch_add(batch.len() as u64, Relaxed);
+        self.metrics
+            .processed
+            .fetch_add(batch.len() as u64, Relaxed);
         self.metrics.written.fetch_add(kept.len() as u64, Relaxed);
         Ok(())
     }
@@ -184,7 +224,10 @@ impl Consumer<LogBatch> for Receiver {
         let mut from = next.from;
         for (stream, place) in kept.streams.iter().zip(places) {
             if from < stream.entries.len() {
-                return Some(Unfinished { from: place + from, ..next });
+                return Some(Unfinished {
+                    from: place + from,
+                    ..next
+                });
             }
             from -= stream.entries.len();
         }
@@ -197,7 +240,8 @@ impl Consumer<LogBatch> for Receiver {
 
     fn remember(&self, earlier: &LogBatch) {
         let now = self.now.get();
-        now.next.remember(&now.relabel(earlier, &RelabelMetrics::default()).0);
+        now.next
+            .remember(&now.relabel(earlier, &RelabelMetrics::default()).0);
     }
 
     async fn durable(&self) {

@@ -87,13 +87,17 @@ impl Decode for Arguments {
         let matches: Vec<String> = matches.split_whitespace().map(str::to_owned).collect();
         let is_field = |name: &str| {
             !name.is_empty()
-                && name.bytes().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == b'_')
+                && name
+                    .bytes()
+                    .all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == b'_')
         };
         for one in &matches {
             if !one.split_once('=').is_some_and(|(name, _)| is_field(name)) {
                 body.error_at(
                     "matches",
-                    format!("{one:?} is no FIELD=value; all of them must be so, there is no \"or\""),
+                    format!(
+                        "{one:?} is no FIELD=value; all of them must be so, there is no \"or\""
+                    ),
                 );
             }
         }
@@ -101,7 +105,11 @@ impl Decode for Arguments {
         let rules: Option<Arc<Rules>> = body.optional("relabel_rules", None);
         Arguments {
             forward_to: body.required("forward_to"),
-            selection: Selection { path: (!path.is_empty()).then(|| path.into()), matches, max_age },
+            selection: Selection {
+                path: (!path.is_empty()).then(|| path.into()),
+                matches,
+                max_age,
+            },
             shape: Shape {
                 is_json: body.optional("format_as_json", false),
                 labels: body.optional("labels", BTreeMap::new()),
@@ -114,7 +122,10 @@ impl Decode for Arguments {
 
 impl Decode for LegacyPosition {
     fn decode(body: &mut Body<'_>) -> Self {
-        LegacyPosition { file: body.required::<String>("file").into(), name: body.required("name") }
+        LegacyPosition {
+            file: body.required::<String>("file").into(),
+            name: body.required("name"),
+        }
     }
 }
 
@@ -154,10 +165,23 @@ impl Component for SourceJournal {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, storage, health, .. } = context;
+        let Context {
+            id,
+            storage,
+            health,
+            ..
+        } = context;
         check_legacy(&storage, arguments.legacy_position.as_ref())?;
-        let base = Base { id, storage, health, metrics: Arc::default() };
-        Ok(SourceJournal { base, arguments: watch::Sender::new(Arc::new(arguments)) })
+        let base = Base {
+            id,
+            storage,
+            health,
+            metrics: Arc::default(),
+        };
+        Ok(SourceJournal {
+            base,
+            arguments: watch::Sender::new(Arc::new(arguments)),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -175,9 +199,15 @@ impl Component for SourceJournal {
             reading.finish().await;
             let End::Failed(error) = end else { continue };
             self.base.metrics.restarts.fetch_add(1, Relaxed);
-            self.base.health.unhealthy(format!("cannot read the journal: {error}"));
+            self.base
+                .health
+                .unhealthy(format!("cannot read the journal: {error}"));
             tracing::warn!(component_id = %self.base.id, %error, "cannot read the journal, trying again");
-            wait = if begun.elapsed() > RESTART.end { RESTART.start } else { (wait * 2).min(RESTART.end) };
+            wait = if begun.elapsed() > RESTART.end {
+                RESTART.start
+            } else {
+                (wait * 2).min(RESTART.end)
+            };
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = tokio::time::sleep(wait) => {}
@@ -223,7 +253,11 @@ impl Reading {
             None => legacy.map_or(Ok(None), |legacy| legacy_cursor(&legacy)),
             saved => Ok(saved),
         });
-        let cursor = match known.await.map_err(io::Error::other).and_then(|known| known) {
+        let cursor = match known
+            .await
+            .map_err(io::Error::other)
+            .and_then(|known| known)
+        {
             Ok(cursor) => cursor,
             Err(error) => {
                 base.metrics.cursor_errors.fetch_add(1, Relaxed);
@@ -269,7 +303,9 @@ impl Reading {
             };
             match entries {
                 Some(Ok(entries)) => {
-                    entries.iter().for_each(|entry| self.add(entry, &mut delivered));
+                    entries
+                        .iter()
+                        .for_each(|entry| self.add(entry, &mut delivered));
                     self.deliver(Release::Finished).await;
                 }
                 Some(Err(error)) => return error,
@@ -284,8 +320,11 @@ impl Reading {
 
     /// Adds an entry to the queue, unless it is the one at which reading has begun. `delivered` is its cursor.
     fn add(&mut self, entry: &Entry, delivered: &mut Option<String>) {
-        let is_it =
-            |delivered: &mut String| entry.cursor().is_some_and(|own| cursor::is_same_entry(own, delivered));
+        let is_it = |delivered: &mut String| {
+            entry
+                .cursor()
+                .is_some_and(|own| cursor::is_same_entry(own, delivered))
+        };
         if delivered.take_if(is_it).is_some() {
             return self.queue.skip(entry.timestamp_ns().unwrap_or_default());
         }
@@ -296,7 +335,9 @@ impl Reading {
     }
 
     async fn deliver(&mut self, release: Release) {
-        let Base { metrics, health, .. } = &self.base;
+        let Base {
+            metrics, health, ..
+        } = &self.base;
         let refused = |error: &alloy_component::ConsumeError| {
             health.unhealthy(format!("the journal is not read on: {error}"));
         };
@@ -320,7 +361,11 @@ impl Reading {
         if self.cursor == self.saved {
             return;
         }
-        let (fanout, folder, cursor) = (self.fanout.clone(), self.base.storage.clone(), self.cursor.clone());
+        let (fanout, folder, cursor) = (
+            self.fanout.clone(),
+            self.base.storage.clone(),
+            self.cursor.clone(),
+        );
         self.saved.clone_from(&cursor);
         self.save = cursor.map(|cursor| {
             alloy_system::spawn(async move {
@@ -340,7 +385,9 @@ impl Reading {
             if self.base.metrics.cursor_errors.fetch_add(1, Relaxed) == 0 {
                 tracing::error!(component_id = %self.base.id, %error, "cannot save the cursor, trying again");
             }
-            self.base.health.unhealthy(format!("cannot save the cursor: {error}"));
+            self.base
+                .health
+                .unhealthy(format!("cannot save the cursor: {error}"));
         }
     }
 
@@ -354,7 +401,10 @@ impl Reading {
             self.start_save().await;
             self.end_save().await;
         };
-        if tokio::time::timeout(LAST_SAVE_MAX, last_save).await.is_err() {
+        if tokio::time::timeout(LAST_SAVE_MAX, last_save)
+            .await
+            .is_err()
+        {
             // The save could overwrite the cursor that the component's next instance has saved.
             if let Some(save) = self.save.take() {
                 save.abort();
@@ -366,7 +416,9 @@ impl Reading {
 /// Refuses positions of another program that are needed but cannot be read: without them, entries
 /// would be sent again. If the file does not exist, that program never ran here.
 fn check_legacy(storage: &Path, legacy: Option<&LegacyPosition>) -> anyhow::Result<()> {
-    let Some(legacy) = legacy.filter(|_| matches!(cursor::load(storage), Ok(None))) else { return Ok(()) };
+    let Some(legacy) = legacy.filter(|_| matches!(cursor::load(storage), Ok(None))) else {
+        return Ok(());
+    };
     match legacy_cursor(legacy) {
         Err(error) => Err(anyhow::anyhow!(
             "cannot read the legacy_position in {}: {error}; without it entries would be sent again: make the file \
@@ -383,7 +435,9 @@ fn legacy_cursor(legacy: &LegacyPosition) -> io::Result<Option<String>> {
         entries => entries?,
     };
     let own = format!("cursor-{}", legacy.name);
-    Ok(entries.remove(&own).or_else(|| entries.remove(&legacy.name)))
+    Ok(entries
+        .remove(&own)
+        .or_else(|| entries.remove(&legacy.name)))
 }
 
 /// Entries that were read together, or the reason why there are no more.

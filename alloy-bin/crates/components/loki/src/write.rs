@@ -11,8 +11,8 @@ use self::limits::Limits;
 use alloy_component::{ConsumeError, Context, ExportType, Reason, discard, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit, Sink,
-    SinkArguments, SinkComponent, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit,
+    Sink, SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
@@ -48,11 +48,15 @@ struct EndpointArguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let streams = "what came for other streams would be lost: leave it out, and limit streams in Loki";
+        let streams =
+            "what came for other streams would be lost: leave it out, and limit streams in Loki";
         alloy_config::only(body, "max_streams", 0, streams);
         let max_line_size = body.optional("max_line_size", ByteSize(limits::LINE_BYTES));
         if (1..64).contains(&max_line_size.0) {
-            body.error_at("max_line_size", "must be at least 64 bytes, or zero for no limit");
+            body.error_at(
+                "max_line_size",
+                "must be at least 64 bytes, or zero for no limit",
+            );
         }
         Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
@@ -73,7 +77,10 @@ impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("queue_config", "the queue is the WAL on disk, which max_bytes in the block wal limits")],
+            &[(
+                "queue_config",
+                "the queue is the WAL on disk, which max_bytes in the block wal limits",
+            )],
         );
         let arguments = EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
@@ -116,7 +123,11 @@ pub struct Endpoints {
 
 impl EndpointArguments {
     /// Returns the options of the endpoint, its policy, and its tenant.
-    fn options(&self, wal: &WalSettings, context: &Context) -> anyhow::Result<(Options, Policy, String)> {
+    fn options(
+        &self,
+        wal: &WalSettings,
+        context: &Context,
+    ) -> anyhow::Result<(Options, Policy, String)> {
         let tenant = self.tenant_id.clone().unwrap_or_default();
         let mut fixed = LOKI_PUSH_HEADERS.to_vec();
         if !tenant.is_empty() {
@@ -128,13 +139,24 @@ impl EndpointArguments {
             max_bytes: self.batch_size.0 as usize,
             in_flight_bytes: (2 * LANES).saturating_mul(self.batch_size.0 as usize),
             deadline: self.batch_wait,
-            form: Form { splice: join, split, newer: None, with_points: None, weigh: plain_bytes },
+            form: Form {
+                splice: join,
+                split,
+                newer: None,
+                with_points: None,
+                weigh: plain_bytes,
+            },
         };
-        let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
+        let mut options =
+            self.common
+                .options(&fixed, self.retry, batching, wal, &context.storage)?;
         options.clearance = Some(Arc::new(context.ownership.owner_fence()));
         Ok((
             options,
-            Policy::default().with_limit(self.retry_limit).with_tenants().with_segments(wal),
+            Policy::default()
+                .with_limit(self.retry_limit)
+                .with_tenants()
+                .with_segments(wal),
             tenant,
         ))
     }
@@ -145,16 +167,31 @@ impl SinkArguments for Arguments {
     type Sink = Endpoints;
 
     fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
-        let all = Group::open(&self.endpoints, context, |endpoint| endpoint.options(&self.wal, context))?;
+        let all = Group::open(&self.endpoints, context, |endpoint| {
+            endpoint.options(&self.wal, context)
+        })?;
         let all = all.when_full(self.wal.when_full);
         let encoder = LokiPushEncoder::new(&Labels::new(&self.external_labels));
         let sizes = self.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
-        let record_bytes = sizes.min().unwrap_or(u64::MAX).min(self.wal.record_bytes_max()) as usize;
+        let record_bytes = sizes
+            .min()
+            .unwrap_or(u64::MAX)
+            .min(self.wal.record_bytes_max()) as usize;
         let limits = Limits {
-            line_bytes: if self.max_line_size.0 == 0 { usize::MAX } else { self.max_line_size.0 as usize },
+            line_bytes: if self.max_line_size.0 == 0 {
+                usize::MAX
+            } else {
+                self.max_line_size.0 as usize
+            },
             has_external_labels: !self.external_labels.is_empty(),
         };
-        Ok(Endpoints { id: context.id.clone(), encoder, limits, record_bytes, all })
+        Ok(Endpoints {
+            id: context.id.clone(),
+            encoder,
+            limits,
+            record_bytes,
+            all,
+        })
     }
 }
 
@@ -213,20 +250,27 @@ impl Endpoints {
     /// header cannot contain the name of their tenant.
     fn pieces(&self, batch: &LogBatch) -> (Vec<Piece>, u64) {
         let mut pieces = Vec::new();
-        if batch.streams.iter().all(|stream| stream.labels.get(TENANT_LABEL).is_none()) {
+        if batch
+            .streams
+            .iter()
+            .all(|stream| stream.labels.get(TENANT_LABEL).is_none())
+        {
             self.tenants_pieces(batch, None, &mut pieces);
             return (pieces, 0);
         }
         let mut tenants: BTreeMap<Option<&str>, LogBatch> = BTreeMap::new();
         for stream in &batch.streams {
             let own = || batch.with_streams(Vec::new());
-            let tenant = tenants.entry(stream.labels.get(TENANT_LABEL)).or_insert_with(own);
+            let tenant = tenants
+                .entry(stream.labels.get(TENANT_LABEL))
+                .or_insert_with(own);
             tenant.streams.push(stream.clone());
         }
         let mut homeless = 0;
         for (tenant, batch) in tenants {
             let is_name = |tenant: &str| {
-                tenant.len() <= Piece::TENANT_BYTES_MAX && http::HeaderValue::from_str(tenant).is_ok()
+                tenant.len() <= Piece::TENANT_BYTES_MAX
+                    && http::HeaderValue::from_str(tenant).is_ok()
             };
             if tenant.is_none_or(is_name) {
                 self.tenants_pieces(&batch, tenant, &mut pieces);
@@ -264,13 +308,22 @@ fn encoded_len(batch: &LogBatch) -> usize {
     const TIME_AND_LENGTHS_BYTES: usize = 24;
     let entry_len = |line: usize| line + TIME_AND_LENGTHS_BYTES;
     let stream_len = |stream: &LogStream| {
-        LABELS_BYTES + stream.entries.iter().map(|entry| entry_len(entry.line.len())).sum::<usize>()
+        LABELS_BYTES
+            + stream
+                .entries
+                .iter()
+                .map(|entry| entry_len(entry.line.len()))
+                .sum::<usize>()
     };
     batch.streams.iter().map(stream_len).sum()
 }
 
 fn piece(batch: &LogBatch, tenant: Option<&str>, plain: &[u8]) -> Piece {
-    let times = batch.streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp_ns);
+    let times = batch
+        .streams
+        .iter()
+        .flat_map(|stream| &stream.entries)
+        .map(|entry| entry.timestamp_ns);
     Piece {
         lane: batch.lane,
         items: batch.len() as u32,
@@ -288,8 +341,14 @@ mod tests {
     use alloy_formats::telemetry::LogEntry;
 
     fn stream(tenant: &str, lines: &[&'static str]) -> LogStream {
-        let entries = lines.iter().map(|line| LogEntry::new(5_000_000, *line)).collect();
-        LogStream { labels: Labels::new([("a", "b"), (TENANT_LABEL, tenant)]), entries }
+        let entries = lines
+            .iter()
+            .map(|line| LogEntry::new(5_000_000, *line))
+            .collect();
+        LogStream {
+            labels: Labels::new([("a", "b"), (TENANT_LABEL, tenant)]),
+            entries,
+        }
     }
 
     #[test]
@@ -300,13 +359,18 @@ mod tests {
             let mut sources = Sources::default();
             let id = sources.add("test.alloy", format!("loki.write \"a\" {{\n{text}\n}}\n"));
             let (file, _) = parse(&sources, id);
-            let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+            let Statement::Block(block) = &file.statements[0] else {
+                panic!("a block")
+            };
             check_block::<Arguments>(block, &Scope::default()).render(&sources)
         };
         let url = "url = \"http://x/y\"";
         let check = |endpoint: &str, more: &str, expected: &str| {
             let said = said(&format!("endpoint {{\n{url}\n{endpoint}\n}}\n{more}"));
-            assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{said}");
+            assert!(
+                said.contains(expected) && said.is_empty() == expected.is_empty(),
+                "{said}"
+            );
         };
         check("", "max_streams = 0", "");
         check("", "max_streams = 5", "limit streams in Loki");
@@ -326,17 +390,35 @@ mod tests {
         let endpoints = Endpoints {
             id: "loki.write.a".into(),
             encoder: LokiPushEncoder::new(&Labels::new::<&str, &str>([])),
-            limits: Limits { line_bytes: usize::MAX, has_external_labels: false },
+            limits: Limits {
+                line_bytes: usize::MAX,
+                has_external_labels: false,
+            },
             record_bytes: 1 << 20,
             all: Group::default(),
         };
         let long = "x".repeat(Piece::TENANT_BYTES_MAX + 1);
-        let all =
-            [("", ["1"]), ("t", ["2"]), ("u", ["3"]), ("t", ["4"]), ("line\nend", ["5"]), (&long, ["6"])];
-        let streams = all.iter().map(|(tenant, lines)| stream(tenant, lines)).collect();
-        let (pieces, homeless) = endpoints.pieces(&LogBatch { streams, lane: 9, ..LogBatch::default() });
-        let seen: Vec<_> =
-            pieces.iter().map(|piece| (piece.tenant.as_deref(), piece.items, piece.lane)).collect();
+        let all = [
+            ("", ["1"]),
+            ("t", ["2"]),
+            ("u", ["3"]),
+            ("t", ["4"]),
+            ("line\nend", ["5"]),
+            (&long, ["6"]),
+        ];
+        let streams = all
+            .iter()
+            .map(|(tenant, lines)| stream(tenant, lines))
+            .collect();
+        let (pieces, homeless) = endpoints.pieces(&LogBatch {
+            streams,
+            lane: 9,
+            ..LogBatch::default()
+        });
+        let seen: Vec<_> = pieces
+            .iter()
+            .map(|piece| (piece.tenant.as_deref(), piece.items, piece.lane))
+            .collect();
         assert_eq!(seen, [(None, 1, 9), (Some("t"), 2, 9), (Some("u"), 1, 9)]);
         assert_eq!(homeless, 2);
         assert_eq!(pieces[0].newest_ms, 5);

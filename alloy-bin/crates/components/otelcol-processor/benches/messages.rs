@@ -38,8 +38,10 @@ action {
   action = "delete"
 }
 "#;
-const CONDITIONS: [&str; 2] =
-    [r#"attributes["url.path"] == "/health""#, r#"resource.attributes["k8s.namespace.name"] == "test""#];
+const CONDITIONS: [&str; 2] = [
+    r#"attributes["url.path"] == "/health""#,
+    r#"resource.attributes["k8s.namespace.name"] == "test""#,
+];
 
 struct Actions(ProcessorAttributes);
 
@@ -51,7 +53,9 @@ impl Decode for Actions {
 
 /// Returns a request as an SDK makes it. `more` are further attributes of each span.
 fn request(seed: usize, more: &str) -> OtlpBatch {
-    let text = |key: &str, value: &str| format!(r#"{{"key":"{key}","value":{{"stringValue":"{value}"}}}}"#);
+    let text = |key: &str, value: &str| {
+        format!(r#"{{"key":"{key}","value":{{"stringValue":"{value}"}}}}"#)
+    };
     let span = |index: usize| {
         let id = (index * 2_654_435_761 + seed) as u64;
         format!(
@@ -94,15 +98,23 @@ fn main() {
     const STEPS: [&str; 5] = ["check", "attributes", "filter", "batch", "compress"];
     let Actions(attributes) = decode(ACTIONS).unwrap_or_else(|error| panic!("{error}"));
     let conditions = CONDITIONS.map(str::to_owned);
-    let conditions = Conditions::compile(Signal::Traces, Some(Context::Span), &conditions, ErrorMode::Ignore)
-        .expect("valid");
+    let conditions = Conditions::compile(
+        Signal::Traces,
+        Some(Context::Span),
+        &conditions,
+        ErrorMode::Ignore,
+    )
+    .expect("valid");
     let more = r#",{"key":"http.response.status_code","value":{"intValue":"200"}},{"key":"server.address","value":{"stringValue":"orders.shop.svc"}},
         {"key":"server.port","value":{"intValue":"8080"}},{"key":"user_agent.original","value":{"stringValue":"okhttp/4.12.0"}},
         {"key":"network.protocol.version","value":{"stringValue":"1.1"}},{"key":"thread.id","value":{"intValue":"41"}},
         {"key":"thread.name","value":{"stringValue":"http-nio-8080-exec-7"}},{"key":"http.route","value":{"stringValue":"/api/v1/orders/{id}"}}"#;
     for (name, more) in [("2 attributes", ""), ("10 attributes", more)] {
         let requests: Vec<OtlpBatch> = (0..REQUESTS).map(|seed| request(seed, more)).collect();
-        let bytes = requests.iter().map(|request| request.body.len()).sum::<usize>();
+        let bytes = requests
+            .iter()
+            .map(|request| request.body.len())
+            .sum::<usize>();
         let mut figures: [Vec<f64>; STEPS.len()] = Default::default();
         for _ in 0..ROUNDS {
             let mut at = now();
@@ -112,18 +124,26 @@ fn main() {
                 figures[step].push((end - at) as f64 / (SPANS * REQUESTS) as f64);
                 (at, step) = (now(), step + 1);
             };
-            let check =
-                |request: &OtlpBatch| check_otlp(Signal::Traces, request.body.clone()).expect("valid");
+            let check = |request: &OtlpBatch| {
+                check_otlp(Signal::Traces, request.body.clone()).expect("valid")
+            };
             let checked: Vec<OtlpBatch> = requests.iter().map(check).collect();
             done();
-            let edited: Vec<OtlpBatch> = checked.iter().map(|batch| attributes.process(batch)).collect();
+            let edited: Vec<OtlpBatch> = checked
+                .iter()
+                .map(|batch| attributes.process(batch))
+                .collect();
             done();
             let mut report = |_: &str, _, _: &_| panic!("no condition fails");
-            let mut keep = |batch: &OtlpBatch| filter(batch, &conditions, &mut report).expect("valid");
+            let mut keep =
+                |batch: &OtlpBatch| filter(batch, &conditions, &mut report).expect("valid");
             let kept: Vec<OtlpBatch> = edited.iter().map(&mut keep).collect();
             done();
             let joined = join_otlp(&kept).expect("several");
-            let parts = [otlp_part(&joined, 0, BATCH_MAX), otlp_part(&joined, BATCH_MAX, joined.items)];
+            let parts = [
+                otlp_part(&joined, 0, BATCH_MAX),
+                otlp_part(&joined, BATCH_MAX, joined.items),
+            ];
             done();
             let packed = parts.map(|part| Packing::Gzip(1).pack(part.signal, &part.body));
             done();
@@ -131,7 +151,10 @@ fn main() {
         }
         let medians = figures.map(median);
         let [work @ .., compression] = medians;
-        let figures = STEPS.iter().zip(medians).map(|(step, nanos)| format!("{step} {nanos:.0}"));
+        let figures = STEPS
+            .iter()
+            .zip(medians)
+            .map(|(step, nanos)| format!("{step} {nanos:.0}"));
         println!(
             "spans with {name}, {} bytes: {} ns; all but the compression: {:.2} of it",
             bytes / SPANS / REQUESTS,

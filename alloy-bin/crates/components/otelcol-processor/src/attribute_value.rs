@@ -33,7 +33,9 @@ fn encode(value: &Value) -> Result<AnyValue<'static>, ConversionError> {
 }
 
 fn scalar(number: Number) -> Scalar<'static> {
-    let integer = number.as_integer().filter(|_| !matches!(number, Number::Float(_)));
+    let integer = number
+        .as_integer()
+        .filter(|_| !matches!(number, Number::Float(_)));
     match integer.map(i64::try_from) {
         Some(Ok(integer)) => Scalar::Int(integer),
         _ => Scalar::Double(number.as_float()),

@@ -61,10 +61,15 @@ impl<T: Send + Sync + 'static> Awaited<T> {
     /// Waits for the value. `by` is the ID of the component that needs it.
     pub(crate) async fn get(&self, by: &str) -> Result<Arc<T>, ConsumeError> {
         let mut state = self.0.subscribe();
-        let state = state.wait_for(|state| !matches!(state, State::Unknown)).await;
+        let state = state
+            .wait_for(|state| !matches!(state, State::Unknown))
+            .await;
         match &*state.expect("the sender is a part of self") {
             State::Known(value) => Ok(value.clone()),
-            State::Refused(reason) => Err(ConsumeError::Closed { by: by.to_owned(), reason: reason.clone() }),
+            State::Refused(reason) => Err(ConsumeError::Closed {
+                by: by.to_owned(),
+                reason: reason.clone(),
+            }),
             State::Unknown => unreachable!("it was waited for"),
         }
     }

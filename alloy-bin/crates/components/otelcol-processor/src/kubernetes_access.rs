@@ -10,7 +10,10 @@ pub(crate) fn kubernetes_access(body: &mut Body<'_>) -> Access {
     let auth_type: String = body.optional("auth_type", "serviceAccount".to_owned());
     let client: Option<Access> = body.block("client");
     if client.is_some() && body.has("auth_type") {
-        body.error_at("auth_type", "the block \"client\" says how the API is reached; leave one of them out");
+        body.error_at(
+            "auth_type",
+            "the block \"client\" says how the API is reached; leave one of them out",
+        );
     }
     match auth_type.as_str() {
         "serviceAccount" => {}

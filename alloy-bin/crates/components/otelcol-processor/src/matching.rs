@@ -22,7 +22,9 @@ impl Selection {
         let include: Option<Properties> = body.block("include");
         let exclude: Option<Properties> = body.block("exclude");
         for (name, properties) in [("include", &include), ("exclude", &exclude)] {
-            let Some(properties) = properties else { continue };
+            let Some(properties) = properties else {
+                continue;
+            };
             for signal in signals {
                 if let Err(reason) = properties.check(*signal) {
                     let signal = signal.name();
@@ -37,8 +39,13 @@ impl Selection {
 
     /// Returns true if the processor changes the item.
     pub(crate) fn has(&self, signal: Signal, item: &OtlpItem<'_, '_>) -> bool {
-        self.include.as_ref().is_none_or(|properties| properties.matches(signal, item, true))
-            && !self.exclude.as_ref().is_some_and(|properties| properties.matches(signal, item, false))
+        self.include
+            .as_ref()
+            .is_none_or(|properties| properties.matches(signal, item, true))
+            && !self
+                .exclude
+                .as_ref()
+                .is_some_and(|properties| properties.matches(signal, item, false))
     }
 }
 
@@ -92,7 +99,10 @@ enum MatchType {
 
 impl FromValue for MatchType {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("strict", MatchType::Strict), ("regexp", MatchType::Regexp)])
+        ConversionError::one_of(
+            value,
+            &[("strict", MatchType::Strict), ("regexp", MatchType::Regexp)],
+        )
     }
 }
 
@@ -108,7 +118,11 @@ const SPAN_KINDS: [&str; 6] = [
 
 /// Returns the name of a span kind, such as `SPAN_KIND_SERVER`.
 pub fn span_kind_name(kind: u64) -> &'static str {
-    usize::try_from(kind).ok().and_then(|kind| SPAN_KINDS.get(kind)).copied().unwrap_or_default()
+    usize::try_from(kind)
+        .ok()
+        .and_then(|kind| SPAN_KINDS.get(kind))
+        .copied()
+        .unwrap_or_default()
 }
 
 /// The service name that stands for "none" in comparisons.
@@ -129,9 +143,14 @@ impl Decode for Properties {
         let span_names = names(body, "span_names");
         let span_kinds = names(body, "span_kinds");
         if let Names::Strict(kinds) = &span_kinds
-            && let Some(kind) = kinds.iter().find(|kind| !SPAN_KINDS[1..].contains(&kind.as_str()))
+            && let Some(kind) = kinds
+                .iter()
+                .find(|kind| !SPAN_KINDS[1..].contains(&kind.as_str()))
         {
-            body.error_at("span_kinds", format!("{kind:?} is none of {}", SPAN_KINDS[1..].join(", ")));
+            body.error_at(
+                "span_kinds",
+                format!("{kind:?} is none of {}", SPAN_KINDS[1..].join(", ")),
+            );
         }
         let log_bodies = names(body, "log_bodies");
         let log_severity_texts = names(body, "log_severity_texts");
@@ -147,8 +166,10 @@ impl Decode for Properties {
         };
         let (own, resources) = (attributes(body, "attribute"), attributes(body, "resource"));
         let libraries: Vec<LibraryBlock> = body.blocks("library");
-        let libraries: Result<Vec<Library>, String> =
-            libraries.into_iter().map(|block| block.library(match_type)).collect();
+        let libraries: Result<Vec<Library>, String> = libraries
+            .into_iter()
+            .map(|block| block.library(match_type))
+            .collect();
         let libraries = libraries.unwrap_or_else(|error| {
             body.error(format!("block \"library\": {error}"));
             Vec::new()
@@ -172,23 +193,49 @@ impl Properties {
     /// Checks that the properties are those of a signal, and that there is at least one.
     fn check(&self, signal: Signal) -> Result<(), String> {
         let named = [
-            ("services", !self.services.is_any(), [Signal::Traces].as_slice()),
+            (
+                "services",
+                !self.services.is_any(),
+                [Signal::Traces].as_slice(),
+            ),
             ("span_names", !self.span_names.is_any(), &[Signal::Traces]),
             ("span_kinds", !self.span_kinds.is_any(), &[Signal::Traces]),
             ("log_bodies", !self.log_bodies.is_any(), &[Signal::Logs]),
-            ("log_severity_texts", !self.log_severity_texts.is_any(), &[Signal::Logs]),
+            (
+                "log_severity_texts",
+                !self.log_severity_texts.is_any(),
+                &[Signal::Logs],
+            ),
             ("log_severity", self.log_severity.is_some(), &[Signal::Logs]),
-            ("metric_names", !self.metric_names.is_any(), &[Signal::Metrics]),
-            ("attribute", !self.attributes.is_empty(), &[Signal::Logs, Signal::Traces]),
-            ("library", !self.libraries.is_empty(), &[Signal::Logs, Signal::Traces]),
+            (
+                "metric_names",
+                !self.metric_names.is_any(),
+                &[Signal::Metrics],
+            ),
+            (
+                "attribute",
+                !self.attributes.is_empty(),
+                &[Signal::Logs, Signal::Traces],
+            ),
+            (
+                "library",
+                !self.libraries.is_empty(),
+                &[Signal::Logs, Signal::Traces],
+            ),
             ("resource", !self.resources.is_empty(), &Signal::ALL),
         ];
-        if let Some((name, ..)) = named.iter().find(|(_, is_set, of)| *is_set && !of.contains(&signal)) {
+        if let Some((name, ..)) = named
+            .iter()
+            .find(|(_, is_set, of)| *is_set && !of.contains(&signal))
+        {
             return Err(format!("{name:?} is not for {}", signal.name()));
         }
         if named.iter().all(|(_, is_set, _)| !is_set) {
-            let fit: Vec<&str> =
-                named.iter().filter(|(_, _, of)| of.contains(&signal)).map(|(name, ..)| *name).collect();
+            let fit: Vec<&str> = named
+                .iter()
+                .filter(|(_, _, of)| of.contains(&signal))
+                .map(|(name, ..)| *name)
+                .collect();
             return Err(format!("set at least one of {}", fit.join(", ")));
         }
         Ok(())
@@ -201,7 +248,11 @@ impl Properties {
             Signal::Metrics if self.metric_names.is_any() => return without_names,
             Signal::Metrics => return self.metric_names.has(item.name()),
             Signal::Traces => {
-                let service = || item.resource.text("service.name").unwrap_or(NO_SERVICE.into());
+                let service = || {
+                    item.resource
+                        .text("service.name")
+                        .unwrap_or(NO_SERVICE.into())
+                };
                 let is_so = (self.services.is_any() || self.services.has(&service()))
                     && self.span_names.has(item.name())
                     && self.span_kinds.has(span_kind_name(item.span_kind()));
@@ -211,9 +262,13 @@ impl Properties {
             }
             Signal::Logs => {
                 let (number, text) = item.severity();
-                let is_so = (self.log_bodies.is_any() || self.log_bodies.has(&item.body().to_text()))
+                let is_so = (self.log_bodies.is_any()
+                    || self.log_bodies.has(&item.body().to_text()))
                     && self.log_severity_texts.has(text)
-                    && self.log_severity.as_ref().is_none_or(|severity| severity.has(number));
+                    && self
+                        .log_severity
+                        .as_ref()
+                        .is_none_or(|severity| severity.has(number));
                 if !is_so {
                     return false;
                 }
@@ -223,8 +278,14 @@ impl Properties {
             library.name.has(item.scope_name()) && library.version.has(item.scope_version())
         };
         self.libraries.iter().all(is_library)
-            && self.resources.iter().all(|attribute| attribute.is_in(item.resource))
-            && self.attributes.iter().all(|attribute| attribute.is_in(&item.attributes))
+            && self
+                .resources
+                .iter()
+                .all(|attribute| attribute.is_in(item.resource))
+            && self
+                .attributes
+                .iter()
+                .all(|attribute| attribute.is_in(&item.attributes))
     }
 }
 
@@ -233,9 +294,12 @@ impl Names {
         Ok(match match_type {
             _ if names.is_empty() => Names::Any,
             MatchType::Strict => Names::Strict(names),
-            MatchType::Regexp => {
-                Names::Patterns(names.iter().map(|name| go_regex(name)).collect::<Result<_, _>>()?)
-            }
+            MatchType::Regexp => Names::Patterns(
+                names
+                    .iter()
+                    .map(|name| go_regex(name))
+                    .collect::<Result<_, _>>()?,
+            ),
         })
     }
 
@@ -267,13 +331,20 @@ impl Attribute {
 
 impl Severity {
     fn has(&self, number: u64) -> bool {
-        if number == 0 { self.match_undefined } else { number >= self.min }
+        if number == 0 {
+            self.match_undefined
+        } else {
+            number >= self.min
+        }
     }
 }
 
 impl Decode for Severity {
     fn decode(body: &mut Body<'_>) -> Self {
-        Severity { min: body.required::<Level>("min").0, match_undefined: body.required("match_undefined") }
+        Severity {
+            min: body.required::<Level>("min").0,
+            match_undefined: body.required("match_undefined"),
+        }
     }
 }
 
@@ -283,7 +354,9 @@ struct Level(u64);
 
 impl FromValue for Level {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let levels = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"].iter().enumerate();
+        let levels = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"]
+            .iter()
+            .enumerate();
         let names: Vec<(String, Level)> = levels
             .flat_map(|(at, name)| (0..4).map(move |step| (at as u64 * 4 + step + 1, *name, step)))
             .map(|(number, name, step)| match step {
@@ -291,7 +364,10 @@ impl FromValue for Level {
                 step => (format!("{name}{}", step + 1), Level(number)),
             })
             .collect();
-        let choices: Vec<(&str, Level)> = names.iter().map(|(name, level)| (name.as_str(), *level)).collect();
+        let choices: Vec<(&str, Level)> = names
+            .iter()
+            .map(|(name, level)| (name.as_str(), *level))
+            .collect();
         ConversionError::one_of(value, &choices)
     }
 }
@@ -307,7 +383,10 @@ impl Decode for AttributeBlock {
         if name.is_empty() && body.has("key") {
             body.error_at("key", "must not be empty");
         }
-        AttributeBlock { name, value: body.optional("value", None) }
+        AttributeBlock {
+            name,
+            value: body.optional("value", None),
+        }
     }
 }
 
@@ -326,7 +405,10 @@ impl AttributeBlock {
                 Some(Wanted::Pattern(go_regex(text)?))
             }
         };
-        Ok(Attribute { name: self.name, value })
+        Ok(Attribute {
+            name: self.name,
+            value,
+        })
     }
 }
 
@@ -337,7 +419,10 @@ struct LibraryBlock {
 
 impl Decode for LibraryBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        LibraryBlock { name: body.required("name"), version: body.optional("version", None) }
+        LibraryBlock {
+            name: body.required("name"),
+            version: body.optional("version", None),
+        }
     }
 }
 
@@ -358,7 +443,10 @@ struct RegexpCache;
 impl Decode for RegexpCache {
     fn decode(body: &mut Body<'_>) -> Self {
         let why = "results are not cached";
-        alloy_config::ignore_with_warning(body, &[("cache_enabled", why), ("cache_max_num_entries", why)]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("cache_enabled", why), ("cache_max_num_entries", why)],
+        );
         RegexpCache
     }
 }

@@ -71,16 +71,32 @@ pub(crate) fn read_context(body: &mut Body<'_>, signal: Signal) -> Option<Contex
     let Named(context) = body.optional("context", None)?;
     let known = Context::of(signal);
     if !known.contains(&context) {
-        let names: Vec<String> = known.iter().map(|context| format!("{:?}", context.name())).collect();
-        body.error_at("context", format!("{} have the contexts {}", signal.name(), names.join(", ")));
+        let names: Vec<String> = known
+            .iter()
+            .map(|context| format!("{:?}", context.name()))
+            .collect();
+        body.error_at(
+            "context",
+            format!("{} have the contexts {}", signal.name(), names.join(", ")),
+        );
     }
     Some(context)
 }
 
 /// Reports statements and conditions that were refused. `lists` are the attributes of both.
 pub fn report(body: &mut Body<'_>, lists: [&str; 2], refused: Vec<Refused>) {
-    for Refused { is_condition, index, problem } in refused {
-        body.error_inside(lists[usize::from(is_condition)], index, problem.at, problem.message);
+    for Refused {
+        is_condition,
+        index,
+        problem,
+    } in refused
+    {
+        body.error_inside(
+            lists[usize::from(is_condition)],
+            index,
+            problem.at,
+            problem.message,
+        );
     }
 }
 
@@ -112,7 +128,10 @@ impl<W: ComponentWork> Decode for Arguments<W> {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
         let Mode(mode) = body.optional("error_mode", Mode::default());
-        Arguments { work: W::decode(body, mode), output: body.required_block("output") }
+        Arguments {
+            work: W::decode(body, mode),
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -129,8 +148,14 @@ impl<W: ComponentWork> Component for OttlProcessor<W> {
     type Arguments = Arguments<W>;
 
     fn build(arguments: Arguments<W>, context: alloy_component::Context) -> anyhow::Result<Self> {
-        let stage = Arc::new(Stage::new(context.id.clone(), arguments.work, arguments.output));
-        context.exports.set("input", Value::from(stage.clone() as OtelConsumer));
+        let stage = Arc::new(Stage::new(
+            context.id.clone(),
+            arguments.work,
+            arguments.output,
+        ));
+        context
+            .exports
+            .set("input", Value::from(stage.clone() as OtelConsumer));
         Ok(OttlProcessor { stage })
     }
 
@@ -188,12 +213,19 @@ const ERROR_BYTES_MAX: usize = 300;
 impl Complaints {
     /// Returns a log without errors. `id` is the ID of the component.
     pub fn new(id: Arc<str>) -> Self {
-        Complaints { id, by_statement: Mutex::default(), errors: AtomicU64::new(0) }
+        Complaints {
+            id,
+            by_statement: Mutex::default(),
+            errors: AtomicU64::new(0),
+        }
     }
 
     /// Forgets all statements, because others have taken their place.
     pub fn clear(&self) {
-        self.by_statement.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.by_statement
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
     }
 
     /// Writes the number of errors.
@@ -207,23 +239,48 @@ impl Complaints {
         if mode == ErrorMode::Silent {
             return;
         }
-        let mut complaints = self.by_statement.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut complaints = self
+            .by_statement
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let errors = match complaints.get_mut(statement) {
             Some(complaint) if now.duration_since(complaint.logged) < LOGGED_EVERY => {
                 complaint.silent += 1;
                 return;
             }
-            Some(complaint) => std::mem::replace(complaint, Complaint { logged: now, silent: 0 }).silent + 1,
+            Some(complaint) => {
+                std::mem::replace(
+                    complaint,
+                    Complaint {
+                        logged: now,
+                        silent: 0,
+                    },
+                )
+                .silent
+                    + 1
+            }
             None => {
-                complaints.insert(statement.to_owned(), Complaint { logged: now, silent: 0 });
+                complaints.insert(
+                    statement.to_owned(),
+                    Complaint {
+                        logged: now,
+                        silent: 0,
+                    },
+                );
                 1
             }
         };
         drop(complaints);
         let error = fault.to_string();
         let error = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
-        tracing::warn!(component_id = &*self.id, statement, error, errors, "cannot execute a statement");
+        tracing::warn!(
+            component_id = &*self.id,
+            statement,
+            error,
+            errors,
+            "cannot execute a statement"
+        );
     }
 }
 
@@ -245,7 +302,10 @@ impl<W: Work> Stage<W> {
     }
 
     fn now(&self) -> (Arc<W>, Output) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Returns the number of items of a signal that were left out.
@@ -268,8 +328,14 @@ impl<W: Work> Consumer<OtlpBatch> for Stage<W> {
             Ok(processed) => processed,
             Err(fault) => {
                 // The same message would fail again, so its sender is told that it is gone.
-                self.given_up.fetch_add(batch.items.into(), Ordering::Relaxed);
-                discard_otlp(batch, &FAILED, batch.items.into(), &format!("{}: {fault}", self.id));
+                self.given_up
+                    .fetch_add(batch.items.into(), Ordering::Relaxed);
+                discard_otlp(
+                    batch,
+                    &FAILED,
+                    batch.items.into(),
+                    &format!("{}: {fault}", self.id),
+                );
                 return Ok(());
             }
         };

@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 
@@ -38,9 +40,14 @@ impl<P: Process> Decode for Arguments<P> {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
         let output: Output = body.required_block("output");
-        let signals: Vec<Signal> =
-            Signal::ALL.into_iter().filter(|signal| !output.of(*signal).is_empty()).collect();
-        Arguments { process: P::decode(body, &signals), output }
+        let signals: Vec<Signal> = Signal::ALL
+            .into_iter()
+            .filter(|signal| !output.of(*signal).is_empty())
+            .collect();
+        Arguments {
+            process: P::decode(body, &signals),
+            output,
+        }
     }
 }
 
@@ -53,7 +60,10 @@ struct Stage<P>(Mutex<(Arc<P>, Output)>);
 
 impl<P> Stage<P> {
     fn now(&self) -> (Arc<P>, Output) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -65,8 +75,13 @@ impl<P: Process> Component for Processor<P> {
     type Arguments = Arguments<P>;
 
     fn build(arguments: Arguments<P>, context: Context) -> anyhow::Result<Self> {
-        let stage = Arc::new(Stage(Mutex::new((Arc::new(arguments.process), arguments.output))));
-        context.exports.set("input", Value::from(stage.clone() as OtelConsumer));
+        let stage = Arc::new(Stage(Mutex::new((
+            Arc::new(arguments.process),
+            arguments.output,
+        ))));
+        context
+            .exports
+            .set("input", Value::from(stage.clone() as OtelConsumer));
         Ok(Processor { stage })
     }
 
@@ -96,7 +111,11 @@ impl<P: Process> Consumer<OtlpBatch> for Stage<P> {
             return output.offer(batch).await;
         }
         let processed = process.process(batch);
-        if processed.body.is_empty() { Ok(()) } else { output.offer(&processed).await }
+        if processed.body.is_empty() {
+            Ok(())
+        } else {
+            output.offer(&processed).await
+        }
     }
 
     async fn durable(&self) {

@@ -24,11 +24,20 @@ impl Process for ProcessorAttributes {
     fn decode(body: &mut Body<'_>, signals: &[Signal]) -> Self {
         // Generated configurations have this component without actions, as a part of every pipeline.
         let actions = body.blocks("action");
-        ProcessorAttributes { selection: Selection::decode(body, signals), actions }
+        ProcessorAttributes {
+            selection: Selection::decode(body, signals),
+            actions,
+        }
     }
 
     fn process(&self, batch: &OtlpBatch) -> OtlpBatch {
-        edit_otlp(batch, &mut Edit { processor: self, signal: batch.signal })
+        edit_otlp(
+            batch,
+            &mut Edit {
+                processor: self,
+                signal: batch.signal,
+            },
+        )
     }
 }
 
@@ -42,7 +51,10 @@ impl OtlpEditor for Edit<'_> {
 
     fn item(&mut self, item: &mut OtlpItem<'_, '_>) -> bool {
         if self.processor.selection.has(self.signal, item) {
-            self.processor.actions.iter().for_each(|action| action.apply(&mut item.attributes));
+            self.processor
+                .actions
+                .iter()
+                .for_each(|action| action.apply(&mut item.attributes));
         }
         true
     }
@@ -83,7 +95,11 @@ enum Type {
 
 impl FromValue for Type {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices = [("string", Type::Text), ("int", Type::Int), ("double", Type::Double)];
+        let choices = [
+            ("string", Type::Text),
+            ("int", Type::Int),
+            ("double", Type::Double),
+        ];
         ConversionError::one_of(value, &choices)
     }
 }
@@ -116,7 +132,10 @@ impl Decode for Action {
         let Some((_, arguments)) = ARGUMENTS.iter().find(|(name, _)| *name == action) else {
             if body.has("action") {
                 let names: Vec<&str> = ARGUMENTS.iter().map(|(name, _)| *name).collect();
-                body.error_at("action", format!("{action:?} is none of {}", names.join(", ")));
+                body.error_at(
+                    "action",
+                    format!("{action:?} is none of {}", names.join(", ")),
+                );
             }
             return Action::Nothing;
         };
@@ -126,22 +145,36 @@ impl Decode for Action {
             ("pattern", !pattern.is_empty()),
             ("converted_type", converted_type.is_some()),
         ];
-        for (name, _) in set.iter().filter(|(name, is_set)| *is_set && !arguments.contains(name)) {
+        for (name, _) in set
+            .iter()
+            .filter(|(name, is_set)| *is_set && !arguments.contains(name))
+        {
             body.error_at(name, format!("the action {action:?} does not use {name}"));
         }
         let is_pattern_enough = matches!(action.as_str(), "delete" | "hash");
         if name.is_empty() && (pattern.is_empty() || !is_pattern_enough) {
-            let what = if is_pattern_enough { "key or pattern" } else { "key" };
+            let what = if is_pattern_enough {
+                "key or pattern"
+            } else {
+                "key"
+            };
             body.error(format!("the action {action:?} needs {what}"));
         }
-        let compiled =
-            |body: &mut Body<'_>| go_regex(&pattern).map_err(|error| body.error_at("pattern", error)).ok();
+        let compiled = |body: &mut Body<'_>| {
+            go_regex(&pattern)
+                .map_err(|error| body.error_at("pattern", error))
+                .ok()
+        };
         match action.as_str() {
             "insert" | "update" | "upsert" => {
                 if set[0].1 == set[1].1 {
-                    body.error(format!("the action {action:?} needs either value or from_attribute"));
+                    body.error(format!(
+                        "the action {action:?} needs either value or from_attribute"
+                    ));
                 }
-                let source = value.map_or(Source::Attribute(from_attribute), |value| Source::Value(value.0));
+                let source = value.map_or(Source::Attribute(from_attribute), |value| {
+                    Source::Value(value.0)
+                });
                 match action.as_str() {
                     "insert" => Action::Insert(name, source),
                     "update" => Action::Update(name, source),
@@ -149,15 +182,26 @@ impl Decode for Action {
                 }
             }
             "delete" | "hash" => {
-                let pattern = if pattern.is_empty() { None } else { compiled(body) };
+                let pattern = if pattern.is_empty() {
+                    None
+                } else {
+                    compiled(body)
+                };
                 let names = Names { name, pattern };
-                if action == "delete" { Action::Delete(names) } else { Action::Hash(names) }
+                if action == "delete" {
+                    Action::Delete(names)
+                } else {
+                    Action::Hash(names)
+                }
             }
             "extract" => {
-                let Some(pattern) = compiled(body) else { return Action::Nothing };
-                if pattern.captures_len() == 1 || pattern.capture_names().skip(1).any(|name| name.is_none()) {
-                    let message =
-                        "every group needs a name, such as (?P<version>.*), and there has to be one";
+                let Some(pattern) = compiled(body) else {
+                    return Action::Nothing;
+                };
+                if pattern.captures_len() == 1
+                    || pattern.capture_names().skip(1).any(|name| name.is_none())
+                {
+                    let message = "every group needs a name, such as (?P<version>.*), and there has to be one";
                     body.error(format!("pattern: {message}"));
                 }
                 Action::Extract(name, pattern)
@@ -189,7 +233,10 @@ impl Action {
                 }
             }
             Action::Upsert(name, source) => source.put(name, attributes),
-            Action::Delete(Names { name, pattern: None }) => attributes.remove_named(name),
+            Action::Delete(Names {
+                name,
+                pattern: None,
+            }) => attributes.remove_named(name),
             Action::Delete(names) => attributes.remove(|name| names.has(name)),
             Action::Hash(names) => {
                 hash_all(attributes, |name| name == names.name);
@@ -200,7 +247,8 @@ impl Action {
             }
             Action::Extract(name, pattern) => extract(name, pattern, attributes),
             Action::Convert(name, to) => {
-                if let Some(converted) = attributes.get(name).and_then(|value| convert(value, *to)) {
+                if let Some(converted) = attributes.get(name).and_then(|value| convert(value, *to))
+                {
                     attributes.set(name, converted);
                 }
             }
@@ -224,14 +272,22 @@ impl Source {
 
 impl Names {
     fn has(&self, name: &str) -> bool {
-        self.name == name || self.pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
+        self.name == name
+            || self
+                .pattern
+                .as_ref()
+                .is_some_and(|pattern| pattern.is_match(name))
     }
 }
 
 fn hash_all(attributes: &mut Attributes<'_>, is_wanted: impl Fn(&str) -> bool) {
     let found = attributes.iter().filter(|(name, _)| is_wanted(name));
-    let hashes: Vec<_> = found.map(|(name, value)| (name.to_owned(), hash(value))).collect();
-    hashes.into_iter().for_each(|(name, hash)| attributes.set(&name, AnyValue::text(&hash)));
+    let hashes: Vec<_> = found
+        .map(|(name, value)| (name.to_owned(), hash(value)))
+        .collect();
+    hashes
+        .into_iter()
+        .for_each(|(name, hash)| attributes.set(&name, AnyValue::text(&hash)));
 }
 
 /// Returns the SHA-256 of a value in hexadecimal. Lists, objects and bytes become an empty text.
@@ -248,20 +304,36 @@ fn hash(value: &AnyValue<'_>) -> String {
 
 /// Sets an attribute for each group of the expression. Only texts are searched.
 fn extract(name: &str, pattern: &Regex, attributes: &mut Attributes<'_>) {
-    let Some(Scalar::Text(text)) = attributes.get(name).map(AnyValue::scalar) else { return };
-    let Some(groups) = pattern.captures(text) else { return };
-    let found = pattern.capture_names().enumerate().filter_map(|(at, name)| Some((at, name?)));
+    let Some(Scalar::Text(text)) = attributes.get(name).map(AnyValue::scalar) else {
+        return;
+    };
+    let Some(groups) = pattern.captures(text) else {
+        return;
+    };
+    let found = pattern
+        .capture_names()
+        .enumerate()
+        .filter_map(|(at, name)| Some((at, name?)));
     // A group that has no part in the match is an empty text, as in Go.
-    let found = found.map(|(at, name)| (name, groups.get(at).map_or("", |group| group.as_str()).to_owned()));
+    let found = found.map(|(at, name)| {
+        (
+            name,
+            groups.get(at).map_or("", |group| group.as_str()).to_owned(),
+        )
+    });
     let found: Vec<(&str, String)> = found.collect();
-    found.into_iter().for_each(|(name, text)| attributes.set(name, AnyValue::text(&text)));
+    found
+        .into_iter()
+        .for_each(|(name, text)| attributes.set(name, AnyValue::text(&text)));
 }
 
 /// Returns the converted value, or `None` if the value has this type already or can't be converted.
 fn convert(value: &AnyValue<'_>, to: Type) -> Option<AnyValue<'static>> {
     let scalar = value.scalar();
     let converted = match (to, scalar) {
-        (Type::Text, Scalar::Text(_)) | (Type::Int, Scalar::Int(_)) | (Type::Double, Scalar::Double(_)) => {
+        (Type::Text, Scalar::Text(_))
+        | (Type::Int, Scalar::Int(_))
+        | (Type::Double, Scalar::Double(_)) => {
             return None;
         }
         (Type::Text, _) => return Some(AnyValue::text(&value.to_text())),
@@ -271,7 +343,8 @@ fn convert(value: &AnyValue<'_>, to: Type) -> Option<AnyValue<'static>> {
         (Type::Double, Scalar::Text(text)) => {
             let value: f64 = text.parse().ok()?;
             // A number that is too large for a double is not converted.
-            let is_too_large = value.is_infinite() && text.contains(|digit: char| digit.is_ascii_digit());
+            let is_too_large =
+                value.is_infinite() && text.contains(|digit: char| digit.is_ascii_digit());
             if is_too_large {
                 return None;
             }

@@ -47,9 +47,15 @@ impl Decode for Arguments {
             max: body.optional("send_batch_max_size", 3000),
         };
         if sizes.max != 0 && sizes.max < sizes.send {
-            body.error_at("send_batch_max_size", "must be zero or at least send_batch_size");
+            body.error_at(
+                "send_batch_max_size",
+                "must be zero or at least send_batch_size",
+            );
         }
-        Arguments { sizes, output: body.required_block("output") }
+        Arguments {
+            sizes,
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -93,13 +99,16 @@ metrics! {
 
 /// The bounds of the histogram of items, as in the OpenTelemetry Collector.
 const SIZE_BOUNDS: &[f64] = &[
-    10.0, 25.0, 50.0, 75.0, 100.0, 250.0, 500.0, 750.0, 1000.0, 2000.0, 3000.0, 4000.0, 5000.0, 6000.0,
-    7000.0, 8000.0, 9000.0, 10_000.0, 20_000.0, 30_000.0, 50_000.0, 100_000.0,
+    10.0, 25.0, 50.0, 75.0, 100.0, 250.0, 500.0, 750.0, 1000.0, 2000.0, 3000.0, 4000.0, 5000.0,
+    6000.0, 7000.0, 8000.0, 9000.0, 10_000.0, 20_000.0, 30_000.0, 50_000.0, 100_000.0,
 ];
 
 impl Shared {
     fn output(&self) -> Output {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -111,8 +120,11 @@ impl Component for ProcessorBatch {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let (metrics, logs, traces) =
-            (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
+        let (metrics, logs, traces) = (
+            mpsc::channel(WAITING_MAX),
+            mpsc::channel(WAITING_MAX),
+            mpsc::channel(WAITING_MAX),
+        );
         let shared = Arc::new(Shared {
             id: context.id.clone(),
             doors: [metrics.0, logs.0, traces.0],
@@ -121,21 +133,40 @@ impl Component for ProcessorBatch {
             sent_late: AtomicU64::new(0),
             sizes: Histogram::new(SIZE_BOUNDS),
         });
-        context.exports.set("input", Value::from(shared.clone() as OtelConsumer));
+        context
+            .exports
+            .set("input", Value::from(shared.clone() as OtelConsumer));
         let inboxes = Mutex::new(Some([metrics.1, logs.1, traces.1]));
-        Ok(ProcessorBatch { sizes: arguments.sizes, shared, inboxes })
+        Ok(ProcessorBatch {
+            sizes: arguments.sizes,
+            shared,
+            inboxes,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        let inboxes = self.inboxes.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some([metrics, logs, traces]) = inboxes else { return };
+        let inboxes = self
+            .inboxes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        let Some([metrics, logs, traces]) = inboxes else {
+            return;
+        };
         let fill = |inbox| fill(self.sizes, &self.shared, inbox, stop.clone());
         tokio::join!(fill(metrics), fill(logs), fill(traces));
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.sizes == self.sizes, "other sizes need it to be built anew");
-        *self.shared.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.output;
+        anyhow::ensure!(
+            arguments.sizes == self.sizes,
+            "other sizes need it to be built anew"
+        );
+        *self
+            .shared
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.output;
         Ok(())
     }
 
@@ -156,9 +187,19 @@ impl Consumer<OtlpBatch> for Shared {
             return self.output().offer(batch).await;
         }
         let (answer, answered) = oneshot::channel();
-        let closed = || ConsumeError::Closed { by: self.id.to_string(), reason: "it is stopping".to_owned() };
-        let waiting = Waiting { batch: batch.clone(), attempt: Attempt::current(), answer };
-        self.doors[batch.signal as usize].send(waiting).await.map_err(|_| closed())?;
+        let closed = || ConsumeError::Closed {
+            by: self.id.to_string(),
+            reason: "it is stopping".to_owned(),
+        };
+        let waiting = Waiting {
+            batch: batch.clone(),
+            attempt: Attempt::current(),
+            answer,
+        };
+        self.doors[batch.signal as usize]
+            .send(waiting)
+            .await
+            .map_err(|_| closed())?;
         answered.await.unwrap_or_else(|_| Err(closed()))
     }
 
@@ -173,7 +214,12 @@ impl Consumer<OtlpBatch> for Shared {
 
 /// Collects messages of one signal and sends them in large ones until `stop`. Then sends the
 /// messages that have already arrived.
-async fn fill(sizes: Sizes, shared: &Shared, mut inbox: mpsc::Receiver<Waiting>, stop: CancellationToken) {
+async fn fill(
+    sizes: Sizes,
+    shared: &Shared,
+    mut inbox: mpsc::Receiver<Waiting>,
+    stop: CancellationToken,
+) {
     loop {
         let first = tokio::select! {
             first = inbox.recv() => first,
@@ -205,13 +251,19 @@ async fn fill(sizes: Sizes, shared: &Shared, mut inbox: mpsc::Receiver<Waiting>,
                 () = stop.cancelled(), if !inbox.is_closed() => inbox.close(),
             }
         };
-        let sent = if is_full { &shared.sent_full } else { &shared.sent_late };
+        let sent = if is_full {
+            &shared.sent_full
+        } else {
+            &shared.sent_late
+        };
         sent.fetch_add(1, Ordering::Relaxed);
         // A sender that no longer waits has given up, and will send its message again.
         all.retain(|waiting| waiting.attempt == Attempt::Last || !waiting.answer.is_closed());
         // A refusal means something else for each kind of attempt, so only messages of one kind are joined.
         while let Some(attempt) = all.first().map(|waiting| waiting.attempt) {
-            let same = all.extract_if(.., |waiting| waiting.attempt == attempt).collect();
+            let same = all
+                .extract_if(.., |waiting| waiting.attempt == attempt)
+                .collect();
             attempt.scope(send(sizes, shared, same)).await;
         }
     }
@@ -219,17 +271,29 @@ async fn fill(sizes: Sizes, shared: &Shared, mut inbox: mpsc::Receiver<Waiting>,
 
 async fn send(sizes: Sizes, shared: &Shared, all: Vec<Waiting>) {
     let batches: Vec<OtlpBatch> = all.iter().map(|waiting| waiting.batch.clone()).collect();
-    let Some(joined) = join_otlp(&batches) else { return };
+    let Some(joined) = join_otlp(&batches) else {
+        return;
+    };
     let output = shared.output().of(joined.signal).clone();
     let mut result = Ok(());
     let max = if sizes.max == 0 { u32::MAX } else { sizes.max };
     let (mut from, is_last) = (0, Attempt::current() == Attempt::Last);
     while (result.is_ok() || is_last) && (from < joined.items || from == 0) {
         let to = from.saturating_add(max).min(joined.items);
-        let part = if to - from == joined.items { joined.clone() } else { otlp_part(&joined, from, to) };
+        let part = if to - from == joined.items {
+            joined.clone()
+        } else {
+            otlp_part(&joined, from, to)
+        };
         // The histogram is made for seconds: an item counts as one.
-        shared.sizes.observe(Duration::from_secs((to - from).into()));
-        let taken = if from == 0 { output.hand_on(&part).await } else { output.complete(&part).await };
+        shared
+            .sizes
+            .observe(Duration::from_secs((to - from).into()));
+        let taken = if from == 0 {
+            output.hand_on(&part).await
+        } else {
+            output.complete(&part).await
+        };
         result = result.and(taken);
         if batches.len() > 1 || to - from < joined.items {
             tell(&batches, &part);

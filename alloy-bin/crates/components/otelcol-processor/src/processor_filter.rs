@@ -14,7 +14,12 @@ pub struct Filter([Vec<Conditions>; 3]);
 
 /// The signals with the names of their blocks: that with conditions, the older one, and its lists, each
 /// with its context.
-type Names = (Signal, &'static str, &'static str, &'static [(&'static str, Context)]);
+type Names = (
+    Signal,
+    &'static str,
+    &'static str,
+    &'static [(&'static str, Context)],
+);
 const SIGNALS: [Names; 3] = [
     (
         Signal::Traces,
@@ -26,9 +31,17 @@ const SIGNALS: [Names; 3] = [
         Signal::Metrics,
         "metric_conditions",
         "metrics",
-        &[("metric", Context::Metric), ("datapoint", Context::DataPoint)],
+        &[
+            ("metric", Context::Metric),
+            ("datapoint", Context::DataPoint),
+        ],
     ),
-    (Signal::Logs, "log_conditions", "logs", &[("log_record", Context::Log)]),
+    (
+        Signal::Logs,
+        "log_conditions",
+        "logs",
+        &[("log_record", Context::Log)],
+    ),
 ];
 
 impl ComponentWork for Filter {
@@ -45,8 +58,9 @@ impl ComponentWork for Filter {
             has_new |= !conditions.is_empty();
             let older = body.block_or_empty(old, |body| {
                 has_old |= lists.iter().any(|(name, _)| body.has(name));
-                let list =
-                    |(name, context): &(&str, _)| read_list(body, signal, name, Some(*context), mode, false);
+                let list = |(name, context): &(&str, _)| {
+                    read_list(body, signal, name, Some(*context), mode, false)
+                };
                 lists.iter().flat_map(list).collect::<Vec<_>>()
             });
             groups.0[signal as usize] = conditions.into_iter().flatten().chain(older).collect();
@@ -79,8 +93,11 @@ fn read_list(
     mode: ErrorMode,
     is_required: bool,
 ) -> Vec<Conditions> {
-    let conditions: Vec<String> =
-        if is_required { body.required(name) } else { body.optional(name, Vec::new()) };
+    let conditions: Vec<String> = if is_required {
+        body.required(name)
+    } else {
+        body.optional(name, Vec::new())
+    };
     if context.is_some_and(|context| !Context::of(signal).contains(&context)) {
         return Vec::new();
     }

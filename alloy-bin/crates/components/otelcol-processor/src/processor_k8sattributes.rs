@@ -42,7 +42,8 @@ struct Settings {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let resync = "changes are watched, and after a lost connection all objects are listed again";
+        let resync =
+            "changes are watched, and after a lost connection all objects are listed again";
         alloy_config::ignore_with_warning(body, &[("watch_sync_period", resync)]);
         let plan = Plan {
             rules: body.block_or_empty("extract", Rules::decode),
@@ -58,7 +59,10 @@ impl Decode for Arguments {
             must_wait: body.optional("wait_for_metadata", false),
             patience: body.optional("wait_for_metadata_timeout", Duration::from_secs(10)),
         };
-        Arguments { settings, output: body.required_block("output") }
+        Arguments {
+            settings,
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -85,7 +89,10 @@ metrics! {
 
 impl Stage {
     fn output(&self) -> Output {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -111,8 +118,14 @@ impl Component for ProcessorK8sattributes {
             found: AtomicU64::new(0),
             missed: AtomicU64::new(0),
         });
-        context.exports.set("input", Value::from(stage.clone() as OtelConsumer));
-        Ok(ProcessorK8sattributes { settings, stage, health: context.health })
+        context
+            .exports
+            .set("input", Value::from(stage.clone() as OtelConsumer));
+        Ok(ProcessorK8sattributes {
+            settings,
+            stage,
+            health: context.health,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -124,8 +137,15 @@ impl Component for ProcessorK8sattributes {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.settings == self.settings, "the pods have to be described anew");
-        *self.stage.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.output;
+        anyhow::ensure!(
+            arguments.settings == self.settings,
+            "the pods have to be described anew"
+        );
+        *self
+            .stage
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.output;
         Ok(())
     }
 
@@ -152,7 +172,9 @@ impl ProcessorK8sattributes {
                 }
             }
         };
-        let Ok(api) = Api::shared(&settings.access) else { return };
+        let Ok(api) = Api::shared(&settings.access) else {
+            return;
+        };
         let mut changes = api.changes();
         let mut late = std::pin::pin!(tokio::time::sleep(settings.patience));
         let mut is_late = false;
@@ -165,7 +187,8 @@ impl ProcessorK8sattributes {
                 [] if objects.are_complete() => self.health.ok(),
                 [] => {}
                 troubles => {
-                    self.health.unhealthy(format!("pods may be out of date: {}", troubles.join("; ")));
+                    self.health
+                        .unhealthy(format!("pods may be out of date: {}", troubles.join("; ")));
                 }
             }
             tokio::select! {
@@ -184,8 +207,11 @@ impl ProcessorK8sattributes {
         if !self.stage.objects.is_waited_for() {
             return;
         }
-        let reason =
-            if troubles.is_empty() { "no list of pods so far".to_owned() } else { troubles.join("; ") };
+        let reason = if troubles.is_empty() {
+            "no list of pods so far".to_owned()
+        } else {
+            troubles.join("; ")
+        };
         tracing::warn!(
             component_id = &*self.stage.id,
             reason,
@@ -208,7 +234,11 @@ impl Consumer<OtlpBatch> for Stage {
             // The output counts data for which it has no consumer.
             return output.offer(batch).await;
         }
-        let objects = if self.passes_through { None } else { Some(self.objects.get(&self.id).await?) };
+        let objects = if self.passes_through {
+            None
+        } else {
+            Some(self.objects.get(&self.id).await?)
+        };
         let mut edit = Edit {
             index: &self.index,
             objects: objects.as_deref(),
@@ -251,7 +281,11 @@ impl OtlpEditor for Edit<'_> {
         }
         let Some(objects) = self.objects else { return };
         let known = found.and_then(|(identifier, _)| index.find(objects, &identifier));
-        let count = if known.is_some() { self.found } else { self.missed };
+        let count = if known.is_some() {
+            self.found
+        } else {
+            self.missed
+        };
         count.fetch_add(1, Ordering::Relaxed);
         if let Some(known) = &known {
             known.describe(&index.plan.rules, attributes);

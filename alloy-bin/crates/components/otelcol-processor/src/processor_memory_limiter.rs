@@ -9,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer,
+    export,
 };
 use alloy_config::{Body, ByteSize, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
@@ -49,13 +50,19 @@ impl Decode for Arguments {
         body.block::<DebugMetrics>("debug_metrics");
         let check_interval = body.required("check_interval");
         if check_interval == Duration::ZERO && body.has("check_interval") {
-            body.error_at("check_interval", "must be above zero; \"1s\" is a good value");
+            body.error_at(
+                "check_interval",
+                "must be above zero; \"1s\" is a good value",
+            );
         }
         let limit = body.optional("limit", ByteSize(0)).0;
         let spike = body.optional("spike_limit", ByteSize(0)).0;
         let percent: u64 = body.optional("limit_percentage", 0);
         let spike_percent: u64 = body.optional("spike_limit_percentage", 0);
-        for (name, percent) in [("limit_percentage", percent), ("spike_limit_percentage", spike_percent)] {
+        for (name, percent) in [
+            ("limit_percentage", percent),
+            ("spike_limit_percentage", spike_percent),
+        ] {
             if percent > 100 {
                 body.error_at(name, "must be at most 100");
             }
@@ -67,7 +74,10 @@ impl Decode for Arguments {
             body.error_at("spike_limit", "must be smaller than limit");
         }
         if percent > 0 && spike_percent >= percent {
-            body.error_at("spike_limit_percentage", "must be smaller than limit_percentage");
+            body.error_at(
+                "spike_limit_percentage",
+                "must be smaller than limit_percentage",
+            );
         }
         let some = |bytes: u64, percent: u64| match (bytes, percent) {
             (0, 0) => None,
@@ -79,7 +89,10 @@ impl Decode for Arguments {
             limit: some(limit, percent).unwrap_or(Amount::Percent(100)),
             spike: some(spike, spike_percent),
         };
-        Arguments { limits, output: body.required_block("output") }
+        Arguments {
+            limits,
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -107,7 +120,10 @@ metrics! {
 
 impl Gate {
     fn output(&self) -> Output {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -133,8 +149,14 @@ impl Component for ProcessorMemoryLimiter {
             accepted: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         });
-        context.exports.set("input", Value::from(gate.clone() as OtelConsumer));
-        Ok(ProcessorMemoryLimiter { limits, gate, health: context.health })
+        context
+            .exports
+            .set("input", Value::from(gate.clone() as OtelConsumer));
+        Ok(ProcessorMemoryLimiter {
+            limits,
+            gate,
+            health: context.health,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -144,13 +166,17 @@ impl Component for ProcessorMemoryLimiter {
         while stop.run_until_cancelled(look.tick()).await.is_some() {
             // The kernel answers this from memory, so the read does not wait for a disk.
             let Some(used) = used_bytes() else {
-                self.health.unhealthy("cannot read how much memory the agent has");
+                self.health
+                    .unhealthy("cannot read how much memory the agent has");
                 continue;
             };
             self.gate.used.store(used, Ordering::Relaxed);
             let is_over = used >= self.gate.soft;
             if is_over != was_over {
-                let (used, soft) = (ByteSize(used).to_string(), ByteSize(self.gate.soft).to_string());
+                let (used, soft) = (
+                    ByteSize(used).to_string(),
+                    ByteSize(self.gate.soft).to_string(),
+                );
                 let id = &*self.gate.id;
                 if is_over {
                     tracing::warn!(
@@ -160,7 +186,12 @@ impl Component for ProcessorMemoryLimiter {
                         "memory is above the soft limit; data is refused"
                     );
                 } else {
-                    tracing::info!(component_id = id, used, soft, "memory is below the soft limit again");
+                    tracing::info!(
+                        component_id = id,
+                        used,
+                        soft,
+                        "memory is below the soft limit again"
+                    );
                 }
                 was_over = is_over;
             }
@@ -168,8 +199,15 @@ impl Component for ProcessorMemoryLimiter {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.limits == self.limits, "other limits need it to be built anew");
-        *self.gate.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.output;
+        anyhow::ensure!(
+            arguments.limits == self.limits,
+            "other limits need it to be built anew"
+        );
+        *self
+            .gate
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.output;
         Ok(())
     }
 
@@ -184,16 +222,21 @@ impl Consumer<OtlpBatch> for Gate {
         let used = self.used.load(Ordering::Relaxed);
         // The sender of a committed batch would wait with it in memory.
         if used >= self.soft && Attempt::current() != Attempt::Committed {
-            self.refused.fetch_add(batch.items.into(), Ordering::Relaxed);
+            self.refused
+                .fetch_add(batch.items.into(), Ordering::Relaxed);
             let reason = format!(
                 "the agent has {} MiB of memory, and {} MiB are the soft limit",
                 used >> 20,
                 self.soft >> 20
             );
-            return Err(ConsumeError::Full { by: self.id.to_string(), reason });
+            return Err(ConsumeError::Full {
+                by: self.id.to_string(),
+                reason,
+            });
         }
         self.output().offer(batch).await?;
-        self.accepted.fetch_add(batch.items.into(), Ordering::Relaxed);
+        self.accepted
+            .fetch_add(batch.items.into(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -248,8 +291,14 @@ mod tests {
         let batch = OtlpBatch::new(Signal::Logs, Bytes::new(), 3);
         assert!(gate.consume(&batch).await.is_ok());
         gate.used.store(100, Ordering::Relaxed);
-        assert!(matches!(gate.consume(&batch).await, Err(ConsumeError::Full { .. })));
-        let counted = (gate.accepted.load(Ordering::Relaxed), gate.refused.load(Ordering::Relaxed));
+        assert!(matches!(
+            gate.consume(&batch).await,
+            Err(ConsumeError::Full { .. })
+        ));
+        let counted = (
+            gate.accepted.load(Ordering::Relaxed),
+            gate.refused.load(Ordering::Relaxed),
+        );
         assert_eq!(counted, (3, 3));
     }
 

@@ -84,8 +84,13 @@ impl Process for ProcessorProbabilisticSampler {
             body.error("metrics can't be sampled: leave them out of the block \"output\"");
         }
         let percentage: f64 = body.optional("sampling_percentage", 0.0);
-        if percentage != 0.0 && (percentage.is_nan() || percentage / 100.0 < Threshold::PROBABILITY_MIN) {
-            body.error_at("sampling_percentage", "must be zero or a percentage above zero");
+        if percentage != 0.0
+            && (percentage.is_nan() || percentage / 100.0 < Threshold::PROBABILITY_MIN)
+        {
+            body.error_at(
+                "sampling_percentage",
+                "must be zero or a percentage above zero",
+            );
         }
         let digits: usize = body.optional("sampling_precision", 4);
         if !(1..=14).contains(&digits) {
@@ -93,7 +98,10 @@ impl Process for ProcessorProbabilisticSampler {
         }
         let source: String = body.optional("attribute_source", "traceID".to_owned());
         if !["", "traceID", "record"].contains(&source.as_str()) {
-            body.error_at("attribute_source", format!("{source:?} is neither \"traceID\" nor \"record\""));
+            body.error_at(
+                "attribute_source",
+                format!("{source:?} is neither \"traceID\" nor \"record\""),
+            );
         }
         let mode = body.optional("mode", Mode::HashSeed);
         ProcessorProbabilisticSampler {
@@ -109,7 +117,13 @@ impl Process for ProcessorProbabilisticSampler {
     }
 
     fn process(&self, batch: &OtlpBatch) -> OtlpBatch {
-        edit_otlp(batch, &mut Edit { processor: self, signal: batch.signal })
+        edit_otlp(
+            batch,
+            &mut Edit {
+                processor: self,
+                signal: batch.signal,
+            },
+        )
     }
 
     fn inherit(&mut self, predecessor: &Self) {
@@ -127,7 +141,8 @@ impl Process for ProcessorProbabilisticSampler {
         let names = names.into_iter().chain([self.from_attribute.as_str()]);
         for (policy, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
             for (signal, items) in ["logs", "traces"].into_iter().enumerate() {
-                let metric = format!("otelcol_processor_probabilistic_sampler_count_{items}_sampled_total");
+                let metric =
+                    format!("otelcol_processor_probabilistic_sampler_count_{items}_sampled_total");
                 write_metrics! { page,
                     /// Decisions, by what they were based on.
                     counter(&metric, policy = name, sampled = ["false", "true"]) =
@@ -184,11 +199,18 @@ impl OtlpEditor for Edit<'_> {
     fn item(&mut self, item: &mut OtlpItem<'_, '_>) -> bool {
         let processor = self.processor;
         let is_log = self.signal == Signal::Logs;
-        let state = if is_log { of_record(item) } else { TraceState::parse(item.trace_state()) };
-        let (policy, randomness, mut carried, mut is_valid) = processor.randomness(is_log, state, item);
+        let state = if is_log {
+            of_record(item)
+        } else {
+            TraceState::parse(item.trace_state())
+        };
+        let (policy, randomness, mut carried, mut is_valid) =
+            processor.randomness(is_log, state, item);
         if is_valid && let Some(state) = &mut carried {
             // An item that should have been dropped before has a wrong threshold.
-            is_valid = state.threshold.is_none_or(|threshold| threshold.samples(randomness));
+            is_valid = state
+                .threshold
+                .is_none_or(|threshold| threshold.samples(randomness));
             if !is_valid {
                 state.threshold = None;
             }
@@ -201,7 +223,11 @@ impl OtlpEditor for Edit<'_> {
             (false, true) => Threshold::NEVER,
             (false, false) => Threshold::ALWAYS,
         };
-        let wish = if is_log { processor.wish_of_record(item) } else { wish_of_span(item) };
+        let wish = if is_log {
+            processor.wish_of_record(item)
+        } else {
+            wish_of_span(item)
+        };
         let (policy, threshold) = wish.map_or((policy, threshold), |wish| (Policy::Priority, wish));
         let is_sampled = threshold.samples(randomness);
         let counts = &processor.counts.0[usize::from(!is_log)][policy as usize];
@@ -211,7 +237,11 @@ impl OtlpEditor for Edit<'_> {
             if state.threshold.is_none_or(|before| before <= threshold) {
                 state.threshold = Some(threshold);
             }
-            if is_log { to_record(&state, item) } else { to_span(&state, item) }
+            if is_log {
+                to_record(&state, item)
+            } else {
+                to_span(&state, item)
+            }
         }
         is_sampled
     }
@@ -248,17 +278,25 @@ impl ProcessorProbabilisticSampler {
                 let id = id.filter(|_| !is_log || self.uses_trace_id);
                 let of_id = id.map(|id| (Policy::TraceIdHash, Randomness::of_hash(id, self.seed)));
                 let of_attribute = || {
-                    let value = item.attributes.get(&self.from_attribute).filter(|_| is_log)?;
+                    let value = item
+                        .attributes
+                        .get(&self.from_attribute)
+                        .filter(|_| is_log)?;
                     let bytes = value.bytes_or_text();
-                    (!bytes.is_empty()).then(|| (Policy::Attribute, Randomness::of_hash(&bytes, self.seed)))
+                    (!bytes.is_empty())
+                        .then(|| (Policy::Attribute, Randomness::of_hash(&bytes, self.seed)))
                 };
                 let (policy, randomness) = of_id.or_else(of_attribute).unwrap_or(missing);
                 // The values of an item that was sampled in another mode must not be changed.
-                let is_unused =
-                    |state: &TraceState<'_>| state.randomness.is_none() && state.threshold.is_none();
+                let is_unused = |state: &TraceState<'_>| {
+                    state.randomness.is_none() && state.threshold.is_none()
+                };
                 let mut state = state.filter(is_unused);
                 let is_valid = state.is_some() && policy != Policy::Missing;
-                if let Some(state) = state.as_mut().filter(|_| !is_log || policy != Policy::Missing) {
+                if let Some(state) = state
+                    .as_mut()
+                    .filter(|_| !is_log || policy != Policy::Missing)
+                {
                     state.randomness = Some(randomness);
                 }
                 (policy, randomness, state, is_valid)

@@ -50,7 +50,10 @@ enum Detector {
 const REFUSED: [(&str, &str); 23] = [
     ("akamai", "cloud.provider=akamai_cloud"),
     ("aks", "cloud.provider=azure,cloud.platform=azure.aks"),
-    ("alibaba_ecs", "cloud.provider=alibaba_cloud,cloud.platform=alibaba_cloud_ecs"),
+    (
+        "alibaba_ecs",
+        "cloud.provider=alibaba_cloud,cloud.platform=alibaba_cloud_ecs",
+    ),
     ("azure", "cloud.provider=azure,cloud.platform=azure.vm"),
     ("consul", "cloud.region=DATACENTER,host.name=NODE"),
     ("digitalocean", "cloud.provider=digitalocean"),
@@ -58,8 +61,14 @@ const REFUSED: [(&str, &str); 23] = [
     ("ec2", "cloud.provider=aws,cloud.platform=aws_ec2"),
     ("ecs", "cloud.provider=aws,cloud.platform=aws_ecs"),
     ("eks", "cloud.provider=aws,cloud.platform=aws_eks"),
-    ("elasticbeanstalk", "cloud.provider=aws,cloud.platform=aws_elastic_beanstalk"),
-    ("gcp", "cloud.provider=gcp,cloud.platform=gcp_compute_engine"),
+    (
+        "elasticbeanstalk",
+        "cloud.provider=aws,cloud.platform=aws_elastic_beanstalk",
+    ),
+    (
+        "gcp",
+        "cloud.provider=gcp,cloud.platform=gcp_compute_engine",
+    ),
     ("heroku", "cloud.provider=heroku"),
     ("hetzner", "cloud.provider=hetzner"),
     ("kubeadm", "k8s.cluster.name=CLUSTER"),
@@ -68,7 +77,10 @@ const REFUSED: [(&str, &str); 23] = [
     ("openshift", "k8s.cluster.name=CLUSTER"),
     ("oraclecloud", "cloud.provider=oracle_cloud"),
     ("scaleway", "cloud.provider=scaleway"),
-    ("tencent_cvm", "cloud.provider=tencent_cloud,cloud.platform=tencent_cloud_cvm"),
+    (
+        "tencent_cvm",
+        "cloud.provider=tencent_cloud,cloud.platform=tencent_cloud_cvm",
+    ),
     ("upcloud", "cloud.provider=upcloud"),
     ("vultr", "cloud.provider=vultr"),
 ];
@@ -109,7 +121,10 @@ impl Decode for Arguments {
             timeout,
             must_succeed: body.optional("fail_on_missing_metadata", false),
         };
-        Arguments { settings, output: body.required_block("output") }
+        Arguments {
+            settings,
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -120,7 +135,9 @@ fn unknown(name: &str) -> String {
              use \"env\" and set OTEL_RESOURCE_ATTRIBUTES={attributes} and what else you need in the agent's environment"
         ),
         None => {
-            format!("there is no detector {name:?}; those here are env, system, docker and kubernetes_node")
+            format!(
+                "there is no detector {name:?}; those here are env, system, docker and kubernetes_node"
+            )
         }
     }
 }
@@ -141,7 +158,10 @@ struct Stage {
 
 impl Stage {
     fn output(&self) -> Output {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -163,25 +183,46 @@ impl Component for ProcessorResourcedetection {
             output: Mutex::new(output),
             detected: Awaited::new(),
         });
-        context.exports.set("input", Value::from(stage.clone() as OtelConsumer));
-        Ok(ProcessorResourcedetection { settings, stage, health: context.health })
+        context
+            .exports
+            .set("input", Value::from(stage.clone() as OtelConsumer));
+        Ok(ProcessorResourcedetection {
+            settings,
+            stage,
+            health: context.health,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        if stop.run_until_cancelled(Box::pin(self.detect())).await.is_some() {
+        if stop
+            .run_until_cancelled(Box::pin(self.detect()))
+            .await
+            .is_some()
+        {
             stop.cancelled().await;
         }
         self.stage.detected.stop_waiting();
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.settings == self.settings, "other detectors have to be asked");
-        *self.stage.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.output;
+        anyhow::ensure!(
+            arguments.settings == self.settings,
+            "other detectors have to be asked"
+        );
+        *self
+            .stage
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.output;
         Ok(())
     }
 
     fn collect(&self, page: &mut Page) {
-        let detected = self.stage.detected.known().map_or(0, |detected| detected.len());
+        let detected = self
+            .stage
+            .detected
+            .known()
+            .map_or(0, |detected| detected.len());
         write_metrics! { page,
             /// Attributes that were detected.
             gauge("otelcol_resourcedetection_attributes_detected") = detected,
@@ -224,20 +265,33 @@ impl ProcessorResourcedetection {
     /// Lets data pass with the attributes that are known.
     fn publish(&self, results: &[Option<Detected>], troubles: &[String]) {
         let mut all = Detected::default();
-        results.iter().flatten().for_each(|detected| all.join(detected.clone()));
+        results
+            .iter()
+            .flatten()
+            .for_each(|detected| all.join(detected.clone()));
         let id = &*self.stage.id;
         if troubles.is_empty() {
             self.health.ok();
-            tracing::info!(component_id = id, attributes = all.len(), "resource detected");
+            tracing::info!(
+                component_id = id,
+                attributes = all.len(),
+                "resource detected"
+            );
         } else {
             let trouble = troubles.join("; ");
             if self.health.trouble().as_ref() != Some(&trouble) {
-                tracing::warn!(component_id = id, trouble, "a detector has failed, trying again");
+                tracing::warn!(
+                    component_id = id,
+                    trouble,
+                    "a detector has failed, trying again"
+                );
             }
             self.health.unhealthy(trouble);
         }
         match troubles.first() {
-            Some(trouble) if self.settings.must_succeed => self.stage.detected.refuse(trouble.clone()),
+            Some(trouble) if self.settings.must_succeed => {
+                self.stage.detected.refuse(trouble.clone())
+            }
             _ => self.stage.detected.set(Arc::new(all)),
         }
     }
@@ -284,7 +338,10 @@ impl Consumer<OtlpBatch> for Stage {
             return output.offer(batch).await;
         }
         let detected = self.detected.get(&self.id).await?;
-        let mut describe = Describe { detected: &detected, overrides: self.overrides };
+        let mut describe = Describe {
+            detected: &detected,
+            overrides: self.overrides,
+        };
         output.offer(&edit_otlp(batch, &mut describe)).await
     }
 

@@ -39,8 +39,11 @@ impl ComponentWork for Transform {
 }
 
 /// The signals with their names in blocks and attributes.
-const SIGNALS: [(Signal, &str); 3] =
-    [(Signal::Traces, "trace"), (Signal::Metrics, "metric"), (Signal::Logs, "log")];
+const SIGNALS: [(Signal, &str); 3] = [
+    (Signal::Traces, "trace"),
+    (Signal::Metrics, "metric"),
+    (Signal::Logs, "log"),
+];
 
 fn read_group(body: &mut Body<'_>, signal: Signal, mode: ErrorMode) -> Option<Statements> {
     let Mode(mode) = body.optional("error_mode", Mode(mode));

@@ -39,7 +39,10 @@ struct ClientAuth(Basic);
 impl Decode for ClientAuth {
     fn decode(body: &mut Body<'_>) -> Self {
         body.unsupported(&["password_file", "username_file"]);
-        let basic = Basic { username: body.required("username"), password: body.required("password") };
+        let basic = Basic {
+            username: body.required("username"),
+            password: body.required("password"),
+        };
         ClientAuth(basic.checked(body))
     }
 }

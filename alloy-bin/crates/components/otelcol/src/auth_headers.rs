@@ -30,15 +30,21 @@ impl Decode for Headers {
 
 impl Decode for Header {
     fn decode(body: &mut Body<'_>) -> Self {
-        let log =
-            "between a receiver and an exporter is a WAL, which keeps no headers of requests; set a value";
+        let log = "between a receiver and an exporter is a WAL, which keeps no headers of requests; set a value";
         alloy_config::refused(
             body,
-            &[("from_attribute", log), ("from_context", log), ("default_value", log)],
+            &[
+                ("from_attribute", log),
+                ("from_context", log),
+                ("default_value", log),
+            ],
         );
         let set = "a header is set, whatever there was; leave it out";
         alloy_config::only(body, "action", "upsert".to_owned(), set);
-        Header { key: body.required("key"), value: body.required("value") }
+        Header {
+            key: body.required("key"),
+            value: body.required("value"),
+        }
     }
 }
 
@@ -48,9 +54,11 @@ impl Credentials for Headers {
     fn handler(&self) -> Result<Handler, String> {
         let mut headers = HeaderMap::new();
         for Header { key, value } in &self.0 {
-            let name: HeaderName = key.parse().map_err(|_| format!("{key:?} is not a header's name"))?;
-            let value =
-                sensitive(value.expose()).map_err(|reason| format!("the value of {key:?} {reason}"))?;
+            let name: HeaderName = key
+                .parse()
+                .map_err(|_| format!("{key:?} is not a header's name"))?;
+            let value = sensitive(value.expose())
+                .map_err(|reason| format!("the value of {key:?} {reason}"))?;
             headers.insert(name, value);
         }
         Ok(Handler::headers_of(headers))

@@ -16,7 +16,10 @@ impl Decode for OAuth2 {
         refused(
             body,
             &[
-                ("client_id_file", "write the ID into client_id, for example with local.file"),
+                (
+                    "client_id_file",
+                    "write the ID into client_id, for example with local.file",
+                ),
                 ("client_certificate_key_id", secret),
                 ("client_certificate_key", secret),
                 ("client_certificate_key_file", secret),
@@ -27,11 +30,19 @@ impl Decode for OAuth2 {
             ],
         );
         let grant = "client_credentials".to_owned();
-        only(body, "grant_type", grant, "only the grant type \"client_credentials\" is supported");
+        only(
+            body,
+            "grant_type",
+            grant,
+            "only the grant type \"client_credentials\" is supported",
+        );
         let renewed = "tokens are renewed 10s before they expire";
         ignore_with_warning(
             body,
-            &[("timeout", "a request for a token takes at most 30s"), ("expiry_buffer", renewed)],
+            &[
+                ("timeout", "a request for a token takes at most 30s"),
+                ("expiry_buffer", renewed),
+            ],
         );
         let tls: ClientTls = body.block("tls").unwrap_or_default();
         OAuth2(OAuth2Options::otel(body, tls.options))
@@ -42,6 +53,8 @@ impl Credentials for OAuth2 {
     const NAME: &'static str = "otelcol.auth.oauth2";
 
     fn handler(&self) -> Result<Handler, String> {
-        Ok(Handler::fetching(http_client::Credentials::OAuth2(Box::new(self.0.clone()))))
+        Ok(Handler::fetching(http_client::Credentials::OAuth2(
+            Box::new(self.0.clone()),
+        )))
     }
 }

@@ -39,7 +39,10 @@ impl<C: Credentials> Component for Authentication<C> {
 
     fn build(arguments: C, context: Context) -> anyhow::Result<Self> {
         publish(&arguments, &context.exports)?;
-        Ok(Authentication { now: Mutex::new(arguments), exports: context.exports })
+        Ok(Authentication {
+            now: Mutex::new(arguments),
+            exports: context.exports,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {

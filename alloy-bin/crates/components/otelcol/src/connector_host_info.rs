@@ -12,7 +12,9 @@ use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::INSTANCE;
 use crate::summaries::Instance;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
 use alloy_otlp_core::{
@@ -33,7 +35,8 @@ pub struct Arguments {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let identifiers: Vec<String> = body.optional("host_identifiers", vec!["host.id".to_owned()]);
+        let identifiers: Vec<String> =
+            body.optional("host_identifiers", vec!["host.id".to_owned()]);
         if identifiers.is_empty() && body.has("host_identifiers") {
             body.error_at("host_identifiers", "must not be empty");
         }
@@ -41,7 +44,11 @@ impl Decode for Arguments {
         if interval.is_zero() {
             body.error_at("metrics_flush_interval", "must be above zero");
         }
-        Arguments { identifiers, interval, output: body.required_block("output") }
+        Arguments {
+            identifiers,
+            interval,
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -70,24 +77,49 @@ impl Component for ConnectorHostInfo {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Arguments { identifiers, interval, output } = arguments;
+        let Arguments {
+            identifiers,
+            interval,
+            output,
+        } = arguments;
         let (now, seen) = (Mutex::new((identifiers, output)), Mutex::default());
-        let hosts = Arc::new(Hosts { now, seen, left_out: AtomicU64::new(0) });
-        context.exports.set("input", Value::from(hosts.clone() as OtelConsumer));
-        Ok(ConnectorHostInfo { instance: Instance::of(&context), id: context.id, interval, hosts })
+        let hosts = Arc::new(Hosts {
+            now,
+            seen,
+            left_out: AtomicU64::new(0),
+        });
+        context
+            .exports
+            .set("input", Value::from(hosts.clone() as OtelConsumer));
+        Ok(ConnectorHostInfo {
+            instance: Instance::of(&context),
+            id: context.id,
+            interval,
+            hosts,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        while tokio::time::timeout(self.interval, stop.cancelled()).await.is_err() {
+        while tokio::time::timeout(self.interval, stop.cancelled())
+            .await
+            .is_err()
+        {
             self.send().await;
         }
         self.send().await;
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.interval == self.interval, "another interval needs it to be built anew");
+        anyhow::ensure!(
+            arguments.interval == self.interval,
+            "another interval needs it to be built anew"
+        );
         let now = (arguments.identifiers, arguments.output);
-        *self.hosts.now.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self
+            .hosts
+            .now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = now;
         Ok(())
     }
 
@@ -104,9 +136,14 @@ impl ConnectorHostInfo {
         if seen.is_empty() {
             return;
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let batch =
-            metrics(seen.iter().map(String::as_str), self.instance.of_member(), now.as_nanos() as u64);
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let batch = metrics(
+            seen.iter().map(String::as_str),
+            self.instance.of_member(),
+            now.as_nanos() as u64,
+        );
         if let Err(error) = self.hosts.now().1.offer(&batch).await {
             tracing::warn!(problem = false, component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");
             self.hosts.seen().extend(seen);
@@ -116,7 +153,10 @@ impl ConnectorHostInfo {
 
 impl Hosts {
     fn now(&self) -> (Vec<String>, Output) {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn seen(&self) -> std::sync::MutexGuard<'_, HashSet<String>> {
@@ -133,8 +173,12 @@ impl Consumer<OtlpBatch> for Hosts {
         let (identifiers, _) = self.now();
         for_each_otlp_resource(batch, |resource| {
             // A host that several attributes identify is one host: the first of them counts.
-            let host = identifiers.iter().find_map(|name| resource.attributes.get(name));
-            let Some(Scalar::Text(host)) = host.map(AnyValue::scalar) else { return };
+            let host = identifiers
+                .iter()
+                .find_map(|name| resource.attributes.get(name));
+            let Some(Scalar::Text(host)) = host.map(AnyValue::scalar) else {
+                return;
+            };
             let mut seen = self.seen();
             if seen.contains(host) {
                 return;
@@ -150,10 +194,17 @@ impl Consumer<OtlpBatch> for Hosts {
 }
 
 /// Returns a message with a data point for each host.
-fn metrics<'h>(hosts: impl Iterator<Item = &'h str>, instance: Option<&'h str>, time_ns: u64) -> OtlpBatch {
+fn metrics<'h>(
+    hosts: impl Iterator<Item = &'h str>,
+    instance: Option<&'h str>,
+    time_ns: u64,
+) -> OtlpBatch {
     let instance = instance.map(|instance| (INSTANCE, AnyValue::text(instance)));
     let point = |host| NewPoint {
-        attributes: [("grafana.host.id", AnyValue::text(host))].into_iter().chain(instance.clone()).collect(),
+        attributes: [("grafana.host.id", AnyValue::text(host))]
+            .into_iter()
+            .chain(instance.clone())
+            .collect(),
         start_ns: time_ns,
         time_ns,
         value: NewValue::Int(1),
@@ -168,8 +219,15 @@ fn metrics<'h>(hosts: impl Iterator<Item = &'h str>, instance: Option<&'h str>, 
         kind: MetricKind::Gauge,
         points: hosts.map(point).collect(),
     };
-    let scope = NewScope { name: "hostinfoconnector", metrics: vec![metric], ..NewScope::default() };
-    new_otlp_metrics(&[NewResource { attributes: Vec::new(), scopes: vec![scope] }])
+    let scope = NewScope {
+        name: "hostinfoconnector",
+        metrics: vec![metric],
+        ..NewScope::default()
+    };
+    new_otlp_metrics(&[NewResource {
+        attributes: Vec::new(),
+        scopes: vec![scope],
+    }])
 }
 
 #[cfg(test)]
@@ -200,7 +258,10 @@ mod tests {
             resource(&[("k8s.node.name", "\"n\"")]),
             resource(&[("host.id", "5"), ("k8s.node.name", "\"d\"")]),
         ];
-        let spans = message(Signal::Traces, &format!(r#"{{"resourceSpans":[{}]}}"#, resources.join(",")));
+        let spans = message(
+            Signal::Traces,
+            &format!(r#"{{"resourceSpans":[{}]}}"#, resources.join(",")),
+        );
         hosts.consume(&spans).await.unwrap();
         let mut seen: Vec<String> = hosts.seen().iter().cloned().collect();
         seen.sort();
@@ -217,6 +278,9 @@ mod tests {
             point("a"),
             point("n")
         );
-        assert_same(&metrics(seen.iter().map(String::as_str), None, 7), &message(Signal::Metrics, &expected));
+        assert_same(
+            &metrics(seen.iter().map(String::as_str), None, 7),
+            &message(Signal::Metrics, &expected),
+        );
     }
 }

@@ -65,13 +65,20 @@ impl Observer {
             graph.sent();
             metrics
         };
-        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let output = self
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         self.summaries.send(metrics, &output, &self.id).await;
     }
 }
 
 fn unix_ns() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_nanos() as u64
 }
 
 #[async_trait]
@@ -82,17 +89,29 @@ impl Component for ConnectorServicegraph {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Arguments { settings, sharing, output } = arguments;
+        let Arguments {
+            settings,
+            sharing,
+            output,
+        } = arguments;
         let observer = Arc::new(Observer {
             id: context.id.clone(),
             is_immediate: settings.interval.is_zero(),
-            graph: Mutex::new(Graph::new(settings.clone(), Instance::of(&context), unix_ns())),
+            graph: Mutex::new(Graph::new(
+                settings.clone(),
+                Instance::of(&context),
+                unix_ns(),
+            )),
             output: Mutex::new(output),
             summaries: Summaries::default(),
         });
         let (input, shared) = alloy_traces::input(&context, sharing, observer.clone());
         context.exports.set("input", Value::from(input));
-        Ok(ConnectorServicegraph { settings, observer, shared })
+        Ok(ConnectorServicegraph {
+            settings,
+            observer,
+            shared,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -105,8 +124,11 @@ impl Component for ConnectorServicegraph {
         let mut expiry = every(settings.expiry_interval);
         let mut cleaning = every(settings.cleaning_interval);
         // If metrics are sent after each message, requests that expire are sent with the next one.
-        let mut sending =
-            every(if self.observer.is_immediate { settings.cleaning_interval } else { settings.interval });
+        let mut sending = every(if self.observer.is_immediate {
+            settings.cleaning_interval
+        } else {
+            settings.interval
+        });
         let following = async {
             if let Some(shared) = &self.shared {
                 shared.follow(&stop).await;
@@ -130,13 +152,20 @@ impl Component for ConnectorServicegraph {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.settings == self.settings, "other metrics have to begin anew");
+        anyhow::ensure!(
+            arguments.settings == self.settings,
+            "other metrics have to begin anew"
+        );
         let is_shared = arguments.sharing == Sharing::Clustered;
         anyhow::ensure!(
             is_shared == self.shared.is_some(),
             "clustering is switched by a restart of the component"
         );
-        *self.observer.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.output;
+        *self
+            .observer
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.output;
         Ok(())
     }
 
@@ -182,7 +211,9 @@ impl Owner for Observer {
 
     fn moved(&self, moving: Moving, is_taken: bool) {
         if !is_taken {
-            self.graph().adopt(&moving.content).expect("this member has written it");
+            self.graph()
+                .adopt(&moving.content)
+                .expect("this member has written it");
         }
     }
 }

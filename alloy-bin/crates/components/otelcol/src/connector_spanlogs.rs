@@ -8,11 +8,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::losses::has_spans;
 use crate::otlp::Output;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp_core::{AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs};
+use alloy_otlp_core::{
+    AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs,
+};
 
 /// The arguments of `otelcol.connector.spanlogs`.
 pub struct Arguments {
@@ -70,7 +74,10 @@ impl Decode for Arguments {
             labels: body.optional("labels", Vec::new()),
             names: body.block_or_empty("overrides", Names::decode),
         };
-        Arguments { plan: Arc::new(plan), output: body.required_block("output") }
+        Arguments {
+            plan: Arc::new(plan),
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -83,7 +90,10 @@ struct Writer(Mutex<(Arc<Plan>, Output)>);
 
 impl Writer {
     fn now(&self) -> (Arc<Plan>, Output) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -96,7 +106,9 @@ impl Component for ConnectorSpanlogs {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let writer = Arc::new(Writer(Mutex::new((arguments.plan, arguments.output))));
-        context.exports.set("input", Value::from(writer.clone() as OtelConsumer));
+        context
+            .exports
+            .set("input", Value::from(writer.clone() as OtelConsumer));
         Ok(ConnectorSpanlogs { writer })
     }
 
@@ -118,9 +130,15 @@ impl Consumer<OtlpBatch> for Writer {
         if !has_spans(batch) || output.of(Signal::Logs).is_empty() {
             return Ok(());
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         let logs = plan.logs(batch, now.as_nanos() as u64);
-        if logs.items == 0 { Ok(()) } else { output.offer(&logs).await }
+        if logs.items == 0 {
+            Ok(())
+        } else {
+            output.offer(&logs).await
+        }
     }
 
     async fn durable(&self) {
@@ -154,7 +172,9 @@ impl Plan {
                 return;
             }
             let mut values = self.span(span);
-            process.into_iter().for_each(|(name, value)| set(&mut values, &name, value));
+            process
+                .into_iter()
+                .for_each(|(name, value)| set(&mut values, &name, value));
             if self.spans {
                 records.push(self.record("span", &values));
             }
@@ -176,7 +196,11 @@ impl Plan {
         let service = span.resource.text("service.name").unwrap_or_default();
         set(&mut values, &self.names.service, AnyValue::text(&service));
         copy(&self.process_attributes, span.resource, &mut values);
-        set(&mut values, &self.names.trace_id, AnyValue::text(&hex(span.trace_id())));
+        set(
+            &mut values,
+            &self.names.trace_id,
+            AnyValue::text(&hex(span.trace_id())),
+        );
         values
     }
 
@@ -186,8 +210,10 @@ impl Plan {
         let duration = format!("{}ns", end_ns.saturating_sub(start_ns));
         set(&mut values, &self.names.span, AnyValue::text(span.name()));
         set(&mut values, &self.names.duration, AnyValue::text(&duration));
-        if let Some(status) =
-            [None, Some("Ok"), Some("Error")].get(span.span_status().0 as usize).copied().flatten()
+        if let Some(status) = [None, Some("Ok"), Some("Error")]
+            .get(span.span_status().0 as usize)
+            .copied()
+            .flatten()
         {
             set(&mut values, &self.names.status, AnyValue::text(status));
         }
@@ -197,7 +223,9 @@ impl Plan {
 
     fn record(&self, kind: &str, values: &Values) -> NewRecord<'_> {
         let mut body = String::new();
-        values.iter().for_each(|(name, value)| value.to_logfmt(name, &mut body));
+        values
+            .iter()
+            .for_each(|(name, value)| value.to_logfmt(name, &mut body));
         let mut attributes = vec![(self.names.kind.as_str(), AnyValue::text(kind))];
         for label in &self.labels {
             if let Some((_, value)) = values.iter().find(|(name, _)| name == label) {
@@ -238,11 +266,17 @@ mod tests {
         let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
             .unwrap_or_else(|error| panic!("{error}"));
         let mut lines = Vec::new();
-        for_each_otlp_item(&arguments.plan.logs(&message(Signal::Traces, SPANS), 7), |record| {
-            let labels: Vec<String> =
-                record.attributes.iter().map(|(name, value)| format!("{name}={}", value.to_text())).collect();
-            lines.push(format!("{}: {}", labels.join(","), record.body().to_text()));
-        });
+        for_each_otlp_item(
+            &arguments.plan.logs(&message(Signal::Traces, SPANS), 7),
+            |record| {
+                let labels: Vec<String> = record
+                    .attributes
+                    .iter()
+                    .map(|(name, value)| format!("{name}={}", value.to_text()))
+                    .collect();
+                lines.push(format!("{}: {}", labels.join(","), record.body().to_text()));
+            },
+        );
         lines
     }
 
@@ -253,12 +287,26 @@ mod tests {
         let buy = format!("span=buy dur=7ns status=Error svc=shop {ID}");
         assert_eq!(lines("roots = true"), [format!("traces=root: {buy}")]);
         let pay = format!("span=pay dur=0ns svc=shop {ID}");
-        assert_eq!(lines("spans = true"), [format!("traces=span: {buy}"), format!("traces=span: {pay}")]);
-        let process = lines("processes = true; process_attributes = [\"pod\"]; labels = [\"svc\", \"none\"]");
-        assert_eq!(process, [format!("traces=process,svc=shop: svc=shop pod=\"p 1\" {ID}")]);
+        assert_eq!(
+            lines("spans = true"),
+            [format!("traces=span: {buy}"), format!("traces=span: {pay}")]
+        );
+        let process =
+            lines("processes = true; process_attributes = [\"pod\"]; labels = [\"svc\", \"none\"]");
+        assert_eq!(
+            process,
+            [format!(
+                "traces=process,svc=shop: svc=shop pod=\"p 1\" {ID}"
+            )]
+        );
         let events = lines(
             "events = true; span_attributes = [\"n\"]; event_attributes = [\"why\"]; overrides { span_name_key = \"name\" }",
         );
-        assert_eq!(events, [format!("traces=event: name=buy dur=7ns status=Error n=5 svc=shop {ID} why=x")]);
+        assert_eq!(
+            events,
+            [format!(
+                "traces=event: name=buy dur=7ns status=Error n=5 svc=shop {ID} why=x"
+            )]
+        );
     }
 }

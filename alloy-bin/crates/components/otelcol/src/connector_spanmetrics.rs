@@ -61,17 +61,31 @@ impl Component for ConnectorSpanmetrics {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Arguments { settings, sharing, output } = arguments;
+        let Arguments {
+            settings,
+            sharing,
+            output,
+        } = arguments;
         let instance = Instance::of(&context);
         let counter = Arc::new(Counter(Mutex::new(Totals::new(settings.clone(), instance))));
         let (input, shared) = alloy_traces::input(&context, sharing, counter.clone());
         context.exports.set("input", Value::from(input));
         let (output, summaries) = (Mutex::new(output), Summaries::default());
-        Ok(ConnectorSpanmetrics { id: context.id, settings, output, counter, summaries, shared })
+        Ok(ConnectorSpanmetrics {
+            id: context.id,
+            settings,
+            output,
+            counter,
+            summaries,
+            shared,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        while tokio::time::timeout(self.settings.interval, stop.cancelled()).await.is_err() {
+        while tokio::time::timeout(self.settings.interval, stop.cancelled())
+            .await
+            .is_err()
+        {
             self.send().await;
         }
         if let Some(shared) = &self.shared {
@@ -82,7 +96,10 @@ impl Component for ConnectorSpanmetrics {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(arguments.settings == self.settings, "other metrics have to begin anew");
+        anyhow::ensure!(
+            arguments.settings == self.settings,
+            "other metrics have to begin anew"
+        );
         let is_shared = arguments.sharing == Sharing::Clustered;
         anyhow::ensure!(
             is_shared == self.shared.is_some(),
@@ -113,13 +130,20 @@ impl ConnectorSpanmetrics {
             totals.sent(time_ns);
             metrics
         };
-        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let output = self
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         self.summaries.send(metrics, &output, &self.id).await;
     }
 }
 
 fn unix_ns() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_nanos() as u64
 }
 
 #[async_trait]

@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::DebugMetrics;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::print_otlp;
@@ -32,8 +34,11 @@ enum Verbosity {
 
 impl FromValue for Verbosity {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices =
-            [("basic", Verbosity::Basic), ("normal", Verbosity::Normal), ("detailed", Verbosity::Detailed)];
+        let choices = [
+            ("basic", Verbosity::Basic),
+            ("normal", Verbosity::Normal),
+            ("detailed", Verbosity::Detailed),
+        ];
         // The names are not case-sensitive, as in Alloy.
         let name = String::from_value(value)?.to_lowercase();
         ConversionError::one_of(&name.into(), &choices)
@@ -43,7 +48,12 @@ impl FromValue for Verbosity {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        alloy_config::always(body, "use_internal_logger", true, "the component writes to the agent's log");
+        alloy_config::always(
+            body,
+            "use_internal_logger",
+            true,
+            "the component writes to the agent's log",
+        );
         Arguments {
             verbosity: body.optional("verbosity", Verbosity::Basic),
             initial: body.optional("sampling_initial", 2),
@@ -75,7 +85,11 @@ impl State {
             (self.second, self.seen) = (now, 0);
         }
         self.seen += 1;
-        let Arguments { initial, thereafter, .. } = self.arguments;
+        let Arguments {
+            initial,
+            thereafter,
+            ..
+        } = self.arguments;
         self.seen <= initial || (thereafter > 0 && (self.seen - initial).is_multiple_of(thereafter))
     }
 }
@@ -88,9 +102,18 @@ impl Component for ExporterDebug {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let state = Mutex::new(State { arguments, second: Instant::now(), seen: 0 });
-        let printer = Arc::new(Printer { id: context.id.clone(), state });
-        context.exports.set("input", Value::from(printer.clone() as OtelConsumer));
+        let state = Mutex::new(State {
+            arguments,
+            second: Instant::now(),
+            seen: 0,
+        });
+        let printer = Arc::new(Printer {
+            id: context.id.clone(),
+            state,
+        });
+        context
+            .exports
+            .set("input", Value::from(printer.clone() as OtelConsumer));
         Ok(ExporterDebug { printer })
     }
 
@@ -99,7 +122,11 @@ impl Component for ExporterDebug {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        self.printer.state.lock().unwrap_or_else(PoisonError::into_inner).arguments = arguments;
+        self.printer
+            .state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .arguments = arguments;
         Ok(())
     }
 }
@@ -114,7 +141,12 @@ impl Consumer<OtlpBatch> for Printer {
             }
             state.arguments.verbosity
         };
-        let (id, signal, items, bytes) = (&*self.id, batch.signal.name(), batch.items, batch.body.len());
+        let (id, signal, items, bytes) = (
+            &*self.id,
+            batch.signal.name(),
+            batch.items,
+            batch.body.len(),
+        );
         match verbosity {
             Verbosity::Basic => tracing::info!(component_id = id, signal, items, bytes, "received"),
             Verbosity::Normal => {
@@ -132,8 +164,18 @@ impl Consumer<OtlpBatch> for Printer {
 
 /// Returns a short summary of a message: its names, values and severities.
 fn names(printed: &str) -> String {
-    const SHOWN: [&str; 6] = ["name:", "as_double:", "as_int:", "count:", "string_value:", "severity_text:"];
-    let lines = printed.lines().map(str::trim).filter(|line| SHOWN.iter().any(|name| line.starts_with(name)));
+    const SHOWN: [&str; 6] = [
+        "name:",
+        "as_double:",
+        "as_int:",
+        "count:",
+        "string_value:",
+        "severity_text:",
+    ];
+    let lines = printed
+        .lines()
+        .map(str::trim)
+        .filter(|line| SHOWN.iter().any(|name| line.starts_with(name)));
     lines.collect::<Vec<_>>().join(" ")
 }
 
@@ -143,9 +185,17 @@ mod tests {
 
     #[test]
     fn the_first_messages_of_a_second_are_written_and_then_some() {
-        let arguments = Arguments { verbosity: Verbosity::Basic, initial: 2, thereafter: 3 };
+        let arguments = Arguments {
+            verbosity: Verbosity::Basic,
+            initial: 2,
+            thereafter: 3,
+        };
         let start = Instant::now();
-        let mut state = State { arguments, second: start, seen: 0 };
+        let mut state = State {
+            arguments,
+            second: start,
+            seen: 0,
+        };
         let mut written = |at| (0..9).map(|_| state.is_due(at)).collect::<Vec<_>>();
         let expected = [true, true, false, false, true, false, false, true, false];
         assert_eq!(written(start), expected);

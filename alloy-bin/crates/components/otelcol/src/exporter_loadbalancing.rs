@@ -59,7 +59,11 @@ impl Decode for Otlp {
         if timeout.is_zero() {
             body.error_at("timeout", "must be above zero");
         }
-        Otlp { client, timeout, common: Common::named(body, "queue", "retry") }
+        Otlp {
+            client,
+            timeout,
+            common: Common::named(body, "queue", "retry"),
+        }
     }
 }
 
@@ -84,9 +88,18 @@ impl SinkArguments for Arguments {
     type Sink = Balancer;
 
     fn open(&self, context: &Context) -> anyhow::Result<Balancer> {
-        let Otlp { client, timeout, common } = &self.protocol;
+        let Otlp {
+            client,
+            timeout,
+            common,
+        } = &self.protocol;
         let slots = Arc::new(Slots::default());
-        let backends = |signal| Arc::new(OfSignal { slots: slots.clone(), signal }) as Arc<dyn Backends>;
+        let backends = |signal| {
+            Arc::new(OfSignal {
+                slots: slots.clone(),
+                signal,
+            }) as Arc<dyn Backends>
+        };
         let destination = Destination {
             client,
             // For labels. Requests go to the endpoints of the slots.
@@ -100,12 +113,20 @@ impl SinkArguments for Arguments {
             }),
         };
         let exporter = Exporter::open_in(common, &destination, context)?;
-        Ok(Balancer { id: context.id.clone(), slots, exporter })
+        Ok(Balancer {
+            id: context.id.clone(),
+            slots,
+            exporter,
+        })
     }
 
     async fn run_beside(&self, balancer: &Arc<Balancer>) {
         let insecure = self.protocol.client.insecure;
-        self.resolver.follow(&balancer.id, |found| balancer.set_endpoints(found, insecure)).await;
+        self.resolver
+            .follow(&balancer.id, |found| {
+                balancer.set_endpoints(found, insecure)
+            })
+            .await;
     }
 }
 
@@ -116,7 +137,12 @@ impl Balancer {
         for name in found {
             match grpc_urls(&name, insecure) {
                 Ok(urls) => endpoints.push((name, urls)),
-                Err(error) => tracing::warn!(component_id, endpoint = name, error, "an endpoint is left out"),
+                Err(error) => tracing::warn!(
+                    component_id,
+                    endpoint = name,
+                    error,
+                    "an endpoint is left out"
+                ),
             }
         }
         if self.slots.set(endpoints) {

@@ -10,11 +10,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, LogsReceiver, OtelConsumer,
-    discard_otlp, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, LogsReceiver,
+    OtelConsumer, discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics};
+use alloy_formats::telemetry::{
+    Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics,
+};
 use alloy_otlp_core::{first_resource, otlp_to_loki};
 
 /// The arguments of `otelcol.exporter.loki`.
@@ -44,7 +46,10 @@ metrics! {
 
 impl Bridge {
     fn next(&self) -> Fanout<LogBatch> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.next
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -56,9 +61,19 @@ impl Component for ExporterLoki {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let (next, processed, failed) = (Mutex::new(arguments.0), AtomicU64::new(0), AtomicU64::new(0));
-        let bridge = Arc::new(Bridge { next, processed, failed });
-        context.exports.set("input", Value::from(bridge.clone() as OtelConsumer));
+        let (next, processed, failed) = (
+            Mutex::new(arguments.0),
+            AtomicU64::new(0),
+            AtomicU64::new(0),
+        );
+        let bridge = Arc::new(Bridge {
+            next,
+            processed,
+            failed,
+        });
+        context
+            .exports
+            .set("input", Value::from(bridge.clone() as OtelConsumer));
         Ok(ExporterLoki { bridge })
     }
 
@@ -67,13 +82,18 @@ impl Component for ExporterLoki {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        *self.bridge.next.lock().unwrap_or_else(PoisonError::into_inner) = arguments.0;
+        *self
+            .bridge
+            .next
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.0;
         Ok(())
     }
 
     fn collect(&self, page: &mut Page) {
         self.bridge.collect(page);
-        let read = self.bridge.processed.load(Ordering::Relaxed) + self.bridge.failed.load(Ordering::Relaxed);
+        let read = self.bridge.processed.load(Ordering::Relaxed)
+            + self.bridge.failed.load(Ordering::Relaxed);
         write_metrics! { page,
             /// Log records that were read.
             counter("otelcol_exporter_loki_entries_total") = read,
@@ -85,10 +105,17 @@ impl Component for ExporterLoki {
 impl Consumer<OtlpBatch> for Bridge {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal != Signal::Logs {
-            discard_otlp(batch, &WRONG_SIGNAL, batch.items.into(), "otelcol.exporter.loki takes logs alone");
+            discard_otlp(
+                batch,
+                &WRONG_SIGNAL,
+                batch.items.into(),
+                "otelcol.exporter.loki takes logs alone",
+            );
             return Ok(());
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         // The first resource usually identifies the sender. Lines of one sender share a lane and so
         // stay in order.
         let lane = twox_hash::XxHash3_64::oneshot(first_resource(batch));
@@ -96,7 +123,8 @@ impl Consumer<OtlpBatch> for Bridge {
         if !lines.is_empty() {
             self.next().hand_on(&lines).await?;
         }
-        self.processed.fetch_add(lines.len() as u64, Ordering::Relaxed);
+        self.processed
+            .fetch_add(lines.len() as u64, Ordering::Relaxed);
         if dropped > 0 {
             self.failed.fetch_add(dropped, Ordering::Relaxed);
             discard_otlp(batch, &NOT_CONVERTIBLE, dropped, reason);

@@ -56,7 +56,8 @@ impl SinkArguments for Arguments {
     fn open(&self, context: &Context) -> anyhow::Result<Exporter> {
         let destination = Destination {
             client: &self.client.0,
-            urls: grpc_urls(&self.client.0.endpoint, self.client.0.insecure).map_err(anyhow::Error::msg)?,
+            urls: grpc_urls(&self.client.0.endpoint, self.client.0.insecure)
+                .map_err(anyhow::Error::msg)?,
             dialect: Dialect::OtlpGrpc,
             timeout: self.timeout,
             balance: None,

@@ -29,7 +29,12 @@ struct Client {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::only(body, "encoding", "proto".to_owned(), "only \"proto\" is supported");
+        alloy_config::only(
+            body,
+            "encoding",
+            "proto".to_owned(),
+            "only \"proto\" is supported",
+        );
         let client: Client = body.required_block("client");
         let base = client.common.endpoint.trim_end_matches('/').to_owned();
         let path = |signal: Signal| format!("{base}/v1/{}", signal.name());
@@ -38,14 +43,21 @@ impl Decode for Arguments {
             body.optional("logs_endpoint", path(Signal::Logs)),
             body.optional("traces_endpoint", path(Signal::Traces)),
         ];
-        for (name, url) in ["metrics_endpoint", "logs_endpoint", "traces_endpoint"].into_iter().zip(&urls) {
+        for (name, url) in ["metrics_endpoint", "logs_endpoint", "traces_endpoint"]
+            .into_iter()
+            .zip(&urls)
+        {
             if let Err(reason) = parse_url(url)
                 && body.has(name)
             {
                 body.error_at(name, reason);
             }
         }
-        Arguments { client, urls, common: Common::read(body) }
+        Arguments {
+            client,
+            urls,
+            common: Common::read(body),
+        }
     }
 }
 
@@ -57,7 +69,10 @@ impl Decode for Client {
             &[
                 ("compression_params", "the level of compression is fixed"),
                 ("cookies", "the cookies of answers are not sent back"),
-                ("force_attempt_http2", "HTTP/2 is used where the endpoint offers it"),
+                (
+                    "force_attempt_http2",
+                    "HTTP/2 is used where the endpoint offers it",
+                ),
                 ("idle_conn_timeout", KEPT),
                 ("max_conns_per_host", KEPT),
                 ("max_idle_conns", KEPT),
@@ -72,7 +87,10 @@ impl Decode for Client {
             body.error_at("timeout", "must be above zero");
         }
         if client.common.insecure && client.common.endpoint.starts_with("https://") {
-            body.error_at("endpoint", "is reached with TLS as it says, and the block tls says insecure");
+            body.error_at(
+                "endpoint",
+                "is reached with TLS as it says, and the block tls says insecure",
+            );
         }
         if !client.common.endpoint.is_empty()
             && let Err(reason) = parse_url(&client.common.endpoint)
@@ -92,7 +110,8 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Exporter> {
         let [metrics, logs, traces] = &self.urls;
-        let url = |text: &str| -> anyhow::Result<Uri> { parse_url(text).map_err(anyhow::Error::msg) };
+        let url =
+            |text: &str| -> anyhow::Result<Uri> { parse_url(text).map_err(anyhow::Error::msg) };
         let destination = Destination {
             client: &self.client.common,
             urls: [url(metrics)?, url(logs)?, url(traces)?],

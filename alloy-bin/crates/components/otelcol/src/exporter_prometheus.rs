@@ -83,7 +83,14 @@ impl Decode for Arguments {
         }
         let forward_to: Vec<MetricsReceiver> = body.required("forward_to");
         let sharing = body.block("clustering").unwrap_or(Sharing::Clustered);
-        Arguments { now: ActiveSettings { options, next: Fanout::new(forward_to) }, gc_frequency, sharing }
+        Arguments {
+            now: ActiveSettings {
+                options,
+                next: Fanout::new(forward_to),
+            },
+            gc_frequency,
+            sharing,
+        }
     }
 }
 
@@ -124,9 +131,14 @@ impl Turn {
             Some(points) => points.iter().map(|(time_ms, _)| *time_ms).max(),
             None => samples.iter().map(|sample| sample.timestamp_ms).max(),
         };
-        let Some(latest_ms) = latest_ms else { return false };
+        let Some(latest_ms) = latest_ms else {
+            return false;
+        };
         let (key, now) = (resource.attributes_hash(), Instant::now());
-        let is_late = self.latest_ms.get(key, now).is_some_and(|before_ms| *before_ms > latest_ms);
+        let is_late = self
+            .latest_ms
+            .get(key, now)
+            .is_some_and(|before_ms| *before_ms > latest_ms);
         if !is_late {
             self.latest_ms.insert(key, latest_ms, now);
         }
@@ -148,7 +160,11 @@ metrics! {
 }
 
 impl Bridge {
-    fn new(Arguments { now, gc_frequency, .. }: Arguments) -> Self {
+    fn new(
+        Arguments {
+            now, gc_frequency, ..
+        }: Arguments,
+    ) -> Self {
         Bridge {
             now: Mutex::new(now),
             gc_frequency: Mutex::new(gc_frequency),
@@ -160,11 +176,17 @@ impl Bridge {
     }
 
     fn now(&self) -> ActiveSettings {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn age(&self) -> Duration {
-        *self.gc_frequency.lock().unwrap_or_else(PoisonError::into_inner)
+        *self
+            .gc_frequency
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the samples of the resource with this index. If its last message had the same series, their labels are
@@ -184,12 +206,17 @@ impl Bridge {
             let lane = resource.lane;
             let read = move || {
                 was_read.store(true, Ordering::Relaxed);
-                let mut resource = Resource::all(&body).nth(index).expect("the message has not changed");
+                let mut resource = Resource::all(&body)
+                    .nth(index)
+                    .expect("the message has not changed");
                 resource.lane = lane;
                 resource.translate(options, &Deltas::default(), now).samples
             };
             let samples = SampleBatch::again(resource.lane, series, points, Arc::new(read));
-            return Translated { samples, ..Translated::default() };
+            return Translated {
+                samples,
+                ..Translated::default()
+            };
         }
         let mut translated = {
             let deltas = self.deltas.read().unwrap_or_else(PoisonError::into_inner);
@@ -211,24 +238,39 @@ impl Bridge {
             if let Some(share) = share {
                 resource.lane = shared_lane(resource.lane ^ share.destination);
             }
-            let mut turn = self.turns[(resource.lane % TURNS as u64) as usize].lock().await;
+            let mut turn = self.turns[(resource.lane % TURNS as u64) as usize]
+                .lock()
+                .await;
             let mut known_series = turn.known_series.remove(resource.lane).unwrap_or_default();
             let was_read = Arc::new(AtomicBool::new(false));
-            let mut translated =
-                self.translate(batch, (index, &resource), (writer, options), &mut known_series, &was_read);
+            let mut translated = self.translate(
+                batch,
+                (index, &resource),
+                (writer, options),
+                &mut known_series,
+                &was_read,
+            );
             if share.is_some() && turn.is_late(&resource, &translated.samples) {
                 // The connectors of all members send the same resources. Their series differ, except for these.
-                let options = PrometheusOptions { target_info: false, scope_info: false, ..options };
+                let options = PrometheusOptions {
+                    target_info: false,
+                    scope_info: false,
+                    ..options
+                };
                 let deltas = self.deltas.read().unwrap_or_else(PoisonError::into_inner);
                 translated = resource.translate_as(writer, options, &deltas, Instant::now());
             }
             // Deltas of several resources are added up.
             if translated.additions.is_empty() {
-                let (mut collisions, now) =
-                    (turn.collisions.remove(resource.lane).unwrap_or_default(), Instant::now());
-                if let Some(series) =
-                    collisions.find(resource.unordered_attributes_hash(), &translated.samples, now)
-                {
+                let (mut collisions, now) = (
+                    turn.collisions.remove(resource.lane).unwrap_or_default(),
+                    Instant::now(),
+                );
+                if let Some(series) = collisions.find(
+                    resource.unordered_attributes_hash(),
+                    &translated.samples,
+                    now,
+                ) {
                     alloy_component::report(&COLLISION, series);
                 }
                 turn.collisions.insert(resource.lane, collisions, now);
@@ -247,18 +289,27 @@ impl Bridge {
                     known_series.was_read();
                 }
             }
-            turn.known_series.insert(resource.lane, known_series, Instant::now());
+            turn.known_series
+                .insert(resource.lane, known_series, Instant::now());
             match attempt {
                 // Receivers that have room get the other resources too.
                 Attempt::Last => result = result.and(taken),
                 _ => taken?,
             }
-            self.samples.fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
+            self.samples
+                .fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
             if !translated.additions.is_empty() {
-                self.deltas.write().unwrap_or_else(PoisonError::into_inner).commit(translated.additions);
+                self.deltas
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .commit(translated.additions);
             }
             dropped += translated.dropped;
-            reason = if reason.is_empty() { translated.reason } else { reason };
+            reason = if reason.is_empty() {
+                translated.reason
+            } else {
+                reason
+            };
         }
         if dropped > 0 {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
@@ -270,8 +321,16 @@ impl Bridge {
     /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.
     fn destination(&self) -> Option<u64> {
         let ActiveSettings { options, next } = self.now();
-        let PrometheusOptions { scope_labels, suffixes, resource_labels, .. } = options;
-        let text = format!("{scope_labels} {suffixes} {resource_labels} {}", next.destination()?);
+        let PrometheusOptions {
+            scope_labels,
+            suffixes,
+            resource_labels,
+            ..
+        } = options;
+        let text = format!(
+            "{scope_labels} {suffixes} {resource_labels} {}",
+            next.destination()?
+        );
         Some(twox_hash::XxHash3_64::oneshot(text.as_bytes()))
     }
 }
@@ -287,19 +346,31 @@ impl Component for ExporterPrometheus {
         let sharing = arguments.sharing;
         let bridge = Arc::new(Bridge::new(arguments));
         let is_shared = sharing == Sharing::Clustered && context.ownership.has_cluster();
-        let shared = is_shared.then(|| Shared::new(&context.ownership, context.id.clone(), bridge.clone()));
+        let shared =
+            is_shared.then(|| Shared::new(&context.ownership, context.id.clone(), bridge.clone()));
         let input: OtelConsumer = match &shared {
             Some(shared) => shared.clone(),
             None => bridge.clone(),
         };
         context.exports.set("input", Value::from(input));
-        Ok(ExporterPrometheus { bridge, sharing, shared })
+        Ok(ExporterPrometheus {
+            bridge,
+            sharing,
+            shared,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
         let forgetting = async {
-            while tokio::time::timeout(self.bridge.age(), stop.cancelled()).await.is_err() {
-                let mut deltas = self.bridge.deltas.write().unwrap_or_else(PoisonError::into_inner);
+            while tokio::time::timeout(self.bridge.age(), stop.cancelled())
+                .await
+                .is_err()
+            {
+                let mut deltas = self
+                    .bridge
+                    .deltas
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner);
                 deltas.forget(Instant::now(), self.bridge.age());
             }
         };
@@ -316,14 +387,27 @@ impl Component for ExporterPrometheus {
             arguments.sharing == self.sharing,
             "clustering is switched by a restart of the component"
         );
-        *self.bridge.now.lock().unwrap_or_else(PoisonError::into_inner) = arguments.now;
-        *self.bridge.gc_frequency.lock().unwrap_or_else(PoisonError::into_inner) = arguments.gc_frequency;
+        *self
+            .bridge
+            .now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.now;
+        *self
+            .bridge
+            .gc_frequency
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.gc_frequency;
         Ok(())
     }
 
     fn collect(&self, page: &mut Page) {
         self.bridge.collect(page);
-        let streams = self.bridge.deltas.read().unwrap_or_else(PoisonError::into_inner).len();
+        let streams = self
+            .bridge
+            .deltas
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len();
         write_metrics! { page,
             /// Streams of deltas that are added up.
             gauge("alloy_otelcol_exporter_prometheus_delta_streams") = streams,

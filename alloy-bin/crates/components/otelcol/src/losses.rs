@@ -17,7 +17,12 @@ pub(crate) const NOT_CONVERTIBLE: Reason = Reason::lost(
 /// Returns true if a connector is given spans, and discards any other message.
 pub(crate) fn has_spans(batch: &OtlpBatch) -> bool {
     if batch.signal != Signal::Traces && batch.items > 0 {
-        discard_otlp(batch, &WRONG_SIGNAL, batch.items.into(), "a connector takes traces alone");
+        discard_otlp(
+            batch,
+            &WRONG_SIGNAL,
+            batch.items.into(),
+            "a connector takes traces alone",
+        );
     }
     batch.signal == Signal::Traces
 }

@@ -22,7 +22,10 @@ pub struct Arguments {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        Arguments { settings: Settings::decode(body), output: body.required_block("output") }
+        Arguments {
+            settings: Settings::decode(body),
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -42,10 +45,17 @@ impl Component for ProcessorTailSampling {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let sharing = arguments.settings.sharing;
-        let trace_buffer = Arc::new(TraceBuffer::open(&context, arguments.settings, arguments.output)?);
+        let trace_buffer = Arc::new(TraceBuffer::open(
+            &context,
+            arguments.settings,
+            arguments.output,
+        )?);
         let (input, shared) = alloy_traces::input(&context, sharing, trace_buffer.clone());
         context.exports.set("input", Value::from(input));
-        Ok(ProcessorTailSampling { trace_buffer, shared })
+        Ok(ProcessorTailSampling {
+            trace_buffer,
+            shared,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -58,7 +68,8 @@ impl Component for ProcessorTailSampling {
             is_shared == self.shared.is_some(),
             "clustering is switched by a restart of the component"
         );
-        self.trace_buffer.update(arguments.settings, arguments.output);
+        self.trace_buffer
+            .update(arguments.settings, arguments.output);
         Ok(())
     }
 

@@ -34,7 +34,10 @@ impl Component for ReceiverFilelog {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let (source, reader) = source(arguments);
-        Ok(ReceiverFilelog { source: FollowedFiles::new(source, context)?, reader: Mutex::new(reader) })
+        Ok(ReceiverFilelog {
+            source: FollowedFiles::new(source, context)?,
+            reader: Mutex::new(reader),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -50,6 +53,9 @@ impl Component for ReceiverFilelog {
 
     fn collect(&self, page: &mut Page) {
         self.source.collect(page);
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner).collect(page);
+        self.reader
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .collect(page);
     }
 }

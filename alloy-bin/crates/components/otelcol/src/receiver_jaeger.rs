@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
+use crate::otlp::{
+    DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments,
+};
 use alloy_config::{Body, Decode};
 use alloy_go_compat::address::is_listen_address;
 use alloy_otlp::ThriftProtocol;
@@ -31,7 +33,8 @@ impl Decode for Http {
 
 /// Reads a block with an address for packets.
 fn packets(body: &mut Body<'_>, default: &str) -> String {
-    const KERNEL: &str = "1000 packets can wait, and more in the kernel's buffer, up to net.core.rmem_max";
+    const KERNEL: &str =
+        "1000 packets can wait, and more in the kernel's buffer, up to net.core.rmem_max";
     alloy_config::ignore_with_warning(
         body,
         &[
@@ -43,7 +46,10 @@ fn packets(body: &mut Body<'_>, default: &str) -> String {
     );
     let endpoint: String = body.optional("endpoint", default.to_owned());
     if !is_listen_address(&endpoint) {
-        body.error_at("endpoint", format!("{endpoint:?} is not an address such as {default:?}"));
+        body.error_at(
+            "endpoint",
+            format!("{endpoint:?} is not an address such as {default:?}"),
+        );
     }
     endpoint
 }
@@ -67,11 +73,17 @@ impl Decode for Binary {
 /// Reads the block `protocols`.
 impl Decode for Protocols {
     fn decode(body: &mut Body<'_>) -> Self {
-        let compact = body.block("thrift_compact").map(|Compact(address)| (address, ThriftProtocol::Compact));
-        let binary = body.block("thrift_binary").map(|Binary(address)| (address, ThriftProtocol::Binary));
+        let compact = body
+            .block("thrift_compact")
+            .map(|Compact(address)| (address, ThriftProtocol::Compact));
+        let binary = body
+            .block("thrift_binary")
+            .map(|Binary(address)| (address, ThriftProtocol::Binary));
         let protocols = Protocols {
             grpc: body.block("grpc").map(|Grpc(settings)| Arc::new(settings)),
-            http: body.block("thrift_http").map(|Http(settings)| Arc::new(settings)),
+            http: body
+                .block("thrift_http")
+                .map(|Http(settings)| Arc::new(settings)),
             packets: compact.into_iter().chain(binary).collect(),
         };
         if protocols.grpc.is_none() && protocols.http.is_none() && protocols.packets.is_empty() {
@@ -86,7 +98,10 @@ impl Decode for Protocols {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        Arguments { protocols: body.required_block("protocols"), output: body.required_block("output") }
+        Arguments {
+            protocols: body.required_block("protocols"),
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -101,9 +116,20 @@ impl ReceiverArguments for Arguments {
     }
 
     fn announce(receiver: &ReceiverJaeger) {
-        let ports = receiver.grpc.iter().chain(&receiver.http).map(|port| port.address().to_string());
-        let packets = receiver.packets.iter().map(|packets| format!("{}/udp", packets.address()));
+        let ports = receiver
+            .grpc
+            .iter()
+            .chain(&receiver.http)
+            .map(|port| port.address().to_string());
+        let packets = receiver
+            .packets
+            .iter()
+            .map(|packets| format!("{}/udp", packets.address()));
         let addresses = ports.chain(packets).collect::<Vec<_>>().join(", ");
-        tracing::info!(component_id = &*receiver.id, addresses, "listening for spans of Jaeger");
+        tracing::info!(
+            component_id = &*receiver.id,
+            addresses,
+            "listening for spans of Jaeger"
+        );
     }
 }

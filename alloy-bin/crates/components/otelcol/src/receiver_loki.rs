@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::Output;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{LogBatch, Signal};
 use alloy_otlp_core::loki_to_otlp;
@@ -29,7 +31,10 @@ struct Bridge(Mutex<Output>);
 
 impl Bridge {
     fn output(&self) -> Output {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -42,7 +47,9 @@ impl Component for ReceiverLoki {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let bridge = Arc::new(Bridge(Mutex::new(arguments.0)));
-        context.exports.set("receiver", Value::from(bridge.clone() as LogsReceiver));
+        context
+            .exports
+            .set("receiver", Value::from(bridge.clone() as LogsReceiver));
         Ok(ReceiverLoki { bridge })
     }
 

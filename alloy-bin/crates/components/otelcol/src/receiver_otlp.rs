@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
+use crate::otlp::{
+    DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments,
+};
 use alloy_config::{Body, Decode};
 
 /// The arguments of `otelcol.receiver.otlp`.
@@ -35,13 +37,33 @@ impl ReceiverArguments for Arguments {
     const NAME: &'static str = "otelcol.receiver.otlp";
 
     fn into_parts(self) -> (Protocols, Output) {
-        (Protocols { grpc: self.grpc, http: self.http, packets: Vec::new() }, self.output)
+        (
+            Protocols {
+                grpc: self.grpc,
+                http: self.http,
+                packets: Vec::new(),
+            },
+            self.output,
+        )
     }
 
     fn announce(receiver: &ReceiverOtlp) {
-        let grpc = receiver.grpc.as_ref().map(|port| port.address().to_string()).unwrap_or_default();
-        let http = receiver.http.as_ref().map(|port| port.address().to_string()).unwrap_or_default();
-        tracing::info!(component_id = &*receiver.id, grpc, http, "listening for OTLP");
+        let grpc = receiver
+            .grpc
+            .as_ref()
+            .map(|port| port.address().to_string())
+            .unwrap_or_default();
+        let http = receiver
+            .http
+            .as_ref()
+            .map(|port| port.address().to_string())
+            .unwrap_or_default();
+        tracing::info!(
+            component_id = &*receiver.id,
+            grpc,
+            http,
+            "listening for OTLP"
+        );
         receiver.warn_of_open_ports();
     }
 }

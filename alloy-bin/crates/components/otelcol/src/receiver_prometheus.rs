@@ -43,7 +43,10 @@ metrics! {
 
 impl Bridge {
     fn output(&self) -> Output {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -56,8 +59,14 @@ impl Component for ReceiverPrometheus {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let (points, dropped) = (AtomicU64::new(0), AtomicU64::new(0));
-        let bridge = Arc::new(Bridge { output: Mutex::new(arguments.0), points, dropped });
-        context.exports.set("receiver", Value::from(bridge.clone() as MetricsReceiver));
+        let bridge = Arc::new(Bridge {
+            output: Mutex::new(arguments.0),
+            points,
+            dropped,
+        });
+        context
+            .exports
+            .set("receiver", Value::from(bridge.clone() as MetricsReceiver));
         Ok(ReceiverPrometheus { bridge })
     }
 
@@ -66,7 +75,11 @@ impl Component for ReceiverPrometheus {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        *self.bridge.output.lock().unwrap_or_else(PoisonError::into_inner) = arguments.0;
+        *self
+            .bridge
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = arguments.0;
         Ok(())
     }
 
@@ -87,10 +100,15 @@ impl Consumer<SampleBatch> for Bridge {
         if metrics.items > 0 {
             next.hand_on(&metrics).await?;
         }
-        self.points.fetch_add(metrics.items.into(), Ordering::Relaxed);
+        self.points
+            .fetch_add(metrics.items.into(), Ordering::Relaxed);
         if dropped > 0 {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
-            discard(&NOT_CONVERTIBLE, dropped, "samples that form no data point of OTLP");
+            discard(
+                &NOT_CONVERTIBLE,
+                dropped,
+                "samples that form no data point of OTLP",
+            );
         }
         Ok(())
     }

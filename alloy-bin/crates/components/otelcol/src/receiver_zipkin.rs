@@ -15,7 +15,10 @@ pub struct Arguments {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        Arguments { http: Arc::new(HttpSettings::of_zipkin(body)), output: body.required_block("output") }
+        Arguments {
+            http: Arc::new(HttpSettings::of_zipkin(body)),
+            output: body.required_block("output"),
+        }
     }
 }
 
@@ -26,12 +29,26 @@ impl ReceiverArguments for Arguments {
     const NAME: &'static str = "otelcol.receiver.zipkin";
 
     fn into_parts(self) -> (Protocols, Output) {
-        (Protocols { grpc: None, http: Some(self.http), packets: Vec::new() }, self.output)
+        (
+            Protocols {
+                grpc: None,
+                http: Some(self.http),
+                packets: Vec::new(),
+            },
+            self.output,
+        )
     }
 
     fn announce(receiver: &ReceiverZipkin) {
-        let address = receiver.http.as_ref().map(|port| tracing::field::display(port.address()));
-        tracing::info!(component_id = &*receiver.id, address, "listening for spans of Zipkin");
+        let address = receiver
+            .http
+            .as_ref()
+            .map(|port| tracing::field::display(port.address()));
+        tracing::info!(
+            component_id = &*receiver.id,
+            address,
+            "listening for spans of Zipkin"
+        );
         receiver.warn_of_open_ports();
     }
 }

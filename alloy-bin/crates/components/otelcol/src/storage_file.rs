@@ -17,16 +17,23 @@ impl Decode for Arguments {
         body.block::<DebugMetrics>("debug_metrics");
         const PLACE: &str = "queues and positions are below --storage.path, which must be on a volume that \
                              outlives the agent";
-        const SYNCED: &str = "a queue is synced after sync_interval in the block wal of its exporter";
+        const SYNCED: &str =
+            "a queue is synced after sync_interval in the block wal of its exporter";
         ignore_with_warning(
             body,
             &[
                 ("directory", PLACE),
                 ("create_directory", "no folder is used but --storage.path"),
-                ("directory_permissions", "no folder is used but --storage.path"),
+                (
+                    "directory_permissions",
+                    "no folder is used but --storage.path",
+                ),
                 ("fsync", SYNCED),
                 ("timeout", "nothing waits for a lock of the storage"),
-                ("compaction", "space is freed as soon as the endpoint has the data"),
+                (
+                    "compaction",
+                    "space is freed as soon as the endpoint has the data",
+                ),
             ],
         );
         Arguments

@@ -30,7 +30,10 @@ pub(crate) struct Instance {
 impl Instance {
     pub(crate) fn of(context: &Context) -> Self {
         let id = format!("{}/{}", context.ownership.me(), context.id);
-        Instance { id, is_member: context.ownership.has_cluster() }
+        Instance {
+            id,
+            is_member: context.ownership.has_cluster(),
+        }
     }
 
     /// Returns the ID if the agent is a member of a cluster.
@@ -61,19 +64,28 @@ impl Summaries {
             if waiting.len() > WAITING_MAX
                 && let Some(oldest) = waiting.pop_front()
             {
-                self.dropped.fetch_add(oldest.items.into(), Ordering::Relaxed);
+                self.dropped
+                    .fetch_add(oldest.items.into(), Ordering::Relaxed);
                 discard(&NO_ROOM, oldest.items.into(), "");
             }
         }
         loop {
-            let next = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).front().cloned();
+            let next = self
+                .waiting
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .front()
+                .cloned();
             let Some(next) = next else { return };
             // This may run in the task of a sender of spans, whose attempt does not apply to these metrics.
             if let Err(error) = Attempt::Repeatable.scope(output.offer(&next)).await {
                 tracing::warn!(problem = false, component_id = id, %error, "metrics of spans are sent later");
                 return;
             }
-            self.waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            self.waiting
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .pop_front();
         }
     }
 }
@@ -101,7 +113,10 @@ mod tests {
         async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
             tokio::task::yield_now().await;
             if *self.refuses.lock().unwrap() {
-                return Err(ConsumeError::Full { by: "taker".to_owned(), reason: "full".to_owned() });
+                return Err(ConsumeError::Full {
+                    by: "taker".to_owned(),
+                    reason: "full".to_owned(),
+                });
             }
             self.taken.lock().unwrap().push(batch.items);
             Ok(())
@@ -116,7 +131,10 @@ mod tests {
     async fn messages_of_two_senders_arrive_once() {
         let (summaries, taker) = (Summaries::default(), Arc::new(Taker::default()));
         let output = Output::all(taker.clone());
-        tokio::join!(summaries.send(message(1), &output, "a"), summaries.send(message(2), &output, "a"));
+        tokio::join!(
+            summaries.send(message(1), &output, "a"),
+            summaries.send(message(2), &output, "a")
+        );
         assert_eq!(*taker.taken.lock().unwrap(), [1, 2]);
     }
 
@@ -130,7 +148,10 @@ mod tests {
         }
         *taker.refuses.lock().unwrap() = false;
         summaries.send(None, &output, "a").await;
-        assert_eq!(*taker.taken.lock().unwrap(), (3..=WAITING_MAX as u32 + 2).collect::<Vec<_>>());
+        assert_eq!(
+            *taker.taken.lock().unwrap(),
+            (3..=WAITING_MAX as u32 + 2).collect::<Vec<_>>()
+        );
         assert_eq!(summaries.dropped.load(Ordering::Relaxed), 3);
     }
 }

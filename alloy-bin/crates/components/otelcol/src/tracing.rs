@@ -10,7 +10,9 @@ use async_trait::async_trait;
 use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer, Reason, discard};
+use alloy_component::{
+    Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer, Reason, discard,
+};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{
     OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work, write_metrics,
@@ -46,7 +48,10 @@ impl Decode for Arguments {
         if !(0.0..=1.0).contains(&fraction) {
             body.error_at("sampling_fraction", "a fraction is from 0 to 1".to_owned());
         }
-        Arguments { fraction, write_to: body.optional("write_to", Vec::new()) }
+        Arguments {
+            fraction,
+            write_to: body.optional("write_to", Vec::new()),
+        }
     }
 }
 
@@ -62,12 +67,17 @@ impl Tracing {
     /// Sends the spans that were recorded since the last call.
     async fn send(&self) {
         let (done, left_out) = take_work();
-        self.spans.fetch_add(done.len() as u64 + left_out, Ordering::Relaxed);
+        self.spans
+            .fetch_add(done.len() as u64 + left_out, Ordering::Relaxed);
         if left_out > 0 {
             self.dropped.fetch_add(left_out, Ordering::Relaxed);
             discard(&TOO_MANY, left_out, "");
         }
-        let (_, consumers) = self.now.lock().expect("no code panics while holding it").clone();
+        let (_, consumers) = self
+            .now
+            .lock()
+            .expect("no code panics while holding it")
+            .clone();
         for done in done.chunks(BATCH) {
             if let Err(error) = self.offer(done, &consumers).await {
                 self.dropped.fetch_add(done.len() as u64, Ordering::Relaxed);
@@ -131,12 +141,20 @@ impl Component for Tracing {
 
 /// Returns an `ExportTraceServiceRequest` as JSON.
 fn message(done: &[WorkDone], node: &str) -> Json {
-    let attribute = |(name, value): (&str, &str)| json!({ "key": name, "value": { "stringValue": value } });
+    let attribute =
+        |(name, value): (&str, &str)| json!({ "key": name, "value": { "stringValue": value } });
     let version = env!("CARGO_PKG_VERSION");
-    let resource = [("service.name", "alloy"), ("service.version", version), ("service.instance.id", node)];
+    let resource = [
+        ("service.name", "alloy"),
+        ("service.version", version),
+        ("service.instance.id", node),
+    ];
     let span = |done: &WorkDone| {
         let begin = done.began.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let attributes = done.attributes.iter().map(|(name, value)| attribute((name, value)));
+        let attributes = done
+            .attributes
+            .iter()
+            .map(|(name, value)| attribute((name, value)));
         let status = match &done.error {
             Some(why) => json!({ "code": 2, "message": why }),
             None => json!({}),

@@ -12,17 +12,30 @@ pub(super) const EXPORTS: &[ExportType] = &[("targets", export::targets)];
 
 /// Exports the target with the same labels as Alloy, and serves its page as long as the returned
 /// value lives.
-pub(super) fn serve(context: &Context, component: &str, job: &str, page: PageSource) -> InMemoryPage {
+pub(super) fn serve(
+    context: &Context,
+    component: &str,
+    job: &str,
+    page: PageSource,
+) -> InMemoryPage {
     announce(context, component, job);
     serve_in_memory(&path(&context.id), page)
 }
 
 /// Exports the target of an exporter that has one.
 pub(super) fn announce(context: &Context, component: &str, job: &str) {
-    let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let instance = std::env::var("HOSTNAME").ok().filter(|name| !name.is_empty()).unwrap_or(hostname);
+    let hostname = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    let instance = std::env::var("HOSTNAME")
+        .ok()
+        .filter(|name| !name.is_empty())
+        .unwrap_or(hostname);
     let target = target(&context.id, component, job, &instance);
-    context.exports.set("targets", Value::array([Value::from(&target)]));
+    context
+        .exports
+        .set("targets", Value::array([Value::from(&target)]));
 }
 
 /// Returns the path of a component's page.
@@ -42,5 +55,7 @@ pub(super) fn target(id: &str, component: &str, job: &str, instance: &str) -> Ta
         ("instance", instance),
         ("job", job),
     ];
-    Target(BTreeMap::from(labels.map(|(name, value)| (name.to_owned(), value.to_owned()))))
+    Target(BTreeMap::from(
+        labels.map(|(name, value)| (name.to_owned(), value.to_owned())),
+    ))
 }

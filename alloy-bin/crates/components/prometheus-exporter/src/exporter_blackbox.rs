@@ -71,13 +71,21 @@ impl Component for ExporterBlackbox {
         let maker = {
             let state = state.clone();
             Arc::new(move |request: PageRequest| {
-                let prober = state.read().unwrap_or_else(PoisonError::into_inner).prober.clone();
+                let prober = state
+                    .read()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .prober
+                    .clone();
                 let answer = async move { prober.answer(request).await };
                 Box::pin(answer) as alloy_http::PageFuture
             })
         };
         let page = make_in_memory(&exporter::path(&context.id), maker);
-        let component = ExporterBlackbox { context, state, _page: page };
+        let component = ExporterBlackbox {
+            context,
+            state,
+            _page: page,
+        };
         component.export();
         Ok(component)
     }
@@ -103,19 +111,34 @@ impl Component for ExporterBlackbox {
 impl ExporterBlackbox {
     /// Exports a target for each one of the configuration.
     fn export(&self) {
-        let arguments = self.state.read().unwrap_or_else(PoisonError::into_inner).arguments.clone();
+        let arguments = self
+            .state
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .arguments
+            .clone();
         let id = &*self.context.id;
         let base = exporter::target(id, Self::NAME, "integrations/blackbox", id);
         let targets = arguments.targets.iter().map(|target| {
             let mut exported = base.clone();
             // The labels of the exporter go before those of the configuration.
             for (name, value) in &target.labels {
-                exported.0.entry(name.clone()).or_insert_with(|| value.clone());
+                exported
+                    .0
+                    .entry(name.clone())
+                    .or_insert_with(|| value.clone());
             }
-            exported.0.insert("job".to_owned(), format!("integrations/blackbox/{}", target.name));
-            exported.0.insert("__param_target".to_owned(), target.address.clone());
+            exported.0.insert(
+                "job".to_owned(),
+                format!("integrations/blackbox/{}", target.name),
+            );
+            exported
+                .0
+                .insert("__param_target".to_owned(), target.address.clone());
             if !target.module.is_empty() {
-                exported.0.insert("__param_module".to_owned(), target.module.clone());
+                exported
+                    .0
+                    .insert("__param_module".to_owned(), target.module.clone());
             }
             Value::from(&exported)
         });
@@ -128,7 +151,9 @@ impl ExporterBlackbox {
             let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
             (state.arguments.clone(), state.text.clone())
         };
-        let Source::File(path) = &arguments.source else { return };
+        let Source::File(path) = &arguments.source else {
+            return;
+        };
         match arguments.source.read() {
             Ok(new) if new == text => {}
             Ok(new) => {
@@ -165,14 +190,23 @@ impl State {
                 });
             }
         };
-        let modules = modules::parse(&text).map_err(|error| anyhow::anyhow!("config_file: {error}"))?;
-        Ok(State { prober: prober(&arguments, Arc::new(modules)), text, arguments })
+        let modules =
+            modules::parse(&text).map_err(|error| anyhow::anyhow!("config_file: {error}"))?;
+        Ok(State {
+            prober: prober(&arguments, Arc::new(modules)),
+            text,
+            arguments,
+        })
     }
 }
 
 fn prober(arguments: &Arguments, modules: Arc<Modules>) -> Arc<Prober> {
     let targets = arguments.targets.iter().map(|target| {
-        let module = if target.module.is_empty() { DEFAULT_MODULE } else { &target.module };
+        let module = if target.module.is_empty() {
+            DEFAULT_MODULE
+        } else {
+            &target.module
+        };
         (target.address.clone(), module.to_owned())
     });
     Arc::new(Prober {

@@ -41,10 +41,22 @@ mod storage;
 /// The interval between two measurements of the containers' folders, the same as in cAdvisor.
 const MEASURE_EVERY: Duration = Duration::from_secs(60);
 
-const LAST_SEEN: Metric = gauge("container_last_seen", "Unix time at which the container was last found.");
-const HEALTH: Metric = gauge("container_health_state", "1 if the container is healthy, 0 if it is not.");
-const MADE: Metric = gauge("container_start_time_seconds", "Unix time at which the container started.");
-const FAILED: Metric = gauge("container_scrape_error", "1 if the containers could not be read.");
+const LAST_SEEN: Metric = gauge(
+    "container_last_seen",
+    "Unix time at which the container was last found.",
+);
+const HEALTH: Metric = gauge(
+    "container_health_state",
+    "1 if the container is healthy, 0 if it is not.",
+);
+const MADE: Metric = gauge(
+    "container_start_time_seconds",
+    "Unix time at which the container started.",
+);
+const FAILED: Metric = gauge(
+    "container_scrape_error",
+    "1 if the containers could not be read.",
+);
 
 /// The running component.
 pub struct ExporterCadvisor {
@@ -63,18 +75,28 @@ impl Component for ExporterCadvisor {
         let maker = {
             let exporter = exporter.clone();
             Arc::new(move |_: PageRequest| {
-                let exporter = exporter.read().unwrap_or_else(PoisonError::into_inner).clone();
+                let exporter = exporter
+                    .read()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .clone();
                 Box::pin(async move { exporter.page().await }) as PageFuture
             })
         };
         exporter::announce(&context, Self::NAME, "integrations/cadvisor");
-        Ok(ExporterCadvisor { exporter, _page: make_in_memory(&exporter::path(&context.id), maker) })
+        Ok(ExporterCadvisor {
+            exporter,
+            _page: make_in_memory(&exporter::path(&context.id), maker),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
         let measure = async {
             loop {
-                let exporter = self.exporter.read().unwrap_or_else(PoisonError::into_inner).clone();
+                let exporter = self
+                    .exporter
+                    .read()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .clone();
                 exporter.measure().await;
                 tokio::time::sleep(MEASURE_EVERY).await;
             }
@@ -84,7 +106,10 @@ impl Component for ExporterCadvisor {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let exporter = Arc::new(Exporter::new(arguments));
-        *self.exporter.write().unwrap_or_else(PoisonError::into_inner) = exporter;
+        *self
+            .exporter
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = exporter;
         Ok(())
     }
 }
@@ -103,7 +128,12 @@ impl Exporter {
     fn new(arguments: Arguments) -> Self {
         let in_container = Path::new("/rootfs/proc").exists();
         let root = PathBuf::from(if in_container { "/rootfs" } else { "/" });
-        Exporter { containers: Containers::new(&arguments), arguments, taken: Mutex::default(), root }
+        Exporter {
+            containers: Containers::new(&arguments),
+            arguments,
+            taken: Mutex::default(),
+            root,
+        }
     }
 
     /// Returns the groups that are shown, with their containers.
@@ -111,7 +141,9 @@ impl Exporter {
         let listed = tokio::task::spawn_blocking(|| {
             let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
             let hierarchies = Hierarchies::parse(&mounts).ok_or_else(|| {
-                anyhow::anyhow!("no cgroups are mounted; in a container, mount the host's /sys at /sys")
+                anyhow::anyhow!(
+                    "no cgroups are mounted; in a container, mount the host's /sys at /sys"
+                )
             })?;
             let names = hierarchies.groups()?;
             let ids: Vec<(String, u64)> = names
@@ -129,7 +161,9 @@ impl Exporter {
             _ if name.ends_with(".mount") => false,
             Raw::None => false,
             Raw::All => true,
-            Raw::BeginningWith(prefixes) => prefixes.iter().any(|prefix| name.starts_with(prefix.as_str())),
+            Raw::BeginningWith(prefixes) => prefixes
+                .iter()
+                .any(|prefix| name.starts_with(prefix.as_str())),
         };
         let shown = names.into_iter().filter_map(|name| {
             let container = containers.remove(&name);
@@ -139,10 +173,12 @@ impl Exporter {
     }
 
     async fn page(self: Arc<Self>) -> Result<String, (StatusCode, String)> {
-        let failed = |error: anyhow::Error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"));
+        let failed =
+            |error: anyhow::Error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"));
         let (hierarchies, groups) = self.groups().await.map_err(failed)?;
         let docker = self.containers.docker_version().await.unwrap_or_default();
-        let written = tokio::task::spawn_blocking(move || self.write(&hierarchies, &groups, &docker));
+        let written =
+            tokio::task::spawn_blocking(move || self.write(&hierarchies, &groups, &docker));
         written.await.map_err(|error| failed(error.into()))
     }
 
@@ -163,8 +199,10 @@ impl Exporter {
         for (name, container) in groups {
             let group = hierarchies.group(name);
             let labels = self.labels(name, container.as_deref());
-            let labels: Vec<(&str, &str)> =
-                labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+            let labels: Vec<(&str, &str)> = labels
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str()))
+                .collect();
             page.labelled(&labels, |page| {
                 self.group(name, &group, container.as_deref(), &systems, &procfs, page);
             });
@@ -175,22 +213,45 @@ impl Exporter {
     /// Returns the labels of a group. A label whose value is empty is the same as none.
     fn labels(&self, name: &str, container: Option<&Container>) -> BTreeMap<String, String> {
         let mut labels = BTreeMap::from([("id".to_owned(), name.to_owned())]);
-        let Some(container) = container else { return labels };
+        let Some(container) = container else {
+            return labels;
+        };
         labels.insert("name".to_owned(), container.name.clone());
         labels.insert("image".to_owned(), container.image.clone());
         for (label, value) in &container.labels {
-            if self.arguments.labels.as_ref().is_none_or(|allowed| allowed.contains(label)) {
+            if self
+                .arguments
+                .labels
+                .as_ref()
+                .is_none_or(|allowed| allowed.contains(label))
+            {
                 labels
                     .entry(format!("container_label_{}", sanitized(label)))
                     .or_insert_with(|| value.clone());
             }
         }
-        for (variable, value) in container.variables.iter().filter_map(|variable| variable.split_once('=')) {
-            if self.arguments.variables.iter().any(|start| variable.starts_with(start.as_str())) {
+        for (variable, value) in container
+            .variables
+            .iter()
+            .filter_map(|variable| variable.split_once('='))
+        {
+            if self
+                .arguments
+                .variables
+                .iter()
+                .any(|start| variable.starts_with(start.as_str()))
+            {
                 // Docker's variables are written in small letters, those of containerd as they are.
                 let is_docker = container.process.is_some();
-                let variable = if is_docker { variable.to_lowercase() } else { variable.to_owned() };
-                labels.insert(format!("container_env_{}", sanitized(&variable)), value.to_owned());
+                let variable = if is_docker {
+                    variable.to_lowercase()
+                } else {
+                    variable.to_owned()
+                };
+                labels.insert(
+                    format!("container_env_{}", sanitized(&variable)),
+                    value.to_owned(),
+                );
             }
         }
         labels.retain(|_, value| !value.is_empty());
@@ -209,14 +270,19 @@ impl Exporter {
     ) {
         let has = |kind: &str| self.arguments.kinds.contains(kind);
         let is_root = name == "/";
-        if let Some(made) = container.and_then(|container| container.made).or_else(|| group.made()) {
+        if let Some(made) = container
+            .and_then(|container| container.made)
+            .or_else(|| group.made())
+        {
             MADE.put(page, &[], made as f64);
         }
         resources::limits(group, is_root.then(|| machine::memory(procfs)), page);
         if is_root && self.arguments.is_root_hidden {
             return;
         }
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        let now = std::time::SystemTime::now()
+            .duration_since(std::time::UNIX_EPOCH)
+            .unwrap_or_default();
         LAST_SEEN.put(page, &[], now.as_secs() as f64);
         if let Some(is_healthy) = container.and_then(|container| container.is_healthy) {
             HEALTH.put(page, &[], f64::from(is_healthy));
@@ -237,7 +303,12 @@ impl Exporter {
             resources::hugetlb(group, page);
         }
         if has("diskIO") {
-            storage::io(group, Path::new("/sys"), if is_root { systems } else { &[] }, page);
+            storage::io(
+                group,
+                Path::new("/sys"),
+                if is_root { systems } else { &[] },
+                page,
+            );
         }
         if is_root {
             if has("disk") {
@@ -248,17 +319,25 @@ impl Exporter {
                 storage::disks(&disks, systems, page);
             }
         }
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied();
+        let taken = self
+            .taken
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(name)
+            .copied();
         if let Some(taken) = taken.filter(|_| has("disk")) {
             storage::container(&taken, systems, &self.root, page);
         }
         let first = match container {
-            Some(container) => container.process.or_else(|| group.processes().into_iter().min()),
+            Some(container) => container
+                .process
+                .or_else(|| group.processes().into_iter().min()),
             None => is_root.then_some(1),
         };
         let first = first.map(|process| procfs.join(process.to_string()));
-        if let Some(process) =
-            first.as_ref().filter(|_| container.is_none_or(|container| container.has_network))
+        if let Some(process) = first
+            .as_ref()
+            .filter(|_| container.is_none_or(|container| container.has_network))
         {
             if has("network") {
                 processes::network(process, page);
@@ -280,7 +359,9 @@ impl Exporter {
         if !self.arguments.kinds.contains("disk") {
             return;
         }
-        let Ok((_, groups)) = self.groups().await else { return };
+        let Ok((_, groups)) = self.groups().await else {
+            return;
+        };
         let root = self.root.clone();
         let measured = tokio::task::spawn_blocking(move || {
             let mut taken = HashMap::new();
@@ -305,7 +386,9 @@ impl Exporter {
 
 /// Replaces the characters that the name of a label cannot have.
 fn sanitized(name: &str) -> String {
-    name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
+    name.chars()
+        .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+        .collect()
 }
 
 #[cfg(test)]

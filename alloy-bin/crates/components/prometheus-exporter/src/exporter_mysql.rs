@@ -53,15 +53,23 @@ impl Component for ExporterMysql {
         let maker = {
             let scraper = scraper.clone();
             Arc::new(move |request: PageRequest| {
-                let scraper = scraper.read().unwrap_or_else(PoisonError::into_inner).clone();
+                let scraper = scraper
+                    .read()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .clone();
                 // A task ends by itself even if nobody waits for the page any more, so that the connection is
                 // always closed.
                 let page = alloy_component::spawn(async move { scraper.page(&request).await });
-                Box::pin(async move { Ok(page.await.unwrap_or_else(|_| scraper::down())) }) as PageFuture
+                Box::pin(async move { Ok(page.await.unwrap_or_else(|_| scraper::down())) })
+                    as PageFuture
             })
         };
         let page = make_in_memory(&exporter::path(&context.id), maker);
-        let component = ExporterMysql { context, scraper, _page: page };
+        let component = ExporterMysql {
+            context,
+            scraper,
+            _page: page,
+        };
         component.export(&instance);
         Ok(component)
     }
@@ -82,7 +90,9 @@ impl Component for ExporterMysql {
 impl ExporterMysql {
     fn export(&self, instance: &str) {
         let target = exporter::target(&self.context.id, Self::NAME, "integrations/mysql", instance);
-        self.context.exports.set("targets", Value::array([Value::from(&target)]));
+        self.context
+            .exports
+            .set("targets", Value::array([Value::from(&target)]));
     }
 }
 

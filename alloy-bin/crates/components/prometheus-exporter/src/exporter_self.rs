@@ -31,8 +31,14 @@ impl Component for ExporterSelf {
     type Arguments = Arguments;
 
     fn build(_arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let own = Arc::new(|| in_memory_page(OWN_PAGE).map(|page| page()).unwrap_or_default());
-        Ok(ExporterSelf { _page: exporter::serve(&context, Self::NAME, "integrations/self", own) })
+        let own = Arc::new(|| {
+            in_memory_page(OWN_PAGE)
+                .map(|page| page())
+                .unwrap_or_default()
+        });
+        Ok(ExporterSelf {
+            _page: exporter::serve(&context, Self::NAME, "integrations/self", own),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {

@@ -67,7 +67,10 @@ impl Component for ExporterUnix {
                 host.page()
             })
         };
-        Ok(ExporterUnix { host, _page: exporter::serve(&context, Self::NAME, "integrations/unix", page) })
+        Ok(ExporterUnix {
+            host,
+            _page: exporter::serve(&context, Self::NAME, "integrations/unix", page),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -82,15 +85,24 @@ impl Component for ExporterUnix {
 
 impl Host {
     fn new(arguments: Arguments) -> Self {
-        Host { arguments, spent: BTreeMap::new().into(), stuck: Arc::default(), failing: Default::default() }
+        Host {
+            arguments,
+            spent: BTreeMap::new().into(),
+            stuck: Arc::default(),
+            failing: Default::default(),
+        }
     }
 
     /// Runs all collectors. If one fails, the samples that it has already written are kept.
     fn page(&self) -> String {
-        let duration =
-            gauge("node_scrape_collector_duration_seconds", "Seconds that the collector has taken.");
-        let success =
-            gauge("node_scrape_collector_success", "1 if the collector has worked, 0 if it has failed.");
+        let duration = gauge(
+            "node_scrape_collector_duration_seconds",
+            "Seconds that the collector has taken.",
+        );
+        let success = gauge(
+            "node_scrape_collector_success",
+            "1 if the collector has worked, 0 if it has failed.",
+        );
         let mut page = Page::default();
         for collector in &self.arguments.collectors {
             let begin = Instant::now();
@@ -105,7 +117,10 @@ impl Host {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {
                     let condition = failing.entry(collector.name).or_default();
-                    condition.raise(&COLLECTOR_FAILS, format_args!("{}: {error}", collector.name));
+                    condition.raise(
+                        &COLLECTOR_FAILS,
+                        format_args!("{}: {error}", collector.name),
+                    );
                 }
             }
         }

@@ -12,11 +12,21 @@ pub(crate) struct Metric {
 }
 
 pub(crate) const fn counter(name: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: "counter", help, factor: 1.0 }
+    Metric {
+        name,
+        kind: "counter",
+        help,
+        factor: 1.0,
+    }
 }
 
 pub(crate) const fn gauge(name: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: "gauge", help, factor: 1.0 }
+    Metric {
+        name,
+        kind: "gauge",
+        help,
+        factor: 1.0,
+    }
 }
 
 impl Metric {
@@ -26,12 +36,21 @@ impl Metric {
     }
 
     pub(crate) fn put(&self, page: &mut Page, labels: &[(&str, &str)], value: f64) {
-        page.sample((self.name, ""), (self.kind, self.help), labels, scaled(value, self.factor));
+        page.sample(
+            (self.name, ""),
+            (self.kind, self.help),
+            labels,
+            scaled(value, self.factor),
+        );
     }
 }
 
 /// Scales a value. Division avoids rounding errors: 49925 / 1000 is 49.925, but 49925 * 0.001 is
 /// 49.925000000000004.
 pub(crate) fn scaled(value: f64, factor: f64) -> f64 {
-    if factor < 1.0 { value / (1.0 / factor).round() } else { value * factor }
+    if factor < 1.0 {
+        value / (1.0 / factor).round()
+    } else {
+        value * factor
+    }
 }

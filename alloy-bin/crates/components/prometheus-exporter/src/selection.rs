@@ -25,7 +25,11 @@ impl Names {
             let is_in = |list: &[String]| list.iter().any(|other| other == name);
             is_in(&enabled) || (by_default && set.is_empty() || is_in(&set)) && !is_in(&disabled)
         };
-        self.here.iter().filter(|(name, by_default)| runs(name, *by_default)).map(|(name, _)| *name).collect()
+        self.here
+            .iter()
+            .filter(|(name, by_default)| runs(name, *by_default))
+            .map(|(name, _)| *name)
+            .collect()
     }
 
     fn listed(&self, body: &mut Body<'_>, list: &str, unknown: Unknown) -> Vec<String> {
@@ -35,13 +39,17 @@ impl Names {
             let is_here = self.here.iter().any(|(here, _)| here == name);
             let is_elsewhere = elsewhere().any(|other| other == name);
             if !is_here && !is_elsewhere {
-                let hint = did_you_mean(name, self.here.iter().map(|(here, _)| *here).chain(elsewhere()));
+                let hint = did_you_mean(
+                    name,
+                    self.here.iter().map(|(here, _)| *here).chain(elsewhere()),
+                );
                 let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
                 body.error_at(list, format!("there is no collector {name:?}{hint}"));
             } else if !is_here && unknown == Unknown::Refused {
                 let program = (self.program)(name);
-                let message =
-                    format!("the collector {name:?} is not here; leave it out, or scrape {program}");
+                let message = format!(
+                    "the collector {name:?} is not here; leave it out, or scrape {program}"
+                );
                 body.error_at(list, message);
             }
         }

@@ -29,13 +29,18 @@ enum Format {
 
 impl FromValue for Format {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("text", Format::Text), ("openmetrics", Format::OpenMetrics)])
+        ConversionError::one_of(
+            value,
+            &[("text", Format::Text), ("openmetrics", Format::OpenMetrics)],
+        )
     }
 }
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        Arguments { format: body.optional("format", Format::Text) }
+        Arguments {
+            format: body.optional("format", Format::Text),
+        }
     }
 }
 
@@ -58,8 +63,13 @@ impl Component for Echo {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let receiver = Arc::new(Printer { id: context.id.clone(), format: Mutex::new(arguments.format) });
-        context.exports.set("receiver", Value::from(receiver.clone() as MetricsReceiver));
+        let receiver = Arc::new(Printer {
+            id: context.id.clone(),
+            format: Mutex::new(arguments.format),
+        });
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as MetricsReceiver));
         Ok(Echo { receiver })
     }
 
@@ -68,7 +78,11 @@ impl Component for Echo {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        *self.receiver.format.lock().expect("no code panics while holding it") = arguments.format;
+        *self
+            .receiver
+            .format
+            .lock()
+            .expect("no code panics while holding it") = arguments.format;
         Ok(())
     }
 }
@@ -77,7 +91,11 @@ impl Component for Echo {
 impl Consumer<SampleBatch> for Printer {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let format = *self.format.lock().expect("no code panics while holding it");
-        tracing::info!(component_id = &*self.id, metrics = render(batch, format), "received metrics");
+        tracing::info!(
+            component_id = &*self.id,
+            metrics = render(batch, format),
+            "received metrics"
+        );
         Ok(())
     }
 }
@@ -134,7 +152,11 @@ fn labels(labels: LabelsRef<'_>) -> impl Iterator<Item = String> {
 }
 
 fn quoted_name(name: &str) -> String {
-    if is_word(name) { name.to_owned() } else { format!("\"{}\"", escape(name)) }
+    if is_word(name) {
+        name.to_owned()
+    } else {
+        format!("\"{}\"", escape(name))
+    }
 }
 
 /// True if the name is a classic metric name, which needs no quotes.
@@ -144,7 +166,9 @@ fn is_word(name: &str) -> bool {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+    text.replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
 }
 
 #[cfg(test)]
@@ -154,7 +178,11 @@ mod tests {
     fn batch() -> SampleBatch {
         let mut batch = SampleBatch::new(0);
         batch.push([("__name__", "up"), ("instance", "a:1")], 1_500, 1.0);
-        batch.push([("__name__", "x"), ("path", "a\\b\"c\nd")], 1_500, f64::INFINITY);
+        batch.push(
+            [("__name__", "x"), ("path", "a\\b\"c\nd")],
+            1_500,
+            f64::INFINITY,
+        );
         batch.push([("__name__", "x")], 1_500, f64::NAN);
         batch.push([("__name__", "http.time"), ("my.label", "ü")], 1_500, 0.25);
         batch
@@ -173,7 +201,10 @@ mod tests {
     #[test]
     fn openmetrics_has_seconds_and_an_end() {
         let text = render(&batch(), Format::OpenMetrics);
-        assert!(text.contains("# TYPE up unknown\nup{instance=\"a:1\"} 1 1.5\n"), "{text}");
+        assert!(
+            text.contains("# TYPE up unknown\nup{instance=\"a:1\"} 1 1.5\n"),
+            "{text}"
+        );
         assert!(text.ends_with("# EOF\n"), "{text}");
         assert_eq!(render(&SampleBatch::new(0), Format::OpenMetrics), "# EOF\n");
     }

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, Flow, MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, Flow,
+    MetricsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
@@ -20,17 +21,27 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let mut matching: BTreeMap<String, String> = body.optional("target_to_metric_match", BTreeMap::new());
+        let mut matching: BTreeMap<String, String> =
+            body.optional("target_to_metric_match", BTreeMap::new());
         // The older names, for one label.
         let of_target = body.optional("target_match_label", String::new());
         let of_metric = body.optional("metrics_match_label", String::new());
         if matching.is_empty() && of_target.is_empty() {
-            body.error("target_to_metric_match must say which labels of targets and metrics are equal");
+            body.error(
+                "target_to_metric_match must say which labels of targets and metrics are equal",
+            );
         } else if matching.is_empty() {
-            let of_metric = if of_metric.is_empty() { of_target.clone() } else { of_metric };
+            let of_metric = if of_metric.is_empty() {
+                of_target.clone()
+            } else {
+                of_metric
+            };
             matching.insert(of_target, of_metric);
         }
-        Arguments { forward_to: body.required("forward_to"), enrichment: Enrichment::read(body, &matching) }
+        Arguments {
+            forward_to: body.required("forward_to"),
+            enrichment: Enrichment::read(body, &matching),
+        }
     }
 }
 
@@ -46,22 +57,36 @@ struct ActiveSettings {
 }
 
 impl ActiveSettings {
-    fn new(Arguments { forward_to, enrichment }: Arguments) -> Arc<Self> {
-        Arc::new(ActiveSettings { enrichment, next: Fanout::new(forward_to) })
+    fn new(
+        Arguments {
+            forward_to,
+            enrichment,
+        }: Arguments,
+    ) -> Arc<Self> {
+        Arc::new(ActiveSettings {
+            enrichment,
+            next: Fanout::new(forward_to),
+        })
     }
 
     fn enrich(&self, batch: &SampleBatch) -> SampleBatch {
         let mut enriched = SampleBatch::with_room_of(batch);
         for sample in batch.iter() {
             let labels = sample.labels;
-            match self.enrichment.apply(|name| labels.get(name), || labels.iter()) {
+            match self
+                .enrichment
+                .apply(|name| labels.get(name), || labels.iter())
+            {
                 Some(labels) => enriched.push_as(labels.as_ref(), &sample),
                 None => enriched.push_as(labels, &sample),
             }
         }
         for (series, exemplars) in batch.late_exemplars() {
-            let labels = self.enrichment.apply(|name| series.get(name), || series.iter());
-            enriched.add_late_exemplars(labels.unwrap_or_else(|| series.clone()), exemplars.clone());
+            let labels = self
+                .enrichment
+                .apply(|name| series.get(name), || series.iter());
+            enriched
+                .add_late_exemplars(labels.unwrap_or_else(|| series.clone()), exemplars.clone());
         }
         enriched
     }
@@ -70,7 +95,10 @@ impl ActiveSettings {
 impl Receiver {
     fn now(&self) -> Arc<ActiveSettings> {
         // The value is only ever replaced as a whole, so a poisoned lock does no harm.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -83,7 +111,9 @@ impl Component for Enrich {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let receiver = Arc::new(Receiver(Mutex::new(ActiveSettings::new(arguments))));
-        context.exports.set("receiver", Value::from(receiver.clone() as MetricsReceiver));
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as MetricsReceiver));
         Ok(Enrich(receiver))
     }
 

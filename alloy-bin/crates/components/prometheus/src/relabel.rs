@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Flow, MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Flow, MetricsReceiver,
+    export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
@@ -33,8 +34,16 @@ impl Decode for Arguments {
         } else if !ttl.is_zero() && ttl < CACHE_TTL_MIN {
             body.error_at("cache_ttl", "must be at least 5s");
         }
-        let limit = if ttl.is_zero() { CacheLimit::Entries(max) } else { CacheLimit::Age(ttl) };
-        Arguments { forward_to, rules: Rules::read(body, "rule"), limit }
+        let limit = if ttl.is_zero() {
+            CacheLimit::Entries(max)
+        } else {
+            CacheLimit::Age(ttl)
+        };
+        Arguments {
+            forward_to,
+            rules: Rules::read(body, "rule"),
+            limit,
+        }
     }
 }
 
@@ -60,38 +69,59 @@ impl ActiveSettings {
     /// Creates the state. The cached results for series are kept as long as the rules and the limit
     /// do not change.
     fn new(arguments: Arguments, before: Option<&ActiveSettings>) -> Self {
-        let Arguments { forward_to, rules, limit } = arguments;
-        let same = before.filter(|before| before.limit == limit && before.relabeler.rules() == &rules);
+        let Arguments {
+            forward_to,
+            rules,
+            limit,
+        } = arguments;
+        let same =
+            before.filter(|before| before.limit == limit && before.relabeler.rules() == &rules);
         let relabeler = same.map_or_else(
             || Arc::new(Relabeler::new(rules, Labels::new::<&str, &str>([]), limit)),
             |before| before.relabeler.clone(),
         );
-        ActiveSettings { relabeler, limit, next: Fanout::new(forward_to) }
+        ActiveSettings {
+            relabeler,
+            limit,
+            next: Fanout::new(forward_to),
+        }
     }
 }
 
 impl Receiver {
     fn now(&self) -> Arc<ActiveSettings> {
         // A poisoned lock can be used, because the value is only ever replaced as a whole.
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
 #[async_trait]
 impl Component for Relabel {
     const NAME: &'static str = "prometheus.relabel";
-    const EXPORTS: &'static [ExportType] =
-        &[("receiver", export::metrics_receiver), ("rules", Rules::placeholder)];
+    const EXPORTS: &'static [ExportType] = &[
+        ("receiver", export::metrics_receiver),
+        ("rules", Rules::placeholder),
+    ];
     const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let now = ActiveSettings::new(arguments, None);
         let rules = Value::from(Capsule::new(Arc::new(now.relabeler.rules().clone())));
-        let receiver = Arc::new(Receiver { now: Mutex::new(Arc::new(now)) });
-        context.exports.set("receiver", Value::from(receiver.clone() as MetricsReceiver));
+        let receiver = Arc::new(Receiver {
+            now: Mutex::new(Arc::new(now)),
+        });
+        context
+            .exports
+            .set("receiver", Value::from(receiver.clone() as MetricsReceiver));
         context.exports.set("rules", rules);
-        Ok(Relabel { receiver, exports: context.exports })
+        Ok(Relabel {
+            receiver,
+            exports: context.exports,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -102,9 +132,16 @@ impl Component for Relabel {
         let before = self.receiver.now();
         let now = ActiveSettings::new(arguments, Some(&before));
         if now.relabeler.rules() != before.relabeler.rules() {
-            self.exports.set("rules", Capsule::new(Arc::new(now.relabeler.rules().clone())).into());
+            self.exports.set(
+                "rules",
+                Capsule::new(Arc::new(now.relabeler.rules().clone())).into(),
+            );
         }
-        *self.receiver.now.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(now);
+        *self
+            .receiver
+            .now
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Arc::new(now);
         Ok(())
     }
 
@@ -123,7 +160,11 @@ impl Consumer<SampleBatch> for Receiver {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let now = self.now();
         let kept = now.relabeler.relabel_known(batch, Instant::now());
-        if kept.is_empty() { Ok(()) } else { now.next.hand_on(&kept).await }
+        if kept.is_empty() {
+            Ok(())
+        } else {
+            now.next.hand_on(&kept).await
+        }
     }
 
     async fn durable(&self) {
@@ -136,7 +177,11 @@ impl Consumer<SampleBatch> for Receiver {
 
     fn destination(&self) -> Option<String> {
         let now = self.now();
-        Some(format!("{}{}", now.relabeler.rules(), now.next.destination()?))
+        Some(format!(
+            "{}{}",
+            now.relabeler.rules(),
+            now.next.destination()?
+        ))
     }
 }
 
@@ -148,10 +193,14 @@ mod tests {
 
     fn arguments(inside: &str) -> Result<Arguments, String> {
         let mut sources = Sources::default();
-        let id =
-            sources.add("main.alloy", format!("prometheus.relabel \"a\" {{\nforward_to = []\n{inside}\n}}"));
+        let id = sources.add(
+            "main.alloy",
+            format!("prometheus.relabel \"a\" {{\nforward_to = []\n{inside}\n}}"),
+        );
         let (file, _) = parse(&sources, id);
-        let Statement::Block(block) = &file.statements[0] else { panic!("it is a block") };
+        let Statement::Block(block) = &file.statements[0] else {
+            panic!("it is a block")
+        };
         decode_block(block, &Scope::default()).map_err(|diagnostics| diagnostics.render(&sources))
     }
 
@@ -165,7 +214,10 @@ mod tests {
         for (inside, expected) in [
             ("cache_ttl = \"1m\"", one),
             ("max_cache_size = 0", one),
-            ("max_cache_size = 0\ncache_ttl = \"1s\"", "must be at least 5s"),
+            (
+                "max_cache_size = 0\ncache_ttl = \"1s\"",
+                "must be at least 5s",
+            ),
         ] {
             assert!(limit(inside).unwrap_err().contains(expected), "{inside}");
         }

@@ -21,8 +21,8 @@ use tokio::time::{MissedTickBehavior, interval_at};
 
 use alloy_component::{ConsumeError, Context, ExportType, Flow, export};
 use alloy_delivery::{
-    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry, Sink,
-    SinkArguments, SinkComponent, WalSettings,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry,
+    Sink, SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
@@ -111,7 +111,9 @@ impl EndpointArguments {
             deadline: queue.batch_send_deadline.unwrap_or(default_deadline),
             form: FORM,
         };
-        let mut options = self.common.options(&REMOTE_WRITE_HEADERS, retry, batching, wal, storage)?;
+        let mut options =
+            self.common
+                .options(&REMOTE_WRITE_HEADERS, retry, batching, wal, storage)?;
         if self.message == Message::Second {
             let mut headers = options.endpoint.headers.clone();
             for (name, value) in REMOTE_WRITE_2_HEADERS {
@@ -131,7 +133,11 @@ impl EndpointArguments {
                 ("prometheus_remote_storage_shards_max", queue.max_shards),
             ],
         };
-        Ok((options, Policy::default().with_series().with_segments(wal), state))
+        Ok((
+            options,
+            Policy::default().with_series().with_segments(wal),
+            state,
+        ))
     }
 }
 
@@ -141,7 +147,11 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
         let external = Labels::new(&self.external_labels);
-        let deadline = if context.ownership.has_cluster() { DEADLINE_IN_CLUSTER } else { DEADLINE };
+        let deadline = if context.ownership.has_cluster() {
+            DEADLINE_IN_CLUSTER
+        } else {
+            DEADLINE
+        };
         let all = Group::open(&self.endpoints, context, |endpoint| {
             endpoint.options(&self.wal, &external, &context.storage, deadline)
         })?;
@@ -158,7 +168,9 @@ impl SinkArguments for Arguments {
         let mut senders = JoinSet::new();
         for index in 0..endpoints.all.iter().len() {
             let endpoints = endpoints.clone();
-            senders.spawn(alloy_component::essential(async move { endpoints.send_metadata(index).await }));
+            senders.spawn(alloy_component::essential(async move {
+                endpoints.send_metadata(index).await
+            }));
         }
         while senders.join_next().await.is_some() {}
     }
@@ -168,7 +180,11 @@ impl Endpoints {
     /// Sends the metadata of all metric families to one endpoint, again and again. The metadata
     /// goes through the log as samples do, so it also reaches an endpoint that was away.
     async fn send_metadata(&self, index: usize) {
-        let Some((outbox, state)) = self.all.iter().nth(index).filter(|(_, state)| state.metadata.send)
+        let Some((outbox, state)) = self
+            .all
+            .iter()
+            .nth(index)
+            .filter(|(_, state)| state.metadata.send)
         else {
             return;
         };
@@ -182,11 +198,14 @@ impl Endpoints {
             if outbox.wants_newer() || outbox.log().lag >= interval {
                 continue;
             }
-            let (pieces, families) =
-                self.families.pieces(state.metadata.max_samples_per_send, Instant::now());
+            let (pieces, families) = self
+                .families
+                .pieces(state.metadata.max_samples_per_send, Instant::now());
             // Metadata that the log refuses is sent again in the next turn.
             if outbox.accept(&pieces).await.is_ok() {
-                state.sent_metadata.fetch_add(families as u64, Ordering::Relaxed);
+                state
+                    .sent_metadata
+                    .fetch_add(families as u64, Ordering::Relaxed);
             }
         }
     }
@@ -208,11 +227,17 @@ impl Sink for Endpoints {
         }
         let mut made = Made::default();
         let make = |(outbox, state): &(Outbox, EndpointState)| {
-            let message = if outbox.wants_newer() { Message::Second } else { Message::First };
+            let message = if outbox.wants_newer() {
+                Message::Second
+            } else {
+                Message::First
+            };
             state.shaping.pieces(batch, message, &mut made)
         };
         let pieces: Vec<Arc<Vec<Piece>>> = self.all.iter().map(make).collect();
-        self.all.store(&self.id, |endpoint| &pieces[endpoint]).await?;
+        self.all
+            .store(&self.id, |endpoint| &pieces[endpoint])
+            .await?;
         self.taken.note(batch, Instant::now());
         Ok(())
     }

@@ -61,22 +61,33 @@ impl Scrape {
     /// Applies new arguments. Targets that cannot be scraped are reported and left out; the others
     /// continue.
     fn adopt(&self, arguments: Arguments) {
-        let Arguments { targets, forward_to, clustering, options } = arguments;
+        let Arguments {
+            targets,
+            forward_to,
+            clustering,
+            options,
+        } = arguments;
         let common = options.common(&self.id, &clustering.excluded_labels);
         let default = options.pace();
         let mut before = self.before.lock().expect("no code panics while holding it");
         let none = MadeOf::default();
         let is_same = |before: &&Before| before.common == common && before.pace == default;
-        let made = before.as_ref().filter(is_same).map_or(&none, |before| &before.made);
+        let made = before
+            .as_ref()
+            .filter(is_same)
+            .map_or(&none, |before| &before.made);
         let spec = |target: &Target| {
-            let pace = Pace::of(target, default).map_err(|reason| SpecError::new(target, reason))?;
+            let pace =
+                Pace::of(target, default).map_err(|reason| SpecError::new(target, reason))?;
             let zone = self.scraper.zone_labels().zone(|name| target.get(name));
             Ok((Arc::new(Spec::new(target, &common)?), pace, zone))
         };
         let (made, specs) = MadeOf::new(&targets, made, spec);
         let (specs, errors): (Vec<_>, Vec<_>) = specs.into_iter().partition(Result::is_ok);
-        let errors: Vec<String> =
-            errors.into_iter().filter_map(|error| Some(error.err()?.to_string())).collect();
+        let errors: Vec<String> = errors
+            .into_iter()
+            .filter_map(|error| Some(error.err()?.to_string()))
+            .collect();
         match errors.first() {
             Some(first) => {
                 tracing::warn!(
@@ -85,15 +96,23 @@ impl Scrape {
                     first,
                     "targets cannot be scraped and are left out"
                 );
-                self.health
-                    .unhealthy(format!("{} targets cannot be scraped; the first: {first}", errors.len()));
+                self.health.unhealthy(format!(
+                    "{} targets cannot be scraped; the first: {first}",
+                    errors.len()
+                ));
             }
             None => self.health.ok(),
         }
-        let zones =
-            specs.iter().flatten().filter_map(|(spec, _, zone)| Some((spec.key, zone.clone()?))).collect();
-        let specs: HashMap<u64, (Arc<Spec>, Pace)> =
-            specs.into_iter().flatten().map(|(spec, pace, _)| (spec.key, (spec, pace))).collect();
+        let zones = specs
+            .iter()
+            .flatten()
+            .filter_map(|(spec, _, zone)| Some((spec.key, zone.clone()?)))
+            .collect();
+        let specs: HashMap<u64, (Arc<Spec>, Pace)> = specs
+            .into_iter()
+            .flatten()
+            .map(|(spec, pace, _)| (spec.key, (spec, pace)))
+            .collect();
         let fallback = clustering.falls_back.then_some(default.interval);
         let receivers = self.outlet.fanout(forward_to);
         let ways_before = before.take().map(|before| before.ways).unwrap_or_default();
@@ -101,17 +120,32 @@ impl Scrape {
         for (_, pace) in specs.values() {
             if !ways.contains_key(pace) {
                 // Any other `Way` has connections that can be reused.
-                let similar =
-                    ways_before.get(pace).or_else(|| ways.values().chain(ways_before.values()).next());
+                let similar = ways_before
+                    .get(pace)
+                    .or_else(|| ways.values().chain(ways_before.values()).next());
                 let settings = options.settings_for(specs.len(), *pace);
                 let way = Way::new(settings, receivers.clone(), similar.map(|way| &**way));
                 ways.insert(*pace, Arc::new(way));
             }
         }
-        let targets =
-            specs.into_iter().map(|(key, (spec, pace))| (key, (spec, ways[&pace].clone()))).collect();
-        *before = Some(Before { common, pace: default, made, ways });
-        self.scraper.adopt_with_zones(Plan { targets, receivers, fallback }, zones);
+        let targets = specs
+            .into_iter()
+            .map(|(key, (spec, pace))| (key, (spec, ways[&pace].clone())))
+            .collect();
+        *before = Some(Before {
+            common,
+            pace: default,
+            made,
+            ways,
+        });
+        self.scraper.adopt_with_zones(
+            Plan {
+                targets,
+                receivers,
+                fallback,
+            },
+            zones,
+        );
     }
 }
 
@@ -124,7 +158,13 @@ impl Component for Scrape {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let scraper = Scraper::new(&context, arguments.clustering.sharing)?;
         let Context { id, health, .. } = context;
-        let scrape = Scrape { id, scraper, outlet: Outlet::default(), health, before: Mutex::default() };
+        let scrape = Scrape {
+            id,
+            scraper,
+            outlet: Outlet::default(),
+            health,
+            before: Mutex::default(),
+        };
         scrape.adopt(arguments);
         Ok(scrape)
     }
@@ -135,7 +175,10 @@ impl Component for Scrape {
 
     fn target(&self, key: u64) -> Option<SharedTarget> {
         let before = self.before.lock().expect("no code panics while holding it");
-        before.as_ref()?.made.find(|made| made.as_ref().is_ok_and(|(spec, ..)| spec.key == key))
+        before
+            .as_ref()?
+            .made
+            .find(|made| made.as_ref().is_ok_and(|(spec, ..)| spec.key == key))
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {

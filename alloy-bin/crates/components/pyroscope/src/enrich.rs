@@ -36,9 +36,18 @@ impl Component for Enrich {
     const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
-    fn build(Arguments { forward_to, enrichment }: Arguments, context: Context) -> anyhow::Result<Self> {
+    fn build(
+        Arguments {
+            forward_to,
+            enrichment,
+        }: Arguments,
+        context: Context,
+    ) -> anyhow::Result<Self> {
         let receiver = Arc::new(Enriched::new(enrichment, Fanout::new(forward_to)));
-        context.exports.set("receiver", Value::from(receiver.clone() as ProfilesReceiver));
+        context.exports.set(
+            "receiver",
+            Value::from(receiver.clone() as ProfilesReceiver),
+        );
         Ok(Enrich(receiver))
     }
 
@@ -46,7 +55,13 @@ impl Component for Enrich {
         stop.cancelled().await;
     }
 
-    fn update(&self, Arguments { forward_to, enrichment }: Arguments) -> anyhow::Result<()> {
+    fn update(
+        &self,
+        Arguments {
+            forward_to,
+            enrichment,
+        }: Arguments,
+    ) -> anyhow::Result<()> {
         self.0.set(enrichment, Fanout::new(forward_to));
         Ok(())
     }

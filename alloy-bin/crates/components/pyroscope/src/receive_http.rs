@@ -31,12 +31,26 @@ impl Decode for Arguments {
             body,
             &[
                 ("grpc", "profiles come over HTTP only, as in Alloy"),
-                ("debug_info_upload_timeout", "debug information is not forwarded"),
+                (
+                    "debug_info_upload_timeout",
+                    "debug information is not forwarded",
+                ),
             ],
         );
-        let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
+        let PortBlock {
+            mut listen,
+            read,
+            write,
+            protection,
+        } = body.block("http").unwrap_or_default();
         listen.read_drain(body);
-        Arguments { forward_to: body.required("forward_to"), listen, protection, read, write }
+        Arguments {
+            forward_to: body.required("forward_to"),
+            listen,
+            protection,
+            read,
+            write,
+        }
     }
 }
 

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow, ProfilesReceiver,
-    export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow,
+    ProfilesReceiver, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, ProfileBatch, metrics, write_metrics};
@@ -24,9 +24,15 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("max_cache_size", "profiles are few, so the rules run for each of them")],
+            &[(
+                "max_cache_size",
+                "profiles are few, so the rules run for each of them",
+            )],
         );
-        Arguments { forward_to: body.required("forward_to"), rules: Rules::read(body, "rule") }
+        Arguments {
+            forward_to: body.required("forward_to"),
+            rules: Rules::read(body, "rule"),
+        }
     }
 }
 
@@ -54,32 +60,48 @@ struct ActiveSettings {
 
 impl ActiveSettings {
     fn new(Arguments { forward_to, rules }: Arguments) -> Self {
-        ActiveSettings { rules, next: Fanout::new(forward_to) }
+        ActiveSettings {
+            rules,
+            next: Fanout::new(forward_to),
+        }
     }
 
     fn outcome(&self, labels: &Labels) -> Option<Labels> {
         let mut set = LabelSet::new(labels.iter());
-        self.rules.apply(&mut set).then(|| Labels::new(set.into_pairs()))
+        self.rules
+            .apply(&mut set)
+            .then(|| Labels::new(set.into_pairs()))
     }
 }
 
 #[async_trait]
 impl Component for Relabel {
     const NAME: &'static str = "pyroscope.relabel";
-    const EXPORTS: &'static [ExportType] =
-        &[("receiver", export::profiles_receiver), ("rules", Rules::placeholder)];
+    const EXPORTS: &'static [ExportType] = &[
+        ("receiver", export::profiles_receiver),
+        ("rules", Rules::placeholder),
+    ];
     const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let now = ActiveSettings::new(arguments);
         let rules = Value::from(Capsule::new(Arc::new(now.rules.clone())));
-        let receiver =
-            Receiver { now: Current::new(now), processed: AtomicU64::new(0), written: AtomicU64::new(0) };
+        let receiver = Receiver {
+            now: Current::new(now),
+            processed: AtomicU64::new(0),
+            written: AtomicU64::new(0),
+        };
         let receiver = Arc::new(receiver);
-        context.exports.set("receiver", Value::from(receiver.clone() as ProfilesReceiver));
+        context.exports.set(
+            "receiver",
+            Value::from(receiver.clone() as ProfilesReceiver),
+        );
         context.exports.set("rules", rules);
-        Ok(Relabel { receiver, exports: context.exports })
+        Ok(Relabel {
+            receiver,
+            exports: context.exports,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -89,7 +111,8 @@ impl Component for Relabel {
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let now = ActiveSettings::new(arguments);
         if now.rules != self.receiver.now.get().rules {
-            self.exports.set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
+            self.exports
+                .set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
         }
         self.receiver.now.set(now);
         Ok(())
@@ -97,8 +120,11 @@ impl Component for Relabel {
 
     fn collect(&self, page: &mut Page) {
         self.receiver.collect(page);
-        let dropped =
-            self.receiver.processed.load(Relaxed).saturating_sub(self.receiver.written.load(Relaxed));
+        let dropped = self
+            .receiver
+            .processed
+            .load(Relaxed)
+            .saturating_sub(self.receiver.written.load(Relaxed));
         write_metrics! { page,
             /// Total number of profiles dropped by relabeling rules.
             counter("pyroscope_relabel_profiles_dropped") = dropped,
@@ -114,7 +140,8 @@ impl Consumer<ProfileBatch> for Receiver {
         if !kept.profiles.is_empty() {
             now.next.hand_on(&kept).await?;
         }
-        self.processed.fetch_add(batch.profiles.len() as u64, Relaxed);
+        self.processed
+            .fetch_add(batch.profiles.len() as u64, Relaxed);
         self.written.fetch_add(kept.profiles.len() as u64, Relaxed);
         Ok(())
     }

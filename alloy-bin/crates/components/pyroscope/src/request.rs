@@ -48,23 +48,41 @@ pub(crate) fn encode(profile: &Profile, labels: &Labels) -> Bytes {
             let sample_length = sample.len() + data.len() + id_field.len();
             // `Labels` are packed in the format of the field `labels`.
             let mut series = labels.as_ref().packed().to_vec();
-            series.append(&mut length_prefix(raw_profile_series::SAMPLES, sample_length));
+            series.append(&mut length_prefix(
+                raw_profile_series::SAMPLES,
+                sample_length,
+            ));
             let mut body = length_prefix(push_request::SERIES, series.len() + sample_length);
             body.append(&mut series);
             body.append(&mut sample);
             put_bytes(&mut record, delimited(record::TARGET), PUSH.as_bytes());
-            put_bytes(&mut record, delimited(record::CONTENT_TYPE), PROTOBUF.as_bytes());
+            put_bytes(
+                &mut record,
+                delimited(record::CONTENT_TYPE),
+                PROTOBUF.as_bytes(),
+            );
             record.push(delimited(record::BODY));
-            put_varint(&mut record, (body.len() + data.len() + id_field.len()) as u64);
+            put_varint(
+                &mut record,
+                (body.len() + data.len() + id_field.len()) as u64,
+            );
             for part in [&body, &data[..], &id_field] {
                 record.extend_from_slice(part);
             }
         }
-        ProfileContent::Ingest { query, content_type, body } => {
+        ProfileContent::Ingest {
+            query,
+            content_type,
+            body,
+        } => {
             let mark = if query.is_empty() { "" } else { "&" };
             let target = format!("{INGEST}?name={}{mark}{query}", escape(&name_of(labels)));
             put_bytes(&mut record, delimited(record::TARGET), target.as_bytes());
-            put_bytes(&mut record, delimited(record::CONTENT_TYPE), content_type.as_bytes());
+            put_bytes(
+                &mut record,
+                delimited(record::CONTENT_TYPE),
+                content_type.as_bytes(),
+            );
             put_bytes(&mut record, delimited(record::BODY), body);
         }
     }
@@ -81,8 +99,14 @@ fn length_prefix(field: u64, length: usize) -> Vec<u8> {
 /// Returns the labels in the form of the parameter `name`: `app{a=b,c=d}`.
 fn name_of(labels: &Labels) -> String {
     let others = labels.iter().filter(|(name, _)| *name != "__name__");
-    let others: Vec<String> = others.map(|(name, value)| format!("{name}={value}")).collect();
-    format!("{}{{{}}}", labels.get("__name__").unwrap_or_default(), others.join(","))
+    let others: Vec<String> = others
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    format!(
+        "{}{{{}}}",
+        labels.get("__name__").unwrap_or_default(),
+        others.join(",")
+    )
 }
 
 /// Turns a request whose body is a record of the log into the request that the record contains.
@@ -119,8 +143,16 @@ mod tests {
     use super::*;
 
     fn unpacked(content: ProfileContent, url: &str) -> Request<Bytes> {
-        let labels = Labels::new([("__name__", "cpu"), ("service_name", "shop/cart"), ("a", "1")]);
-        let profile = Profile { labels: labels.clone(), taken_ms: 1, content };
+        let labels = Labels::new([
+            ("__name__", "cpu"),
+            ("service_name", "shop/cart"),
+            ("a", "1"),
+        ]);
+        let profile = Profile {
+            labels: labels.clone(),
+            taken_ms: 1,
+            content,
+        };
         let mut request = Request::new(encode(&profile, &labels));
         *request.uri_mut() = url.parse().expect("a URL");
         unpack(&mut request);
@@ -130,13 +162,25 @@ mod tests {
     /// The bytes are those that the definition in protobuf gives.
     #[test]
     fn a_pprof_profile_is_one_series_with_one_sample() {
-        let content = ProfileContent::Pprof { id: "i".into(), data: Bytes::from_static(b"data") };
+        let content = ProfileContent::Pprof {
+            id: "i".into(),
+            data: Bytes::from_static(b"data"),
+        };
         let request = unpacked(content, "http://pyroscope:4040/base/");
-        assert_eq!(request.uri(), "http://pyroscope:4040/base/push.v1.PusherService/Push");
+        assert_eq!(
+            request.uri(),
+            "http://pyroscope:4040/base/push.v1.PusherService/Push"
+        );
         assert_eq!(request.headers()["content-type"], "application/proto");
         let labels = b"\x0a\x0f\x0a\x08__name__\x12\x03cpu\x0a\x06\x0a\x01a\x12\x011\x0a\x19\x0a\x0cservice_name\x12\x09shop/cart";
         let sample = b"\x12\x09\x0a\x04data\x12\x01i";
-        let expected = [b"\x0a", &[(labels.len() + sample.len()) as u8][..], labels, sample].concat();
+        let expected = [
+            b"\x0a",
+            &[(labels.len() + sample.len()) as u8][..],
+            labels,
+            sample,
+        ]
+        .concat();
         assert_eq!(request.body(), &expected);
     }
 
@@ -153,7 +197,10 @@ mod tests {
             request.uri().to_string(),
             format!("https://host/ingest?name={name}&from=1&until=2&format=jfr")
         );
-        assert_eq!(request.headers()["content-type"], "multipart/form-data; boundary=x");
+        assert_eq!(
+            request.headers()["content-type"],
+            "multipart/form-data; boundary=x"
+        );
         assert_eq!(request.body(), "--x");
     }
 }

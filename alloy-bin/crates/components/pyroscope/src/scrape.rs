@@ -96,34 +96,65 @@ struct RunningTarget {
 impl Scrape {
     /// Applies new arguments. Targets that cannot be scraped are reported and left out.
     fn adopt(&self, arguments: Arguments) {
-        let Arguments { targets, forward_to, clustering, options } = arguments;
+        let Arguments {
+            targets,
+            forward_to,
+            clustering,
+            options,
+        } = arguments;
         *lock(&self.shared.receivers) = Fanout::new(forward_to);
         let mut plan = lock(&self.plan);
-        let before = plan.options.replace((options.clone(), clustering.excluded_labels.clone()));
-        if plan.client.is_none() || before.as_ref().is_some_and(|(before, _)| before.http != options.http) {
+        let before = plan
+            .options
+            .replace((options.clone(), clustering.excluded_labels.clone()));
+        if plan.client.is_none()
+            || before
+                .as_ref()
+                .is_some_and(|(before, _)| before.http != options.http)
+        {
             plan.client = Some(HttpClient::new(&options.http));
             plan.generation += 1;
         }
         let none = MadeOf::default();
-        let made = if before == plan.options { &plan.made } else { &none };
+        let made = if before == plan.options {
+            &plan.made
+        } else {
+            &none
+        };
         let excluded = &clustering.excluded_labels;
         let (made, all) = MadeOf::new(&targets, made, |target| {
             let zone = self.zone_labels.zone(|name| target.get(name));
-            Jobs::new(target, &options, &self.id, excluded).map(|jobs| Arc::new(Jobs { zone, ..jobs }))
+            Jobs::new(target, &options, &self.id, excluded)
+                .map(|jobs| Arc::new(Jobs { zone, ..jobs }))
         });
         plan.made = made;
         let errors: Vec<&String> = all.iter().filter_map(|jobs| jobs.as_ref().err()).collect();
         match errors.first() {
             Some(first) => {
-                let reason = format!("{} targets cannot be scraped; the first: {first}", errors.len());
+                let reason = format!(
+                    "{} targets cannot be scraped; the first: {first}",
+                    errors.len()
+                );
                 tracing::warn!(component_id = &*self.id, reason, "targets are left out");
                 self.health.unhealthy(reason);
             }
             None => self.health.ok(),
         }
-        plan.targets = all.into_iter().flatten().map(|jobs| (jobs.key, jobs)).collect();
-        let names = plan.targets.values().map(|jobs| (jobs.key, jobs.name.clone())).collect();
-        let zones = plan.targets.values().filter_map(|jobs| Some((jobs.key, jobs.zone.clone()?))).collect();
+        plan.targets = all
+            .into_iter()
+            .flatten()
+            .map(|jobs| (jobs.key, jobs))
+            .collect();
+        let names = plan
+            .targets
+            .values()
+            .map(|jobs| (jobs.key, jobs.name.clone()))
+            .collect();
+        let zones = plan
+            .targets
+            .values()
+            .filter_map(|jobs| Some((jobs.key, jobs.zone.clone()?)))
+            .collect();
         drop(plan);
         self.shard.set_keys_and_zones(names, zones);
         self.replanned.notify_one();
@@ -143,7 +174,11 @@ impl Scrape {
                 self.id.clone(),
             )));
         }
-        Some(RunningTarget { jobs, generation: plan.generation, _tasks: tasks })
+        Some(RunningTarget {
+            jobs,
+            generation: plan.generation,
+            _tasks: tasks,
+        })
     }
 
     /// Starts the targets again whose URLs, labels or settings have changed.
@@ -151,10 +186,17 @@ impl Scrape {
         let changed: Vec<u64> = {
             let plan = lock(&self.plan);
             let is_changed = |(key, life): &(&u64, &RunningTarget)| {
-                let is_same = |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &life.jobs) || *jobs == life.jobs;
-                plan.targets.get(key).is_some_and(|now| !is_same(now) || life.generation != plan.generation)
+                let is_same =
+                    |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &life.jobs) || *jobs == life.jobs;
+                plan.targets
+                    .get(key)
+                    .is_some_and(|now| !is_same(now) || life.generation != plan.generation)
             };
-            lives.iter().filter(is_changed).map(|(key, _)| *key).collect()
+            lives
+                .iter()
+                .filter(is_changed)
+                .map(|(key, _)| *key)
+                .collect()
         };
         for key in changed {
             lives.remove(&key);
@@ -215,7 +257,10 @@ impl Component for Scrape {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let is_same = arguments.clustering.sharing == self.sharing;
-        anyhow::ensure!(is_same, "clustering is switched by a restart of the component");
+        anyhow::ensure!(
+            is_same,
+            "clustering is switched by a restart of the component"
+        );
         self.adopt(arguments);
         Ok(())
     }
@@ -230,7 +275,13 @@ impl Component for Scrape {
 }
 
 /// Fetches a profile of a target in each interval, forever.
-async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<Shared>, id: Arc<str>) {
+async fn follow(
+    jobs: Arc<Jobs>,
+    place: usize,
+    client: HttpClient,
+    shared: Arc<Shared>,
+    id: Arc<str>,
+) {
     let job = &jobs.all[place];
     let slot_key = XxHash64::oneshot(jobs.key, job.url.to_string().as_bytes());
     let slots = Slots::new(slot_key, job.interval.as_millis() as i64);
@@ -251,7 +302,9 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
         }
         // The cost of a target is the mean of the reports of its jobs.
         let bytes = fetched.as_ref().map_or(0, Bytes::len);
-        shared.keeper.note_bytes(jobs.key, bytes * jobs.all.len(), job.interval);
+        shared
+            .keeper
+            .note_bytes(jobs.key, bytes * jobs.all.len(), job.interval);
         let result = match fetched {
             Ok(profile) => increased(profile, &mut increase, &mut memory).await,
             Err(error) => Err(error),
@@ -279,16 +332,34 @@ async fn increased(
     increase: &mut Option<Increase>,
     memory: &mut Reservation,
 ) -> anyhow::Result<Option<Bytes>> {
-    let Some(increase) = increase else { return Ok(Some(profile)) };
-    memory.decode(|memory| increase.since_last(&profile, memory)).await
+    let Some(increase) = increase else {
+        return Ok(Some(profile));
+    };
+    memory
+        .decode(|memory| increase.since_last(&profile, memory))
+        .await
 }
 
 /// Forwards a profile. If a receiver has no room, the target is not asked meanwhile.
 async fn forward(shared: &Shared, job: &Job, data: Bytes) {
-    let content = ProfileContent::Pprof { id: "".into(), data };
-    let profile = Profile { labels: job.labels.clone(), taken_ms: now_ms(), content };
+    let content = ProfileContent::Pprof {
+        id: "".into(),
+        data,
+    };
+    let profile = Profile {
+        labels: job.labels.clone(),
+        taken_ms: now_ms(),
+        content,
+    };
     let receivers = lock(&shared.receivers).clone();
-    receivers.deliver(&ProfileBatch { profiles: vec![profile] }, |_| shared.keeper.report_refusal()).await;
+    receivers
+        .deliver(
+            &ProfileBatch {
+                profiles: vec![profile],
+            },
+            |_| shared.keeper.report_refusal(),
+        )
+        .await;
     shared.forwarded.fetch_add(1, Relaxed);
 }
 

@@ -31,7 +31,11 @@ const MARK: &str = "number-";
 struct Program(AtomicUsize);
 
 impl Handler for Program {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         assert_eq!(request.uri(), "/base/numbered");
         let text = format!("{MARK}{:06}", self.0.fetch_add(1, Relaxed));
         let mut profile = vec![0x32, text.len() as u8];
@@ -44,17 +48,36 @@ impl Handler for Program {
 struct Pyroscope(watch::Sender<BTreeMap<usize, usize>>);
 
 impl Handler for Pyroscope {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         assert_eq!(request.uri(), crate::request::PUSH);
-        let body = request.into_body().collect().await.map_err(|_| HangUp)?.to_bytes();
+        let body = request
+            .into_body()
+            .collect()
+            .await
+            .map_err(|_| HangUp)?
+            .to_bytes();
         let text = String::from_utf8_lossy(&body).into_owned();
-        for expected in ["numbered", "service_name", "shop", "region", "north", "otel.scope.name"] {
+        for expected in [
+            "numbered",
+            "service_name",
+            "shop",
+            "region",
+            "north",
+            "otel.scope.name",
+        ] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
         assert!(!text.contains("__address__"), "{text}");
-        let (_, number) = text.split_once(MARK).expect("it is a profile of the program");
+        let (_, number) = text
+            .split_once(MARK)
+            .expect("it is a profile of the program");
         let number = number[..6].parse().expect("a number");
-        self.0.send_modify(|all| *all.entry(number).or_default() += 1);
+        self.0
+            .send_modify(|all| *all.entry(number).or_default() += 1);
         Ok(answer(200, ""))
     }
 }
@@ -120,10 +143,17 @@ async fn run(folder: &Path) -> (CancellationToken, JoinHandle<()>) {
         Registration::of::<crate::write::Write>(),
     ];
     let http = SocketAddr::from(([127, 0, 0, 1], 1));
-    let ownership =
-        ownership::start(&ClusterFlags::default(), "host", http).await.expect("it starts").ownership;
-    let host = Host { storage: folder.to_owned(), ownership, cluster_name: String::new() };
-    let checked = Checked::load(&folder.join("main.alloy"), &registrations, "host").expect("it is valid");
+    let ownership = ownership::start(&ClusterFlags::default(), "host", http)
+        .await
+        .expect("it starts")
+        .ownership;
+    let host = Host {
+        storage: folder.to_owned(),
+        ownership,
+        cluster_name: String::new(),
+    };
+    let checked =
+        Checked::load(&folder.join("main.alloy"), &registrations, "host").expect("it is valid");
     let graph = checked.build(host, |_| ()).await.expect("it can be built");
     let stop = CancellationToken::new();
     let token = stop.clone();
@@ -134,9 +164,13 @@ async fn run(folder: &Path) -> (CancellationToken, JoinHandle<()>) {
 async fn every_profile_arrives_once_over_an_outage_and_a_restart() {
     let folder = tempfile::tempdir().expect("a folder");
     let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
-    let program = Server::start(loopback, Arc::new(Program::default())).await.expect("it starts");
+    let program = Server::start(loopback, Arc::new(Program::default()))
+        .await
+        .expect("it starts");
     let (came, mut seen) = watch::channel(BTreeMap::new());
-    let pyroscope = Server::start(loopback, Arc::new(Pyroscope(came))).await.expect("it starts");
+    let pyroscope = Server::start(loopback, Arc::new(Pyroscope(came)))
+        .await
+        .expect("it starts");
     let between = free_addresses(1).expect("a port")[0];
     let text = configuration(program.address(), between, pyroscope.address());
     std::fs::write(folder.path().join("main.alloy"), text).expect("a writable folder");
@@ -144,8 +178,9 @@ async fn every_profile_arrives_once_over_an_outage_and_a_restart() {
     let (stop, running) = run(folder.path()).await;
     let mut wait_for = async |what: &str, count: usize| {
         let reached = seen.wait_for(|all| all.len() >= count);
-        let found =
-            tokio::time::timeout(PATIENCE, reached).await.map(|all| all.expect("it is served").clone());
+        let found = tokio::time::timeout(PATIENCE, reached)
+            .await
+            .map(|all| all.expect("it is served").clone());
         found.unwrap_or_else(|_| panic!("not in time: {what}"))
     };
     wait_for("the first profile", 1).await;

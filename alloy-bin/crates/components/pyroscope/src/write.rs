@@ -10,11 +10,13 @@ use crate::request::{encode, unpack};
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Retry, RetryLimit, Sink, SinkArguments,
-    SinkComponent, WalBlock, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Retry, RetryLimit, Sink,
+    SinkArguments, SinkComponent, WalBlock, WalSettings,
 };
 use alloy_formats::SpliceError;
-use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent, write_metrics};
+use alloy_formats::telemetry::{
+    Labels, Page, Profile, ProfileBatch, ProfileContent, write_metrics,
+};
 
 /// The arguments of the block.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,7 +43,10 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("tracing", "the requests have no trace context; the component tracing records them as spans")],
+            &[(
+                "tracing",
+                "the requests have no trace context; the component tracing records them as spans",
+            )],
         );
         Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
@@ -103,14 +108,20 @@ impl EndpointArguments {
             },
         };
         let fixed = [("connect-protocol-version", "1")];
-        let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
+        let mut options =
+            self.common
+                .options(&fixed, self.retry, batching, wal, &context.storage)?;
         options.endpoint.unpack = Some(unpack);
         Ok(options)
     }
 }
 
 fn only_one(records: &[Bytes]) -> Result<Bytes, SpliceError> {
-    if let [record] = records { Ok(record.clone()) } else { Err(SpliceError::Mixed) }
+    if let [record] = records {
+        Ok(record.clone())
+    } else {
+        Err(SpliceError::Mixed)
+    }
 }
 
 impl SinkArguments for Arguments {
@@ -121,12 +132,18 @@ impl SinkArguments for Arguments {
         let all = Group::open(&self.endpoints, context, |endpoint| {
             Ok((
                 endpoint.options(&self.wal, context)?,
-                Policy::default().with_limit(endpoint.retry_limit).with_segments(&self.wal),
+                Policy::default()
+                    .with_limit(endpoint.retry_limit)
+                    .with_segments(&self.wal),
                 (),
             ))
         })?;
         let all = all.when_full(self.wal.when_full);
-        Ok(Endpoints { id: context.id.clone(), external_labels: self.external_labels.clone(), all })
+        Ok(Endpoints {
+            id: context.id.clone(),
+            external_labels: self.external_labels.clone(),
+            all,
+        })
     }
 }
 
@@ -140,7 +157,11 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &ProfileBatch) -> Result<(), ConsumeError> {
-        let pieces: Vec<Piece> = batch.profiles.iter().map(|profile| self.piece(profile)).collect();
+        let pieces: Vec<Piece> = batch
+            .profiles
+            .iter()
+            .map(|profile| self.piece(profile))
+            .collect();
         self.all.store(&self.id, |_| &pieces).await
     }
 
@@ -186,13 +207,17 @@ impl Endpoints {
     /// Returns the labels that are sent.
     fn outgoing(&self, profile: &Profile) -> Labels {
         let is_ingest = matches!(profile.content, ProfileContent::Ingest { .. });
-        let is_sent =
-            |name: &str| is_ingest || !name.starts_with("__") || matches!(name, "__name__" | "__delta__");
+        let is_sent = |name: &str| {
+            is_ingest || !name.starts_with("__") || matches!(name, "__name__" | "__delta__")
+        };
         let own = profile.labels.iter().filter(|(name, _)| is_sent(name));
         // An SDK names the service where other profiles have their type.
         let service = profile.labels.get("service_name").filter(|_| is_ingest);
         let service = service.map(|service| ("__name__", service));
-        let external = self.external_labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let external = self
+            .external_labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         Labels::new(own.chain(service).chain(external))
     }
 }
@@ -204,7 +229,11 @@ mod tests {
     #[test]
     fn labels_of_discovery_are_not_sent_and_external_labels_win() {
         let external_labels = BTreeMap::from([("cluster".to_owned(), "eu".to_owned())]);
-        let endpoints = Endpoints { id: "a".into(), external_labels, all: Group::default() };
+        let endpoints = Endpoints {
+            id: "a".into(),
+            external_labels,
+            all: Group::default(),
+        };
         let pairs = [
             ("__address__", "a:1"),
             ("__delta__", "false"),
@@ -214,15 +243,26 @@ mod tests {
             ("service_name", "shop"),
         ];
         let check = |content: ProfileContent, expected: &str| {
-            let profile = Profile { labels: Labels::new(pairs), taken_ms: 0, content };
+            let profile = Profile {
+                labels: Labels::new(pairs),
+                taken_ms: 0,
+                content,
+            };
             assert_eq!(endpoints.outgoing(&profile).as_ref().to_string(), expected);
         };
         check(
-            ProfileContent::Pprof { id: "".into(), data: Bytes::new() },
+            ProfileContent::Pprof {
+                id: "".into(),
+                data: Bytes::new(),
+            },
             "{__delta__=\"false\", __name__=\"memory\", cluster=\"eu\", service_name=\"shop\"}",
         );
         check(
-            ProfileContent::Ingest { query: "".into(), content_type: "".into(), body: Bytes::new() },
+            ProfileContent::Ingest {
+                query: "".into(),
+                content_type: "".into(),
+                body: Bytes::new(),
+            },
             "{__address__=\"a:1\", __delta__=\"false\", __name__=\"shop\", __session_id__=\"1\", cluster=\"eu\", \
              service_name=\"shop\"}",
         );

@@ -27,7 +27,10 @@ impl Branches {
     /// Creates branches with the numbers `0..count`. A batch that some branches have taken waits for `closed_patience`
     /// if another one is closed.
     pub fn new(count: usize, closed_patience: Duration) -> Self {
-        Branches { order: Arc::new(Current::new((0..count).collect())), closed_patience }
+        Branches {
+            order: Arc::new(Current::new((0..count).collect())),
+            closed_patience,
+        }
     }
 
     /// Passes a batch to all branches. `take` offers it to the branch with this number.
@@ -50,12 +53,18 @@ impl Branches {
     }
 
     /// Repeats the batch until all branches have it. `refused` is called for each refusal that makes it wait.
-    pub(crate) async fn deliver<F>(&self, take: impl Fn(usize) -> F, refused: impl Fn(&ConsumeError))
-    where
+    pub(crate) async fn deliver<F>(
+        &self,
+        take: impl Fn(usize) -> F,
+        refused: impl Fn(&ConsumeError),
+    ) where
         F: Future<Output = Result<(), ConsumeError>>,
     {
         let mut wait = WAIT.start;
-        while let Err(error) = Attempt::Repeatable.scope(self.pass(1, &take, &refused, Duration::MAX)).await {
+        while let Err(error) = Attempt::Repeatable
+            .scope(self.pass(1, &take, &refused, Duration::MAX))
+            .await
+        {
             refused(&error);
             back_off(&mut wait).await;
         }
@@ -80,7 +89,9 @@ impl Branches {
             } else if place < may_refuse {
                 take(branch).await?;
             } else if self.try_branch(branch, take(branch)).await.is_err() {
-                Attempt::Committed.scope(insist(|| take(branch), refused, closed_patience)).await?;
+                Attempt::Committed
+                    .scope(insist(|| take(branch), refused, closed_patience))
+                    .await?;
             }
         }
         result
@@ -92,7 +103,10 @@ impl Branches {
         branch: usize,
         answer: impl Future<Output = Result<(), ConsumeError>>,
     ) -> Result<(), ConsumeError> {
-        let mut suspect = Suspect { order: &self.order, branch: Some(branch) };
+        let mut suspect = Suspect {
+            order: &self.order,
+            branch: Some(branch),
+        };
         answer.await?;
         suspect.branch = None;
         Ok(())

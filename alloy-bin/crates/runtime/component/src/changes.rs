@@ -41,13 +41,18 @@ impl Changes {
 
     /// Returns true if the component's exports have changed and the graph has not taken this event yet.
     pub fn has_exports_of(&self, id: &str) -> bool {
-        self.news.lock().expect("no code panics while holding it").exports.contains(id)
+        self.news
+            .lock()
+            .expect("no code panics while holding it")
+            .exports
+            .contains(id)
     }
 
     /// Waits for events and takes all of them. Cancelling this loses none.
     pub async fn next(&self) -> News {
         loop {
-            let news = std::mem::take(&mut *self.news.lock().expect("no code panics while holding it"));
+            let news =
+                std::mem::take(&mut *self.news.lock().expect("no code panics while holding it"));
             if news != News::default() {
                 return news;
             }

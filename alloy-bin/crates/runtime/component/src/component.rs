@@ -13,7 +13,8 @@ use crate::{SharedTarget, Watcher};
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
 use alloy_config::{
-    Argument, AskedBody, Decode, Object, Scope, Value, asked, check_block, decode_block, shown_arguments,
+    Argument, AskedBody, Decode, Object, Scope, Value, asked, check_block, decode_block,
+    shown_arguments,
 };
 use alloy_formats::telemetry::Page;
 use alloy_ownership::Ownership;
@@ -151,7 +152,11 @@ pub struct Exports {
 impl Exports {
     /// Creates the exports of the component with this id. `changes` is notified when an export changes.
     pub fn new(id: Arc<str>, changes: Arc<Changes>) -> Self {
-        Exports { fields: Arc::default(), id, changes }
+        Exports {
+            fields: Arc::default(),
+            id,
+            changes,
+        }
     }
 
     /// Sets one export. If its value has changed, the components that refer to it are evaluated
@@ -182,7 +187,9 @@ impl Exports {
         let fields = self.lock();
         let is_set = |(name, placeholder): &ExportType| {
             let expected = placeholder().type_name();
-            fields.get(name).is_some_and(|value| expected == "anything" || value.type_name() == expected)
+            fields
+                .get(name)
+                .is_some_and(|value| expected == "anything" || value.type_name() == expected)
         };
         fields.len() == types.len() && types.iter().all(is_set)
     }
@@ -224,7 +231,10 @@ struct Troubles {
 impl Health {
     /// Creates the health of the component that has this account.
     pub fn of(account: Account) -> Self {
-        Health { troubles: Arc::default(), account }
+        Health {
+            troubles: Arc::default(),
+            account,
+        }
     }
 
     /// Returns the component's account.
@@ -298,11 +308,15 @@ impl Health {
     /// Returns the reason why the component is unhealthy, or `None` if it is healthy.
     pub fn trouble(&self) -> Option<String> {
         let troubles = self.lock();
-        [&troubles.ended, &troubles.arguments, &troubles.own].into_iter().find_map(Clone::clone)
+        [&troubles.ended, &troubles.arguments, &troubles.own]
+            .into_iter()
+            .find_map(Clone::clone)
     }
 
     fn lock(&self) -> MutexGuard<'_, Troubles> {
-        self.troubles.lock().expect("no code panics while holding it")
+        self.troubles
+            .lock()
+            .expect("no code panics while holding it")
     }
 }
 
@@ -370,7 +384,11 @@ fn build<C: Component>(
     let exports = context.exports.clone();
     match C::build(arguments, context) {
         Ok(component) => {
-            debug_assert!(exports.are(C::EXPORTS), "{} exports something else than its EXPORTS say", C::NAME);
+            debug_assert!(
+                exports.are(C::EXPORTS),
+                "{} exports something else than its EXPORTS say",
+                C::NAME
+            );
             Ok(Arc::new(Built(component)))
         }
         Err(error) => Err(at_header(block, &error)),

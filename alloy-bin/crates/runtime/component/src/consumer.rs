@@ -124,9 +124,10 @@ impl Unfinished {
     /// Combines the answers of two receivers: the smaller index and the longer time.
     pub fn both(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
-            (Some(one), Some(other)) => {
-                Some(Unfinished { from: one.from.min(other.from), wait: one.wait.max(other.wait) })
-            }
+            (Some(one), Some(other)) => Some(Unfinished {
+                from: one.from.min(other.from),
+                wait: one.wait.max(other.wait),
+            }),
             (one, other) => one.or(other),
         }
     }

@@ -15,7 +15,10 @@ impl<T> Current<T> {
     /// Returns the value of this moment. It stays the same as long as the caller keeps it.
     pub fn get(&self) -> Arc<T> {
         // A poisoned lock does no harm, because it still has a whole value.
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Replaces the value for those who ask from now on.

@@ -27,12 +27,20 @@ impl Enrichment {
         let copied: Vec<String> = body.optional("labels_to_copy", Vec::new());
         let mut added = HashMap::new();
         for target in targets.iter().map(SharedTarget::target) {
-            let value = |name: &String| target.get(name).filter(|value| !value.is_empty()).map(str::to_owned);
+            let value = |name: &String| {
+                target
+                    .get(name)
+                    .filter(|value| !value.is_empty())
+                    .map(str::to_owned)
+            };
             if let Some(values) = matching.keys().map(value).collect::<Option<Vec<_>>>() {
                 added.insert(values, labels_of(target, &copied));
             }
         }
-        Enrichment { compared: matching.values().cloned().collect(), added }
+        Enrichment {
+            compared: matching.values().cloned().collect(),
+            added,
+        }
     }
 
     /// Does the same as [`Enrichment::read`] for one label, which may have another name in the data: the argument
@@ -40,7 +48,11 @@ impl Enrichment {
     pub fn by_one_label(body: &mut Body<'_>, of_data: &str) -> Self {
         let target: String = body.required("target_match_label");
         let data = body.optional(of_data, String::new());
-        let data = if data.is_empty() { target.clone() } else { data };
+        let data = if data.is_empty() {
+            target.clone()
+        } else {
+            data
+        };
         Enrichment::read(body, &BTreeMap::from([(target, data)]))
     }
 
@@ -59,7 +71,10 @@ impl Enrichment {
         if self.compared.is_empty() {
             return None;
         }
-        let values = self.compared.iter().map(|name| get(name).map(str::to_owned));
+        let values = self
+            .compared
+            .iter()
+            .map(|name| get(name).map(str::to_owned));
         let added = self.added.get(&values.collect::<Option<Vec<_>>>()?)?;
         let mut labels = LabelSet::new(all());
         for (name, value) in added {
@@ -79,8 +94,9 @@ impl Enrichment {
 
 /// Returns the labels with these names, or all if there are no names.
 fn labels_of(target: Target, names: &[String]) -> Vec<(String, String)> {
-    let is_wanted =
-        |(name, value): &(String, String)| !value.is_empty() && (names.is_empty() || names.contains(name));
+    let is_wanted = |(name, value): &(String, String)| {
+        !value.is_empty() && (names.is_empty() || names.contains(name))
+    };
     target.0.into_iter().filter(is_wanted).collect()
 }
 
@@ -92,8 +108,10 @@ pub trait Labelled {
 
 impl Labelled for LogBatch {
     fn with_labels(&self, of: impl Fn(&Labels) -> Labels) -> Self {
-        let stream =
-            |stream: &LogStream| LogStream { labels: of(&stream.labels), entries: stream.entries.clone() };
+        let stream = |stream: &LogStream| LogStream {
+            labels: of(&stream.labels),
+            entries: stream.entries.clone(),
+        };
         self.with_streams(self.streams.iter().map(stream).collect())
     }
 }
@@ -178,19 +196,35 @@ mod tests {
         );
         let id = sources.add("main.alloy", text);
         let (file, _) = parse(&sources, id);
-        let Statement::Block(block) = &file.statements[0] else { panic!("it is a block") };
-        let decoded = decode_block(block, &Scope::default()).map_err(|error| error.render(&sources));
+        let Statement::Block(block) = &file.statements[0] else {
+            panic!("it is a block")
+        };
+        let decoded =
+            decode_block(block, &Scope::default()).map_err(|error| error.render(&sources));
         let Only(enrichment) = decoded.unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(enrichment.targets(), 1);
-        let get = |name: &str| labels.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+        let get = |name: &str| {
+            labels
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, value)| *value)
+        };
         let found = enrichment.apply(get, || labels.iter().copied());
-        assert_eq!(found, expected.map(|expected| Labels::new(expected.iter().copied())), "{labels:?}");
+        assert_eq!(
+            found,
+            expected.map(|expected| Labels::new(expected.iter().copied())),
+            "{labels:?}"
+        );
     }
 
     #[test]
     fn labels_come_from_the_target_that_matches() {
         let both = [("host", "h"), ("zone", "z"), ("team", "old")];
-        check("[\"team\", \"none\"]", &both, Some(&[("host", "h"), ("team", "red"), ("zone", "z")]));
+        check(
+            "[\"team\", \"none\"]",
+            &both,
+            Some(&[("host", "h"), ("team", "red"), ("zone", "z")]),
+        );
         let all = [
             ("__meta_host", "h"),
             ("__meta_zone", "z"),

@@ -26,7 +26,10 @@ pub struct Fanout<B> {
 impl<B: Sync + 'static> Fanout<B> {
     /// A fan-out to these receivers, in this order.
     pub fn new(receivers: Vec<Arc<dyn Consumer<B>>>) -> Self {
-        Fanout { branches: Branches::new(receivers.len(), CLOSED_PATIENCE), receivers: receivers.into() }
+        Fanout {
+            branches: Branches::new(receivers.len(), CLOSED_PATIENCE),
+            receivers: receivers.into(),
+        }
     }
 
     /// True if there are no receivers.
@@ -38,7 +41,9 @@ impl<B: Sync + 'static> Fanout<B> {
     pub fn leads_to(&self, other: &Self) -> bool {
         let pairs = self.receivers.iter().zip(other.receivers.iter());
         self.receivers.len() == other.receivers.len()
-            && pairs.into_iter().all(|(one, other)| Arc::ptr_eq(one, other))
+            && pairs
+                .into_iter()
+                .all(|(one, other)| Arc::ptr_eq(one, other))
     }
 
     /// Waits until everything that the receivers have taken so far is durable. Only then may a
@@ -58,7 +63,10 @@ impl<B: Sync + 'static> Fanout<B> {
 
     /// Describes the destinations of all receivers; see [`Consumer::destination`].
     pub fn destination(&self) -> Option<String> {
-        self.receivers.iter().map(|receiver| Some(format!("({})", receiver.destination()?))).collect()
+        self.receivers
+            .iter()
+            .map(|receiver| Some(format!("({})", receiver.destination()?)))
+            .collect()
     }
 
     /// True if one of the receivers joins lines; see [`Consumer::joins`].
@@ -73,13 +81,18 @@ impl<B: Sync + 'static> Fanout<B> {
 
     /// Shows the receivers the lines that were taken before; see [`Consumer::remember`].
     pub fn remember(&self, earlier: &B) {
-        self.receivers.iter().for_each(|receiver| receiver.remember(earlier));
+        self.receivers
+            .iter()
+            .for_each(|receiver| receiver.remember(earlier));
     }
 
     /// Returns the end of the batch that at least one receiver prefers to get later; see
     /// [`Consumer::unfinished`].
     pub fn unfinished(&self, batch: &B) -> Option<Unfinished> {
-        self.receivers.iter().map(|receiver| receiver.unfinished(batch)).fold(None, Unfinished::both)
+        self.receivers
+            .iter()
+            .map(|receiver| receiver.unfinished(batch))
+            .fold(None, Unfinished::both)
     }
 
     /// Passes on a batch for a caller that can itself refuse the batch: all receivers take it, or none. See
@@ -87,7 +100,11 @@ impl<B: Sync + 'static> Fanout<B> {
     pub async fn hand_on(&self, batch: &B) -> Result<(), ConsumeError> {
         let result = match &*self.receivers {
             [only] => only.consume(batch).await,
-            all => self.branches.hand_on(|branch| all[branch].consume(batch)).await,
+            all => {
+                self.branches
+                    .hand_on(|branch| all[branch].consume(batch))
+                    .await
+            }
         };
         // At the last attempt, a receiver that refuses the batch counts it as lost.
         if result.is_ok() || Attempt::current() == Attempt::Last {
@@ -99,7 +116,10 @@ impl<B: Sync + 'static> Fanout<B> {
     /// Passes on a later part of what the caller has begun with [`Fanout::hand_on`]. This waits for room: after a
     /// refusal, the sender would repeat the first part too.
     pub async fn complete(&self, batch: &B) -> Result<(), ConsumeError> {
-        let result = self.branches.complete(|branch| self.receivers[branch].consume(batch)).await;
+        let result = self
+            .branches
+            .complete(|branch| self.receivers[branch].consume(batch))
+            .await;
         result.inspect(|()| self.count(batch))
     }
 
@@ -112,7 +132,9 @@ impl<B: Sync + 'static> Fanout<B> {
     /// Repeats the batch until all receivers have taken it once: this is the back-pressure for sources that can wait.
     /// `refused` is called for each refusal that makes the source wait.
     pub async fn deliver(&self, batch: &B, refused: impl Fn(&ConsumeError) + Send + Sync) {
-        self.branches.deliver(|branch| self.receivers[branch].consume(batch), refused).await;
+        self.branches
+            .deliver(|branch| self.receivers[branch].consume(batch), refused)
+            .await;
         self.count(batch);
     }
 

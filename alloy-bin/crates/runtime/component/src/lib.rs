@@ -42,8 +42,8 @@ pub use branches::Branches;
 pub use changes::{Changes, News};
 pub use component::{Component, Context, Exports, Health, Refusal, Registration, Removal, Running};
 pub use consumer::{
-    ConsumeError, Consumer, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver, Unfinished,
-    discard_otlp,
+    ConsumeError, Consumer, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver,
+    Unfinished, discard_otlp,
 };
 pub use current::Current;
 pub use enrichment::{Enriched, Enrichment, Labelled};
@@ -57,8 +57,8 @@ pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
 
 // Accounts and tasks, so that a component needs no further crate for them.
 pub use alloy_system::{
-    Account, Balance, Condition, Fault, Flow, Reason, discard, essential, inherit, report, set_fault, spawn,
-    spawn_blocking,
+    Account, Balance, Condition, Fault, Flow, Reason, discard, essential, inherit, report,
+    set_fault, spawn, spawn_blocking,
 };
 
 // Released paths of items that other crates define.

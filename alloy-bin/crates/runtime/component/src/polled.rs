@@ -68,13 +68,26 @@ impl<S: Source> Component for Polled<S> {
     /// Reads the value for the first time, because other components are created with it. Components
     /// are created on a thread that may block.
     fn build(arguments: S::Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, exports, health, .. } = context;
+        let Context {
+            id,
+            exports,
+            health,
+            ..
+        } = context;
         let source = S::default();
         let first = tokio::runtime::Handle::current().block_on(source.read(&arguments))?;
         exports.set(S::EXPORT.0, first);
         let arguments = Arc::new(arguments);
         let (used, arguments) = (Mutex::new(arguments.clone()), watch::Sender::new(arguments));
-        Ok(Polled { id, exports, health, source, arguments, used, read_s: AtomicU64::new(now_s()) })
+        Ok(Polled {
+            id,
+            exports,
+            health,
+            source,
+            arguments,
+            used,
+            read_s: AtomicU64::new(now_s()),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -98,7 +111,10 @@ impl<S: Source> Polled<S> {
         let mut trouble = None;
         loop {
             let now = arguments.borrow_and_update().clone();
-            let is_used = Arc::ptr_eq(&now, &self.used.lock().unwrap_or_else(PoisonError::into_inner));
+            let is_used = Arc::ptr_eq(
+                &now,
+                &self.used.lock().unwrap_or_else(PoisonError::into_inner),
+            );
             if is_used {
                 tokio::select! {
                     _ = arguments.changed() => continue,
@@ -126,9 +142,14 @@ impl<S: Source> Polled<S> {
             }
             Err(error) => {
                 let error = format!("{error:#}");
-                self.health.unhealthy(format!("{error}; the last good value is kept"));
+                self.health
+                    .unhealthy(format!("{error}; the last good value is kept"));
                 if before.as_ref() != Some(&error) {
-                    tracing::error!(component_id, error, "cannot read a value, keeping the last good one");
+                    tracing::error!(
+                        component_id,
+                        error,
+                        "cannot read a value, keeping the last good one"
+                    );
                 }
                 *before = Some(error);
             }
@@ -138,5 +159,9 @@ impl<S: Source> Polled<S> {
 
 /// Returns a text as the value that `is_secret` asks for.
 pub fn text_value(text: &str, is_secret: bool) -> Value {
-    if is_secret { Value::Secret(Secret::new(text)) } else { text.into() }
+    if is_secret {
+        Value::Secret(Secret::new(text))
+    } else {
+        text.into()
+    }
 }

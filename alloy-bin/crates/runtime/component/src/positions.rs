@@ -48,15 +48,27 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
         let read = match fs::read(folder.join(FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
             Err(error) => Err(error.to_string()),
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| format!("{FILE} is damaged: {error}")),
+            Ok(text) => {
+                serde_json::from_slice(&text).map_err(|error| format!("{FILE} is damaged: {error}"))
+            }
         };
         let (mut entries, error): (BTreeMap<String, Entry<P>>, _) = match read {
             Ok(entries) => (entries, None),
             Err(error) => (BTreeMap::new(), Some(error)),
         };
         // The time starts now, so that positions survive a long downtime.
-        entries.values_mut().for_each(|entry| entry.needed_s = now_s());
-        (Saved { folder: folder.to_owned(), entries, is_dirty: false, task: None }, error)
+        entries
+            .values_mut()
+            .for_each(|entry| entry.needed_s = now_s());
+        (
+            Saved {
+                folder: folder.to_owned(),
+                entries,
+                is_dirty: false,
+                task: None,
+            },
+            error,
+        )
     }
 
     /// Returns a position.
@@ -66,12 +78,17 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
 
     /// Iterates over all positions with their keys.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &P)> {
-        self.entries.iter().map(|(key, entry)| (key.as_str(), &entry.position))
+        self.entries
+            .iter()
+            .map(|(key, entry)| (key.as_str(), &entry.position))
     }
 
     /// Sets a position. The receivers must have accepted all data before it.
     pub fn set(&mut self, key: &str, position: P) {
-        let entry = Entry { position, needed_s: now_s() };
+        let entry = Entry {
+            position,
+            needed_s: now_s(),
+        };
         let is_known = self.get(key) == Some(&entry.position);
         self.entries.insert(key.to_owned(), entry);
         self.is_dirty |= !is_known;
@@ -120,7 +137,10 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
             let _ = self.start_save(fanout).await;
             self.end_save().await
         };
-        if !matches!(tokio::time::timeout(LAST_SAVE_MAX, last_save).await, Ok(Ok(()))) {
+        if !matches!(
+            tokio::time::timeout(LAST_SAVE_MAX, last_save).await,
+            Ok(Ok(()))
+        ) {
             // A late save could overwrite the positions that the next instance has saved.
             if let Some(task) = self.task.take() {
                 task.abort();
@@ -130,7 +150,9 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
     }
 
     async fn end_save(&mut self) -> io::Result<()> {
-        let Some(task) = &mut self.task else { return Ok(()) };
+        let Some(task) = &mut self.task else {
+            return Ok(());
+        };
         let saved = task.await.map_err(io::Error::other).and_then(|saved| saved);
         self.task = None;
         self.is_dirty |= saved.is_err();
@@ -155,11 +177,17 @@ mod tests {
         saved.set("quiet", 3);
         saved.set("gone", 4);
         // More than a day passes.
-        saved.entries.values_mut().for_each(|entry| entry.needed_s -= KEPT_S + 10);
+        saved
+            .entries
+            .values_mut()
+            .for_each(|entry| entry.needed_s -= KEPT_S + 10);
         saved.keep(["a", "quiet"]);
         saved.finish(&fanout).await;
         let saved = Saved::<u64>::load(&nested).0;
-        assert_eq!(["a", "quiet", "gone"].map(|key| saved.get(key).copied()), [Some(2), Some(3), None]);
+        assert_eq!(
+            ["a", "quiet", "gone"].map(|key| saved.get(key).copied()),
+            [Some(2), Some(3), None]
+        );
         fs::write(nested.join(FILE), "{").unwrap();
         assert!(Saved::<u64>::load(&nested).1.unwrap().contains("damaged"));
     }

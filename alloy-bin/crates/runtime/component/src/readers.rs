@@ -162,7 +162,11 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
     /// Tells the keeper when the receivers refuse lines, so that other members can take over the sources. The keeper
     /// also gets the bytes of each source.
     pub fn report_refusals_to(&mut self, keeper: Keeper) {
-        *self.figures.keeper.lock().expect("no code panics while holding it") = Some(keeper.clone());
+        *self
+            .figures
+            .keeper
+            .lock()
+            .expect("no code panics while holding it") = Some(keeper.clone());
         self.refusals = Some((keeper, self.figures.refused.load(Relaxed)));
     }
 
@@ -177,8 +181,16 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         F: Future<Output = Option<P>> + Send + 'static,
     {
         let stop = CancellationToken::new();
-        self.running.insert(key, Running { names, stop: stop.clone() });
-        self.figures.running.store(self.running.len() as u64, Relaxed);
+        self.running.insert(
+            key,
+            Running {
+                names,
+                stop: stop.clone(),
+            },
+        );
+        self.figures
+            .running
+            .store(self.running.len() as u64, Relaxed);
         let reading = read(Reader {
             key,
             component: self.component.clone(),
@@ -246,7 +258,9 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         }
         if let Event::Ended(_) = event {
             self.running.remove(&key);
-            self.figures.running.store(self.running.len() as u64, Relaxed);
+            self.figures
+                .running
+                .store(self.running.len() as u64, Relaxed);
         }
     }
 
@@ -260,13 +274,21 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
     }
 
     async fn save(&mut self) {
-        self.saved.keep(self.running.values().map(|running| &running.names.saved).chain(&self.kept));
+        self.saved.keep(
+            self.running
+                .values()
+                .map(|running| &running.names.saved)
+                .chain(&self.kept),
+        );
         let saved = self.saved.start_save(&self.fanout).await;
         match (saved, self.troubles.first_key_value()) {
-            (Err(error), _) => self.health.unhealthy(format!("cannot save positions: {error}")),
+            (Err(error), _) => self
+                .health
+                .unhealthy(format!("cannot save positions: {error}")),
             (Ok(()), Some((_, error))) => {
                 let (count, sources) = (self.troubles.len(), self.sources);
-                self.health.unhealthy(format!("{count} {sources} cannot be read: {error}"));
+                self.health
+                    .unhealthy(format!("{count} {sources} cannot be read: {error}"));
             }
             (Ok(()), None) => self.health.ok(),
         }
@@ -275,7 +297,9 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
 
     /// Stops all readers, and saves their last positions. `handle` gets the events until then.
     pub async fn finish(mut self, mut handle: impl FnMut(u64, Event<P>)) {
-        self.running.values().for_each(|running| running.stop.cancel());
+        self.running
+            .values()
+            .for_each(|running| running.stop.cancel());
         while !self.running.is_empty() {
             let (key, event) = self.next().await;
             handle(key, event);
@@ -314,7 +338,12 @@ impl<P: Send> Reader<P> {
             () = stopped => return false,
         }
         self.figures.lines.fetch_add(batch.len() as u64, Relaxed);
-        if let Some(keeper) = &*self.figures.keeper.lock().expect("no code panics while holding it") {
+        if let Some(keeper) = &*self
+            .figures
+            .keeper
+            .lock()
+            .expect("no code panics while holding it")
+        {
             let entries = batch.streams.iter().flat_map(|stream| &stream.entries);
             keeper.count_bytes(self.key, entries.map(|entry| entry.line.len() as u64).sum());
         }
@@ -331,7 +360,10 @@ impl<P: Send> Reader<P> {
 
     /// Reports that the receivers have accepted everything before this position.
     pub async fn progress(&self, position: P) {
-        let _ = self.events.send((self.key, Event::Progress(position))).await;
+        let _ = self
+            .events
+            .send((self.key, Event::Progress(position)))
+            .await;
     }
 
     /// Reports why the source can't be read at the moment, or that it can be read.
@@ -360,7 +392,9 @@ mod tests {
 
     async fn context(storage: &Path) -> Context {
         let flags = ownership::ClusterFlags::default();
-        let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into()).await.unwrap();
+        let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into())
+            .await
+            .unwrap();
         Context {
             id: "id".into(),
             storage: storage.to_owned(),
@@ -376,7 +410,10 @@ mod tests {
     }
 
     fn names(saved: &str) -> Names {
-        Names { saved: saved.to_owned(), title: saved.to_owned() }
+        Names {
+            saved: saved.to_owned(),
+            title: saved.to_owned(),
+        }
     }
 
     #[tokio::test]
@@ -393,9 +430,14 @@ mod tests {
         assert!(matches!(first.next().await, (1, Event::Progress(5))));
         assert_eq!(first.position("a"), Some(&5));
         let mut ended = Vec::new();
-        first.finish(|key, event| ended.push((key, format!("{event:?}")))).await;
+        first
+            .finish(|key, event| ended.push((key, format!("{event:?}"))))
+            .await;
         assert_eq!(ended, [(1, "Ended(Some(6))".to_owned())]);
-        assert_eq!(readers(&context, Fanout::new(Vec::new())).position("a"), Some(&6));
+        assert_eq!(
+            readers(&context, Fanout::new(Vec::new())).position("a"),
+            Some(&6)
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -409,11 +451,20 @@ mod tests {
             None
         });
         assert!(matches!(readers.next().await, (1, Event::Trouble(Some(_)))));
-        assert!(timeout(2 * SAVE_EVERY, readers.next()).await.is_err(), "there is no other event");
-        assert_eq!(context.health.trouble().as_deref(), Some("1 files cannot be read: it is locked"));
+        assert!(
+            timeout(2 * SAVE_EVERY, readers.next()).await.is_err(),
+            "there is no other event"
+        );
+        assert_eq!(
+            context.health.trouble().as_deref(),
+            Some("1 files cannot be read: it is locked")
+        );
         assert!(readers.stop(1) && !readers.stop(2));
         assert!(matches!(readers.next().await, (1, Event::Ended(None))));
-        assert!(timeout(2 * SAVE_EVERY, readers.next()).await.is_err(), "there is no other event");
+        assert!(
+            timeout(2 * SAVE_EVERY, readers.next()).await.is_err(),
+            "there is no other event"
+        );
         assert_eq!(context.health.trouble(), None);
     }
 
@@ -422,7 +473,10 @@ mod tests {
     #[async_trait]
     impl Consumer<LogBatch> for Full {
         async fn consume(&self, _: &LogBatch) -> Result<(), ConsumeError> {
-            Err(ConsumeError::Full { by: "a".to_owned(), reason: "b".to_owned() })
+            Err(ConsumeError::Full {
+                by: "a".to_owned(),
+                reason: "b".to_owned(),
+            })
         }
     }
 
@@ -430,10 +484,23 @@ mod tests {
     async fn a_reader_that_has_to_stop_gives_up_a_batch_that_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let context = context(folder.path()).await;
-        let mut readers = readers(&context, Fanout::new(vec![Arc::new(Full) as Arc<dyn Consumer<LogBatch>>]));
-        let batch = LogBatch { streams: Vec::new(), lane: 0, taken_ns: 0, origin: None };
-        readers.start(1, names("a"), async move |reader| Some(u64::from(reader.deliver(&batch).await)));
-        assert!(timeout(100 * STOP_PATIENCE, readers.next()).await.is_err(), "it is offered again and again");
+        let mut readers = readers(
+            &context,
+            Fanout::new(vec![Arc::new(Full) as Arc<dyn Consumer<LogBatch>>]),
+        );
+        let batch = LogBatch {
+            streams: Vec::new(),
+            lane: 0,
+            taken_ns: 0,
+            origin: None,
+        };
+        readers.start(1, names("a"), async move |reader| {
+            Some(u64::from(reader.deliver(&batch).await))
+        });
+        assert!(
+            timeout(100 * STOP_PATIENCE, readers.next()).await.is_err(),
+            "it is offered again and again"
+        );
         readers.stop(1);
         assert!(matches!(readers.next().await, (1, Event::Ended(Some(0)))));
     }

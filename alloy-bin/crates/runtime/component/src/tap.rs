@@ -42,12 +42,15 @@ impl Tap {
         }
         let mut watchers = self.watchers();
         watchers.retain(|watcher| !watcher.is_gone());
-        self.is_watched.store(!watchers.is_empty(), Ordering::Relaxed);
+        self.is_watched
+            .store(!watchers.is_empty(), Ordering::Relaxed);
         watchers.iter().for_each(|watcher| watcher.see(batch));
     }
 
     fn watchers(&self) -> MutexGuard<'_, Vec<Watcher>> {
-        self.watchers.lock().expect("no code panics while holding it")
+        self.watchers
+            .lock()
+            .expect("no code panics while holding it")
     }
 }
 
@@ -110,11 +113,14 @@ impl Shown for LogBatch {
             for entry in &stream.entries {
                 watcher.offer(|| {
                     let labels = match &entry.metadata {
-                        Some(metadata) => format!("{} {}", stream.labels.as_ref(), metadata.as_ref()),
+                        Some(metadata) => {
+                            format!("{} {}", stream.labels.as_ref(), metadata.as_ref())
+                        }
                         None => stream.labels.as_ref().to_string(),
                     };
                     let line = String::from_utf8_lossy(&entry.line).into_owned();
-                    let item = Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line);
+                    let item =
+                        Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line);
                     watcher.relabeled(item, stream.labels.as_ref().iter())
                 });
             }
@@ -134,7 +140,12 @@ impl Shown for SampleBatch {
                     Some(histogram) => format!("{histogram:?}"),
                     None => sample.value.to_string(),
                 };
-                let item = Item::new("sample", Some(sample.timestamp_ms), sample.labels.to_string(), text);
+                let item = Item::new(
+                    "sample",
+                    Some(sample.timestamp_ms),
+                    sample.labels.to_string(),
+                    text,
+                );
                 watcher.relabeled(item, sample.labels.iter())
             });
         }
@@ -171,7 +182,10 @@ impl Shown for OtlpBatch {
     fn show(&self, watcher: &Watcher) {
         watcher.offer(|| {
             let labels = format!("{} items, {} bytes", self.items, self.body.len());
-            let text = OTLP_PRINTER.get().map(|print| print(self, TEXT_MAX)).unwrap_or_default();
+            let text = OTLP_PRINTER
+                .get()
+                .map(|print| print(self, TEXT_MAX))
+                .unwrap_or_default();
             Item::new(self.signal.name(), None, labels, text)
         });
     }

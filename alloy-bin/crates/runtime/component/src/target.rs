@@ -48,17 +48,33 @@ mod tests {
     use super::*;
 
     fn target(pairs: &[(&str, &str)]) -> Target {
-        Target(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
+        Target(
+            pairs
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
+        )
     }
 
     #[test]
     fn the_key_ignores_meta_labels_and_nothing_else() {
         let plain = target(&[("__address__", "a:1"), ("job", "x")]);
-        assert_eq!(plain.key(), target(&[("__address__", "a:1"), ("job", "x"), ("__meta_y", "z")]).key());
-        assert_ne!(plain.key(), target(&[("__address__", "a:1"), ("job", "y")]).key());
+        assert_eq!(
+            plain.key(),
+            target(&[("__address__", "a:1"), ("job", "x"), ("__meta_y", "z")]).key()
+        );
         assert_ne!(
             plain.key(),
-            target(&[("__address__", "a:1"), ("job", "x"), ("__scheme__", "https")]).key()
+            target(&[("__address__", "a:1"), ("job", "y")]).key()
+        );
+        assert_ne!(
+            plain.key(),
+            target(&[
+                ("__address__", "a:1"),
+                ("job", "x"),
+                ("__scheme__", "https")
+            ])
+            .key()
         );
     }
 
@@ -70,7 +86,10 @@ mod tests {
         );
         let excluded = ["node".to_owned()];
         assert_eq!(one.key_without(&excluded), other.key_without(&excluded));
-        assert_eq!(one.key_without(&excluded), target(&[("__address__", "a:1")]).key());
+        assert_eq!(
+            one.key_without(&excluded),
+            target(&[("__address__", "a:1")]).key()
+        );
     }
 
     #[test]

@@ -24,7 +24,11 @@ fn fields_like(target: &Target, other: Option<&Object>) -> Object {
         Some(Value::String(same)) if **same == *text => Value::String(same.clone()),
         _ => text.into(),
     };
-    target.0.iter().map(|(name, text)| (name, value(name, text))).collect()
+    target
+        .0
+        .iter()
+        .map(|(name, text)| (name, value(name, text)))
+        .collect()
 }
 
 impl FromValue for Target {
@@ -64,9 +68,9 @@ impl FromValue for SharedTarget {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
             Value::Object(fields)
-                if fields
-                    .values()
-                    .all(|value| matches!(value, Value::String(_) | Value::Number(_) | Value::Null)) =>
+                if fields.values().all(|value| {
+                    matches!(value, Value::String(_) | Value::Number(_) | Value::Null)
+                }) =>
             {
                 Ok(SharedTarget(fields.clone()))
             }
@@ -90,7 +94,11 @@ impl<T> Default for MadeOf<T> {
 impl<T: Clone> MadeOf<T> {
     /// Returns the result of `make` for each target, in their order; results that `before` has are reused.
     /// The map keeps each target's value alive, so that no other target can get the same address.
-    pub fn new(targets: &[SharedTarget], before: &Self, make: impl Fn(&Target) -> T) -> (Self, Vec<T>) {
+    pub fn new(
+        targets: &[SharedTarget],
+        before: &Self,
+        make: impl Fn(&Target) -> T,
+    ) -> (Self, Vec<T>) {
         let mut known = HashMap::with_capacity(targets.len());
         let all = targets.iter().map(|target| {
             let place = Arc::as_ptr(&target.0).addr();
@@ -105,13 +113,19 @@ impl<T: Clone> MadeOf<T> {
 
     /// Returns a target whose result is the wanted one.
     pub fn find(&self, is_wanted: impl Fn(&T) -> bool) -> Option<SharedTarget> {
-        self.0.values().find(|(_, made)| is_wanted(made)).map(|(target, _)| target.clone())
+        self.0
+            .values()
+            .find(|(_, made)| is_wanted(made))
+            .map(|(target, _)| target.clone())
     }
 }
 
 /// Returns the values of these targets. Targets that were there before keep the same values, so
 /// that other components need not compare their content. Both inputs are sorted.
-pub fn target_values<'a>(targets: impl IntoIterator<Item = &'a Target>, before: &[Value]) -> Vec<Value> {
+pub fn target_values<'a>(
+    targets: impl IntoIterator<Item = &'a Target>,
+    before: &[Value],
+) -> Vec<Value> {
     let mut before = before.iter().peekable();
     let mut last: Option<Arc<Object>> = None;
     let value = |target: &Target| {
@@ -130,12 +144,19 @@ pub fn target_values<'a>(targets: impl IntoIterator<Item = &'a Target>, before: 
 
 /// Compares the value of one target with another target.
 fn order(value: &Value, target: &Target) -> Ordering {
-    let Value::Object(fields) = value else { return Ordering::Less };
+    let Value::Object(fields) = value else {
+        return Ordering::Less;
+    };
     let pairs = fields.iter().map(|(name, value)| match value {
         Value::String(value) => (name, &**value),
         _ => (name, ""),
     });
-    pairs.cmp(target.0.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    pairs.cmp(
+        target
+            .0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    )
 }
 
 #[cfg(test)]
@@ -145,11 +166,21 @@ mod tests {
     #[test]
     fn a_target_that_stays_is_the_same_value() {
         let target = |address: &str, more: &[&str]| {
-            let names = ["__address__", "a", "b"].into_iter().zip(std::iter::once(&address).chain(more));
-            Target(names.map(|(name, value)| (name.to_owned(), (*value).to_owned())).collect())
+            let names = ["__address__", "a", "b"]
+                .into_iter()
+                .zip(std::iter::once(&address).chain(more));
+            Target(
+                names
+                    .map(|(name, value)| (name.to_owned(), (*value).to_owned()))
+                    .collect(),
+            )
         };
-        let mut before =
-            vec![target("1", &[]), target("2", &["x"]), target("2", &["x", "y"]), target("4", &[])];
+        let mut before = vec![
+            target("1", &[]),
+            target("2", &["x"]),
+            target("2", &["x", "y"]),
+            target("4", &[]),
+        ];
         let mut now = vec![
             target("0", &[]),
             target("2", &["x"]),
@@ -163,17 +194,31 @@ mod tests {
         let values = target_values(&now, &before);
         assert_eq!(values, now.iter().map(Value::from).collect::<Vec<_>>());
         let is_shared = |value: &&Value| {
-            let Value::Object(value) = value else { panic!("targets are objects") };
-            before.iter().any(|old| matches!(old, Value::Object(old) if Arc::ptr_eq(old, value)))
+            let Value::Object(value) = value else {
+                panic!("targets are objects")
+            };
+            before
+                .iter()
+                .any(|old| matches!(old, Value::Object(old) if Arc::ptr_eq(old, value)))
         };
         let kept: Vec<&Value> = values.iter().filter(is_shared).collect();
-        assert_eq!(kept, [&Value::from(&target("2", &["x"])), &Value::from(&target("4", &[]))]);
+        assert_eq!(
+            kept,
+            [
+                &Value::from(&target("2", &["x"])),
+                &Value::from(&target("4", &[]))
+            ]
+        );
     }
 
     #[test]
     fn neighbours_share_the_text_of_equal_labels() {
         let target = |address: &str, job: &str| {
-            Target([("__address__", address), ("job", job)].map(|(a, b)| (a.to_owned(), b.to_owned())).into())
+            Target(
+                [("__address__", address), ("job", job)]
+                    .map(|(a, b)| (a.to_owned(), b.to_owned()))
+                    .into(),
+            )
         };
         let values = target_values(&[target("1", "a"), target("2", "a"), target("3", "b")], &[]);
         let text = |index: usize| {

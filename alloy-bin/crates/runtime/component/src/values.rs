@@ -24,8 +24,11 @@ const REFUSED: Reason = Reason::refused(
     NOT_TAKEN,
     "Remove this cause. The senders keep the data, and offer it again.",
 );
-const LOST: Reason =
-    Reason::lost("not_taken", NOT_TAKEN, "Remove this cause. Scrapes and datagrams cannot be offered again.");
+const LOST: Reason = Reason::lost(
+    "not_taken",
+    NOT_TAKEN,
+    "Remove this cause. Scrapes and datagrams cannot be offered again.",
+);
 
 /// A receiver on its way from one component to another. The gate outlives the component behind it:
 /// while that component is being replaced, batches wait, and senders do not notice. All batches pass a gate, so it
@@ -48,14 +51,19 @@ impl<B: Sync + 'static> Gate<B> {
                 Some(consumer) => match consumer.consume(batch).await {
                     // The component was stopped for its replacement while it had the batch, and has
                     // taken nothing.
-                    Err(closed @ ConsumeError::Closed { .. }) if inside.has_changed().unwrap_or(false) => {
+                    Err(closed @ ConsumeError::Closed { .. })
+                        if inside.has_changed().unwrap_or(false) =>
+                    {
                         closed
                     }
                     result => return result,
                 },
                 None => {
                     let reason = "it is being restarted".to_owned();
-                    ConsumeError::Closed { by: "the receiver".to_owned(), reason }
+                    ConsumeError::Closed {
+                        by: "the receiver".to_owned(),
+                        reason,
+                    }
                 }
             };
             if !matches!(timeout_at(deadline, inside.changed()).await, Ok(Ok(()))) {
@@ -69,32 +77,55 @@ impl<B: Sync + 'static> Gate<B> {
 impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
     async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
         self.tap.pass(batch);
-        let refusal = if Attempt::current() == Attempt::Last { &LOST } else { &REFUSED };
-        self.account.take(batch.count().1 as u64, refusal, std::pin::pin!(self.pass(batch))).await
+        let refusal = if Attempt::current() == Attempt::Last {
+            &LOST
+        } else {
+            &REFUSED
+        };
+        self.account
+            .take(
+                batch.count().1 as u64,
+                refusal,
+                std::pin::pin!(self.pass(batch)),
+            )
+            .await
     }
 
     async fn durable(&self) {
         let mut inside = self.inside.subscribe();
         // An error would mean that the gate no longer exists, but `self` is the gate.
-        if let Ok(Some(consumer)) = inside.wait_for(Option::is_some).await.map(|now| now.clone()) {
+        if let Ok(Some(consumer)) = inside
+            .wait_for(Option::is_some)
+            .await
+            .map(|now| now.clone())
+        {
             consumer.durable().await;
         }
     }
 
     fn joins(&self) -> bool {
-        self.inside.borrow().as_ref().is_none_or(|consumer| consumer.joins())
+        self.inside
+            .borrow()
+            .as_ref()
+            .is_none_or(|consumer| consumer.joins())
     }
 
     fn unfinished(&self, batch: &B) -> Option<Unfinished> {
         match self.inside.borrow().clone() {
             Some(consumer) => consumer.unfinished(batch),
             // The next receiver may join lines.
-            None => Some(Unfinished { from: 0, wait: CHANGING_PATIENCE }),
+            None => Some(Unfinished {
+                from: 0,
+                wait: CHANGING_PATIENCE,
+            }),
         }
     }
 
     fn remembers(&self) -> bool {
-        self.inside.borrow().as_ref().is_some_and(|consumer| consumer.remembers())
+        self.inside
+            .borrow()
+            .as_ref()
+            .is_some_and(|consumer| consumer.remembers())
     }
 
     fn remember(&self, earlier: &B) {
@@ -123,7 +154,10 @@ struct Nobody;
 #[async_trait]
 impl<B: Sync + 'static> Consumer<B> for Nobody {
     async fn consume(&self, _batch: &B) -> Result<(), ConsumeError> {
-        Err(ConsumeError::Closed { by: "the check".to_owned(), reason: "nothing runs".to_owned() })
+        Err(ConsumeError::Closed {
+            by: "the check".to_owned(),
+            reason: "nothing runs".to_owned(),
+        })
     }
 }
 
@@ -156,7 +190,9 @@ pub fn watch(exports: &Value, watcher: Watcher) -> bool {
 
 /// Returns the gate among the exports. No component has two.
 fn receiver(exports: &Value) -> Option<Arc<dyn AnyGate>> {
-    let Value::Object(fields) = exports else { return None };
+    let Value::Object(fields) = exports else {
+        return None;
+    };
     fields.values().find_map(as_gate)
 }
 
@@ -165,7 +201,12 @@ where
     Gate<B>: CapsuleType,
 {
     let inside = watch::Sender::new(Some(receiver));
-    Capsule::new(Arc::new(Gate { inside, tap: Tap::default(), account: Account::current() })).into()
+    Capsule::new(Arc::new(Gate {
+        inside,
+        tap: Tap::default(),
+        account: Account::current(),
+    }))
+    .into()
 }
 
 impl Shared for dyn Consumer<LogBatch> {
@@ -220,12 +261,21 @@ where
     Gate<B>: CapsuleType,
 {
     fn close(&self) -> Box<dyn Fn() -> bool + Send> {
-        let inside = self.inside.send_replace(None).map(|inside| Arc::downgrade(&inside));
-        Box::new(move || inside.as_ref().is_none_or(|inside| inside.strong_count() == 0))
+        let inside = self
+            .inside
+            .send_replace(None)
+            .map(|inside| Arc::downgrade(&inside));
+        Box::new(move || {
+            inside
+                .as_ref()
+                .is_none_or(|inside| inside.strong_count() == 0)
+        })
     }
 
     fn adopt(&self, new: &Capsule) -> bool {
-        let Some(new) = new.downcast::<Gate<B>>() else { return false };
+        let Some(new) = new.downcast::<Gate<B>>() else {
+            return false;
+        };
         self.inside.send_replace(new.inside.borrow().clone());
         true
     }
@@ -236,12 +286,16 @@ where
 }
 
 fn as_gate(value: &Value) -> Option<Arc<dyn AnyGate>> {
-    let Value::Capsule(capsule) = value else { return None };
+    let Value::Capsule(capsule) = value else {
+        return None;
+    };
     fn is<B: Sync + 'static>(capsule: &Capsule) -> Option<Arc<dyn AnyGate>>
     where
         Gate<B>: CapsuleType,
     {
-        capsule.downcast::<Gate<B>>().map(|gate| gate as Arc<dyn AnyGate>)
+        capsule
+            .downcast::<Gate<B>>()
+            .map(|gate| gate as Arc<dyn AnyGate>)
     }
     is::<LogBatch>(capsule)
         .or_else(|| is::<SampleBatch>(capsule))

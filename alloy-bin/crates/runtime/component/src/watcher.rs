@@ -36,7 +36,14 @@ pub struct Item {
 impl Item {
     /// Creates an item. Long texts are cut.
     pub fn new(kind: &'static str, time_ms: Option<i64>, labels: String, text: String) -> Self {
-        Item { kind, time_ms, labels: cut(labels), after: None, is_dropped: false, text: cut(text) }
+        Item {
+            kind,
+            time_ms,
+            labels: cut(labels),
+            after: None,
+            is_dropped: false,
+            text: cut(text),
+        }
     }
 
     /// Adds the effect of relabelling rules on these labels.
@@ -48,9 +55,15 @@ impl Item {
     ) -> Self {
         let mut labels = LabelSet::new(pairs);
         if !rules.apply(&mut labels) {
-            return Item { is_dropped: true, ..self };
+            return Item {
+                is_dropped: true,
+                ..self
+            };
         }
-        Item { after: Some(cut(Labels::new(labels.into_pairs()).as_ref().to_string())), ..self }
+        Item {
+            after: Some(cut(Labels::new(labels.into_pairs()).as_ref().to_string())),
+            ..self
+        }
     }
 }
 
@@ -119,20 +132,41 @@ impl Watcher {
     /// Creates a watcher that counts the items of all batches, and shows none.
     pub fn counting() -> (Watcher, Counted) {
         let (counts, (watcher, watched)) = (Counts::default(), Watcher::new(0.0));
-        (Watcher { counts: Some(counts.clone()), ..watcher }, Counted { counts, _connection: watched })
+        (
+            Watcher {
+                counts: Some(counts.clone()),
+                ..watcher
+            },
+            Counted {
+                counts,
+                _connection: watched,
+            },
+        )
     }
 
     /// Shows or counts the items of a batch.
     pub(crate) fn see(&self, batch: &impl Shown) {
-        let Some(counts) = &self.counts else { return batch.show(self) };
+        let Some(counts) = &self.counts else {
+            return batch.show(self);
+        };
         let (kind, items) = batch.count();
-        *counts.lock().unwrap_or_else(PoisonError::into_inner).entry(kind).or_default() += items as u64;
+        *counts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(kind)
+            .or_default() += items as u64;
     }
 
     /// Shows for each sample and line also the effect of the rules that `rules` returns.
     #[must_use]
-    pub fn with_rules(self, rules: impl Fn() -> Option<Arc<Rules>> + Send + Sync + 'static) -> Watcher {
-        Watcher { rules: Some(Box::new(rules)), ..self }
+    pub fn with_rules(
+        self,
+        rules: impl Fn() -> Option<Arc<Rules>> + Send + Sync + 'static,
+    ) -> Watcher {
+        Watcher {
+            rules: Some(Box::new(rules)),
+            ..self
+        }
     }
 
     /// Adds the effect of the component's rules on these labels to an item.
@@ -191,7 +225,11 @@ mod tests {
         };
         let count = drawn.iter().filter(|is_drawn| **is_drawn).count();
         assert!((900..1100).contains(&count), "{count}");
-        let even = drawn.iter().step_by(2).filter(|is_drawn| **is_drawn).count();
+        let even = drawn
+            .iter()
+            .step_by(2)
+            .filter(|is_drawn| **is_drawn)
+            .count();
         assert!((400..600).contains(&even), "{even}");
     }
 

@@ -75,7 +75,11 @@ impl<X> Group<X> {
     /// Sets `health`, which reports the problems that an operator has to look at, and `removal`,
     /// which tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
-        Group { health, removal, ..self }
+        Group {
+            health,
+            removal,
+            ..self
+        }
     }
 
     /// Does the same as [`Group::of_component`], and connects the endpoints to those that the component has on the
@@ -83,16 +87,29 @@ impl<X> Group<X> {
     /// corrected member by member. Several endpoints match by their names.
     pub fn in_context(self, context: &Context) -> Self {
         for (outbox, _) in &self.members {
-            let name = if self.members.len() == 1 { "" } else { outbox.name() };
-            outbox.join_cluster(&context.ownership, &format!("{}\n{name}", context.id), &context.storage);
+            let name = if self.members.len() == 1 {
+                ""
+            } else {
+                outbox.name()
+            };
+            outbox.join_cluster(
+                &context.ownership,
+                &format!("{}\n{name}", context.id),
+                &context.storage,
+            );
         }
         let ownership = Some(context.ownership.clone());
-        Group { ownership, ..self.of_component(context.health.clone(), context.removal.clone()) }
+        Group {
+            ownership,
+            ..self.of_component(context.health.clone(), context.removal.clone())
+        }
     }
 
     /// Sets the treatment of new data while a log is full.
     pub fn when_full(self, when_full: WhenFull) -> Self {
-        self.members.iter().for_each(|(outbox, _)| outbox.endpoint_log.set_when_full(when_full));
+        self.members
+            .iter()
+            .for_each(|(outbox, _)| outbox.endpoint_log.set_when_full(when_full));
         self
     }
 
@@ -103,11 +120,13 @@ impl<X> Group<X> {
 
     /// Stores the same pieces in the log of every endpoint; see [`Group::store`].
     pub async fn accept_all(&self, pieces: &[Piece]) -> Result<(), Error> {
-        self.store("", |_| pieces).await.map_err(|error| match error {
-            ConsumeError::Full { reason, .. } => Error::Full(reason),
-            ConsumeError::Closed { reason, .. } => Error::Failed(reason),
-            other => Error::Failed(other.to_string()),
-        })
+        self.store("", |_| pieces)
+            .await
+            .map_err(|error| match error {
+                ConsumeError::Full { reason, .. } => Error::Full(reason),
+                ConsumeError::Closed { reason, .. } => Error::Failed(reason),
+                other => Error::Failed(other.to_string()),
+            })
     }
 
     /// Stores a batch in the logs of all endpoints, or of none. `pieces` returns its records for the endpoint with this
@@ -124,13 +143,20 @@ impl<X> Group<X> {
         let store = |index: usize| {
             let (outbox, pieces) = (&self.members[index].0, pieces(index));
             async move {
-                outbox.store(pieces).await.map_err(|error| error.refusal(by))?;
+                outbox
+                    .store(pieces)
+                    .await
+                    .map_err(|error| error.refusal(by))?;
                 is_stored.fetch_or(!pieces.is_empty(), Ordering::Relaxed);
                 Ok(())
             }
         };
         let result = self.branches.hand_on(store).await;
-        if Attempt::current() == Attempt::Last && is_stored.load(Ordering::Relaxed) { Ok(()) } else { result }
+        if Attempt::current() == Attempt::Last && is_stored.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            result
+        }
     }
 
     /// Runs all outboxes until `stop` is cancelled; see [`Outbox::run`]. Meanwhile the component's
@@ -143,17 +169,39 @@ impl<X> Group<X> {
         let mut running = self.spawn(|outbox| {
             let (stop, removal) = (stop.clone(), self.removal.clone());
             // A component that replaces this one continues with its logs.
-            let patience = move || if removal.has_successor() { Duration::ZERO } else { STOP_PATIENCE };
+            let patience = move || {
+                if removal.has_successor() {
+                    Duration::ZERO
+                } else {
+                    STOP_PATIENCE
+                }
+            };
             async move { outbox.run(stop, patience).await }
         });
         stop.run_until_cancelled(wait_for_all(&mut running)).await;
-        let agent = self.ownership.as_ref().filter(|ownership| ownership.leave_deadline().is_some());
+        let agent = self
+            .ownership
+            .as_ref()
+            .filter(|ownership| ownership.leave_deadline().is_some());
         if let Some(ownership) = agent.filter(|_| !self.removal.has_successor()) {
-            let outboxes: Vec<Outbox> = self.members.iter().map(|(outbox, _)| outbox.clone()).collect();
-            let unowned: u64 = self.unowned.iter().filter(|log| log.is_there()).map(Unowned::records).sum();
+            let outboxes: Vec<Outbox> = self
+                .members
+                .iter()
+                .map(|(outbox, _)| outbox.clone())
+                .collect();
+            let unowned: u64 = self
+                .unowned
+                .iter()
+                .filter(|log| log.is_there())
+                .map(Unowned::records)
+                .sum();
             ownership.finish_logs(async move {
                 wait_for_all(&mut running).await;
-                unowned + outboxes.iter().map(|outbox| outbox.log().lag_records).sum::<u64>()
+                unowned
+                    + outboxes
+                        .iter()
+                        .map(|outbox| outbox.log().lag_records)
+                        .sum::<u64>()
             });
         } else {
             wait_for_all(&mut running).await;
@@ -172,12 +220,17 @@ impl<X> Group<X> {
 
     /// Makes all outboxes send their records, for at most the time that a handover can wait.
     pub async fn flush(&self) {
-        wait_for_all(&mut self.spawn(|outbox| async move { outbox.flush(FLUSH_PATIENCE).await })).await;
+        wait_for_all(&mut self.spawn(|outbox| async move { outbox.flush(FLUSH_PATIENCE).await }))
+            .await;
     }
 
     /// Keeps the component's health up to date until the returned tasks are dropped.
     fn report(&self) -> JoinSet<()> {
-        let outboxes = self.members.iter().map(|(outbox, _)| outbox.clone()).collect();
+        let outboxes = self
+            .members
+            .iter()
+            .map(|(outbox, _)| outbox.clone())
+            .collect();
         let reporter = Arc::new(Reporter {
             outboxes,
             unowned: self.unowned.clone(),
@@ -216,7 +269,10 @@ impl<X> Group<X> {
     }
 
     /// Runs `work` for all outboxes at the same time, each in its own task.
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: impl Fn(Outbox) -> F) -> JoinSet<()> {
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        work: impl Fn(Outbox) -> F,
+    ) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for (outbox, _) in &self.members {
             tasks.spawn(essential(work(outbox.clone())));
@@ -231,8 +287,14 @@ async fn watch_log(outbox: Outbox) {
     let (mut backlog, condition, mut dropped) = (Backlog::default(), Condition::default(), 0);
     loop {
         let (state, ledger) = (outbox.log(), &outbox.endpoint_log.ledger);
-        match backlog.check(&state, outbox.sender.options.batching.deadline, tokio::time::Instant::now()) {
-            Some((fault, detail)) => condition.raise(&fault, format_args!("{}: {detail}", outbox.name())),
+        match backlog.check(
+            &state,
+            outbox.sender.options.batching.deadline,
+            tokio::time::Instant::now(),
+        ) {
+            Some((fault, detail)) => {
+                condition.raise(&fault, format_args!("{}: {detail}", outbox.name()))
+            }
             None => _ = condition.clear(),
         }
         // Records that were read before they were dropped are still sent.
@@ -243,7 +305,10 @@ async fn watch_log(outbox: Outbox) {
         tokio::time::sleep(BACKLOG_INTERVAL).await;
         // Writes to open files succeed after their removal.
         let error = tokio::fs::metadata(folder).await.err();
-        gone.set(&FOLDER_GONE, error.map(|error| format!("{}: {error}", folder.display())));
+        gone.set(
+            &FOLDER_GONE,
+            error.map(|error| format!("{}: {error}", folder.display())),
+        );
     }
 }
 
@@ -262,8 +327,17 @@ struct Reporter {
 impl Reporter {
     fn say(&self) {
         let health = self.health.lock().expect("no code panics while holding it");
-        let left = self.unowned.iter().filter(|log| log.is_there()).map(ToString::to_string);
-        let troubles: Vec<String> = self.outboxes.iter().filter_map(Outbox::trouble).chain(left).collect();
+        let left = self
+            .unowned
+            .iter()
+            .filter(|log| log.is_there())
+            .map(ToString::to_string);
+        let troubles: Vec<String> = self
+            .outboxes
+            .iter()
+            .filter_map(Outbox::trouble)
+            .chain(left)
+            .collect();
         if troubles.is_empty() {
             health.ok()
         } else {

@@ -47,8 +47,8 @@ pub use refusals::rejection::Rejection;
 pub use settings::block::{EndpointBlock, WalBlock, WalSettings, WhenFull};
 pub use settings::flush_limit::FlushLimit;
 pub use settings::options::{
-    Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options, Retry,
-    Splice, WithPoints,
+    Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options,
+    Retry, Splice, WithPoints,
 };
 pub use settings::policy::{Policy, RetryLimit};
 pub use sink::{Sink, SinkArguments, SinkComponent};
@@ -131,14 +131,25 @@ impl Outbox {
         )?;
         let endpoint_log = Arc::new(endpoint_log);
         wal::open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
-        let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options, policy))?);
-        Ok(Outbox { endpoint_log, sender: logs.own.clone(), logs, cluster: Arc::default() })
+        let logs = Arc::new(Logs::open(Sender::new(
+            endpoint_log.clone(),
+            options,
+            policy,
+        ))?);
+        Ok(Outbox {
+            endpoint_log,
+            sender: logs.own.clone(),
+            logs,
+            cluster: Arc::default(),
+        })
     }
 
     /// Connects the endpoint to those of the other members that have the same `name`, if there is a cluster. What is
     /// known about their backlogs is kept in `folder`.
     fn join_cluster(&self, ownership: &Ownership, name: &str, folder: &Path) {
-        let Some(destination) = ownership.destination(name, folder.to_owned()) else { return };
+        let Some(destination) = ownership.destination(name, folder.to_owned()) else {
+            return;
+        };
         for log in self.logs.all() {
             log.gate.set_destination(Some(destination.clone()));
         }
@@ -152,12 +163,17 @@ impl Outbox {
     /// together they are larger than one batch of the log (half a segment); if a later part is
     /// refused, it is counted as refused and the result is still `Ok`.
     pub async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
-        let lack_of_room = self.logs.lack_of_room().filter(|_| Attempt::current() != Attempt::Committed);
+        let lack_of_room = self
+            .logs
+            .lack_of_room()
+            .filter(|_| Attempt::current() != Attempt::Committed);
         if let Some(error) = lack_of_room.map(Error::Full) {
             self.endpoint_log.refused(items(pieces), &error);
             return Err(error);
         }
-        let Some(clearance) = self.sender.clearance() else { return self.endpoint_log.accept(pieces).await };
+        let Some(clearance) = self.sender.clearance() else {
+            return self.endpoint_log.accept(pieces).await;
+        };
         let origins = || pieces.iter().filter_map(|piece| piece.origin.as_ref());
         // This comes before the write: a record in the log may be delivered before this task
         // continues.
@@ -193,7 +209,10 @@ impl Outbox {
     async fn store(&self, pieces: &[Piece]) -> Result<(), Error> {
         let (log, attempt) = (&self.endpoint_log, Attempt::current());
         let options = &self.sender.options;
-        let pieces = &*options.batching.form.fitting(pieces, options.log.batch_bytes());
+        let pieces = &*options
+            .batching
+            .form
+            .fitting(pieces, options.log.batch_bytes());
         if log.is_optional() {
             let stored = self.accept_what_fits(pieces).await;
             // If the log is closed, the component's successor gets the batch.
@@ -232,7 +251,9 @@ impl Outbox {
                     return Some(group);
                 }
                 let detail = format_args!("{bytes} bytes, of which {bytes_max} are allowed");
-                self.endpoint_log.ledger.turn_away(&ledger::OVERSIZED, items(group), detail);
+                self.endpoint_log
+                    .ledger
+                    .turn_away(&ledger::OVERSIZED, items(group), detail);
                 self.figures().rejected(items(group), Rejection::TooLarge);
             }
         })
@@ -254,7 +275,11 @@ impl Outbox {
         }
         // Waiting for a backlog would only keep the next owner from working.
         let is_in_vain = self.sender.standing().is_away() || order.is_behind(&self.sender);
-        if !self.sender.flush(if is_in_vain { Duration::ZERO } else { patience }).await {
+        if !self
+            .sender
+            .flush(if is_in_vain { Duration::ZERO } else { patience })
+            .await
+        {
             order.fall_behind(&self.sender);
             order.announce().await;
         }
@@ -291,7 +316,11 @@ impl Outbox {
             Some(leaving) => leaving.send(patience).await,
             None => self.logs.flush(patience).await,
         }
-        let answer = if self.sender.standing().is_away() { AWAY_PATIENCE } else { ANSWER_PATIENCE };
+        let answer = if self.sender.standing().is_away() {
+            AWAY_PATIENCE
+        } else {
+            ANSWER_PATIENCE
+        };
         let deadline = match &leaving {
             // Another member would send the data of a request that is cut off.
             Some(leaving) => (Instant::now() + answer).min(leaving.deadline),
@@ -314,8 +343,17 @@ impl Outbox {
     /// Returns the last work on the logs, if this is a member that leaves its cluster.
     fn leaving(&self) -> Option<Leaving<'_>> {
         let (ownership, relay) = self.cluster.get()?;
-        let (destination, deadline) = (self.logs.order.destination.get()?, ownership.leave_deadline()?);
-        Some(Leaving { logs: &self.logs, destination, relay, member: ownership.me(), deadline })
+        let (destination, deadline) = (
+            self.logs.order.destination.get()?,
+            ownership.leave_deadline()?,
+        );
+        Some(Leaving {
+            logs: &self.logs,
+            destination,
+            relay,
+            member: ownership.me(),
+            deadline,
+        })
     }
 
     /// The endpoint's name, for labels.
@@ -364,9 +402,11 @@ impl Outbox {
     /// The problems that an operator has to look at; `None` if there are none.
     fn trouble(&self) -> Option<String> {
         let disk = self.endpoint_log.disk_trouble().borrow().clone();
-        let disk = disk.map(|error| format!("the WAL cannot be written, new data is refused: {error}"));
+        let disk =
+            disk.map(|error| format!("the WAL cannot be written, new data is refused: {error}"));
         let endpoint = self.sender.standing().trouble();
-        let endpoint = endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the WAL"));
+        let endpoint =
+            endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the WAL"));
         let troubles: Vec<String> = disk.into_iter().chain(endpoint).collect();
         (!troubles.is_empty()).then(|| format!("{}: {}", self.name(), troubles.join("; ")))
     }
@@ -374,12 +414,19 @@ impl Outbox {
     /// An outage that may end by itself, of the endpoint or of a full log; `None` if there is none.
     fn delay(&self) -> Option<String> {
         let refusal = self.endpoint_log.refusal().borrow().clone();
-        let fate = if self.endpoint_log.is_optional() { "dropped" } else { "refused" };
+        let fate = if self.endpoint_log.is_optional() {
+            "dropped"
+        } else {
+            "refused"
+        };
         let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
         let outage = self.sender.standing().delay();
         let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the WAL"));
-        let delays: Vec<String> =
-            refusal.into_iter().chain(outage).chain(self.logs.order.describe_gone()).collect();
+        let delays: Vec<String> = refusal
+            .into_iter()
+            .chain(outage)
+            .chain(self.logs.order.describe_gone())
+            .collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))
     }
 

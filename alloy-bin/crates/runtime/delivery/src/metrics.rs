@@ -47,8 +47,16 @@ pub struct EndpointMetrics {
 }
 
 /// The bounds of the histogram of request sizes, from 1 KiB to 16 MiB.
-const REQUEST_BYTES: &[f64] =
-    &[1024.0, 4096.0, 16_384.0, 65_536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
+const REQUEST_BYTES: &[f64] = &[
+    1024.0,
+    4096.0,
+    16_384.0,
+    65_536.0,
+    262_144.0,
+    1_048_576.0,
+    4_194_304.0,
+    16_777_216.0,
+];
 /// The bounds of the histogram of latencies, from half a second to an hour.
 const LATENCIES: &[f64] = &[0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0];
 
@@ -80,7 +88,9 @@ impl EndpointMetrics {
     /// Number of items that were returned to their source, or lost, because the log had no room.
     pub fn not_taken_items(&self) -> u64 {
         let offered_again = self.offered_again_items.load(Ordering::Relaxed);
-        self.refused_items.load(Ordering::Relaxed).saturating_sub(offered_again)
+        self.refused_items
+            .load(Ordering::Relaxed)
+            .saturating_sub(offered_again)
     }
 
     /// Counts items that the endpoint has permanently refused: they will never be delivered.
@@ -94,8 +104,17 @@ impl EndpointMetrics {
         for (reason, count) in Rejection::ALL.iter().zip(&self.rejected_by_reason) {
             let count = count.load(Ordering::Relaxed);
             if count > 0 || *reason == Rejection::OutOfOrder {
-                let labels: Vec<_> = labels.iter().copied().chain([("reason", reason.name())]).collect();
-                page.counter(name, "Refused by the endpoint for good, by reason.", &labels, count);
+                let labels: Vec<_> = labels
+                    .iter()
+                    .copied()
+                    .chain([("reason", reason.name())])
+                    .collect();
+                page.counter(
+                    name,
+                    "Refused by the endpoint for good, by reason.",
+                    &labels,
+                    count,
+                );
             }
         }
     }

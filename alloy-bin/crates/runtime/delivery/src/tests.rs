@@ -53,25 +53,42 @@ impl World {
     /// Creates the endpoint and options with one lane. A request is full with ten records, and waits for them.
     /// Retries have no limit, so that the endpoint gets only the requests that a test scripts.
     async fn new() -> World {
-        let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());
+        let (folder, receiver) = (
+            tempfile::tempdir().unwrap(),
+            Receiver::start().await.unwrap(),
+        );
         let options = options(folder.path(), &receiver);
-        World { folder, receiver, options, policy: Policy::default().with_limit(RetryLimit::Never) }
+        World {
+            folder,
+            receiver,
+            options,
+            policy: Policy::default().with_limit(RetryLimit::Never),
+        }
     }
 
     /// Opens the outbox. An earlier outbox may need a moment to release its log.
     async fn open(&self) -> Outbox {
-        eventually("the log is free", async || Outbox::open_with(self.options.clone(), self.policy).ok())
-            .await
+        eventually("the log is free", async || {
+            Outbox::open_with(self.options.clone(), self.policy).ok()
+        })
+        .await
     }
 
     async fn counts(&self, reached: impl FnMut(&Counts) -> bool) -> Counts {
-        self.receiver.wait_for(PATIENCE, reached).await.expect("it arrives in time")
+        self.receiver
+            .wait_for(PATIENCE, reached)
+            .await
+            .expect("it arrives in time")
     }
 }
 
 fn options(folder: &Path, receiver: &Receiver) -> Options {
-    let headers = REMOTE_WRITE_HEADERS
-        .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+    let headers = REMOTE_WRITE_HEADERS.map(|(name, value)| {
+        (
+            HeaderName::from_static(name),
+            HeaderValue::from_static(value),
+        )
+    });
     let sync_interval = Duration::from_millis(20);
     Options {
         directory: folder.join("log"),
@@ -99,9 +116,20 @@ fn options(folder: &Path, receiver: &Receiver) -> Options {
             max_bytes: 1 << 20,
             in_flight_bytes: 8 << 20,
             deadline: LONG,
-            form: Form { splice: join, split, newer: None, with_points: None, weigh: Bytes::len },
+            form: Form {
+                splice: join,
+                split,
+                newer: None,
+                with_points: None,
+                weigh: Bytes::len,
+            },
         },
-        log: LogLimits { max_bytes: Some(64 << 20), segment_bytes: 1 << 20, sync_interval, max_age: None },
+        log: LogLimits {
+            max_bytes: Some(64 << 20),
+            segment_bytes: 1 << 20,
+            sync_interval,
+            max_age: None,
+        },
         tenant_patience: LONG,
         clearance: None,
     }
@@ -113,13 +141,22 @@ fn record(name: &str, lane: u64, number: i64) -> Piece {
     let lane_text = lane.to_string();
     let mut batch = SampleBatch::new(lane);
     let labels = [("__name__", name), ("lane", &lane_text)];
-    batch.push(labels.into_iter().filter(|(_, value)| !value.is_empty()), number, number as f64);
+    batch.push(
+        labels.into_iter().filter(|(_, value)| !value.is_empty()),
+        number,
+        number as f64,
+    );
     piece(&batch, number)
 }
 
 /// A record with an additional sample of 4 KiB that cannot be compressed, to fill a log.
 fn large_record(number: i64) -> Piece {
-    let word = |seed| format!("{:016x}", twox_hash::XxHash64::oneshot(seed, &number.to_le_bytes()));
+    let word = |seed| {
+        format!(
+            "{:016x}",
+            twox_hash::XxHash64::oneshot(seed, &number.to_le_bytes())
+        )
+    };
     let filler: String = (0..512).map(word).collect();
     let mut batch = SampleBatch::new(7);
     batch.push([("__name__", "test"), ("lane", "7")], number, number as f64);
@@ -131,7 +168,15 @@ fn piece(batch: &SampleBatch, number: i64) -> Piece {
     let mut plain = Vec::new();
     RemoteWriteEncoder::new(&Labels::new::<&str, &str>([])).encode(batch.iter(), &mut plain);
     let (lane, body) = (batch.lane(), Bytes::from(compress(&plain)));
-    Piece { lane, items: 1, newest_ms: number, tenant: None, origin: None, series: None, body }
+    Piece {
+        lane,
+        items: 1,
+        newest_ms: number,
+        tenant: None,
+        origin: None,
+        series: None,
+        body,
+    }
 }
 
 async fn accept(outbox: &Outbox, numbers: std::ops::Range<i64>) {
@@ -149,7 +194,10 @@ struct Sending {
 fn send(outbox: &Outbox) -> Sending {
     let stop = CancellationToken::new();
     let (outbox, token) = (outbox.clone(), stop.clone());
-    Sending { stop, task: tokio::spawn(async move { outbox.run(token, || PATIENCE).await }) }
+    Sending {
+        stop,
+        task: tokio::spawn(async move { outbox.run(token, || PATIENCE).await }),
+    }
 }
 
 impl Sending {
@@ -167,7 +215,10 @@ impl Sending {
 
 async fn figure(outbox: &Outbox, figure: fn(&EndpointMetrics) -> &AtomicU64, value: u64) {
     let count = || figure(outbox.figures()).load(Ordering::Relaxed);
-    eventually("the figure has its value", async || (count() == value).then_some(())).await;
+    eventually("the figure has its value", async || {
+        (count() == value).then_some(())
+    })
+    .await;
 }
 
 fn count(figure: &AtomicU64) -> u64 {
@@ -175,7 +226,9 @@ fn count(figure: &AtomicU64) -> u64 {
 }
 
 async fn bounded<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.expect("it does not hang")
+    tokio::time::timeout(PATIENCE, work)
+        .await
+        .expect("it does not hang")
 }
 
 /// The sample values that arrived in the lane, in the order of their arrival.
@@ -183,7 +236,9 @@ fn arrived(receiver: &Receiver, lane: u64) -> Vec<i64> {
     let lane = lane.to_string();
     receiver.inspect(|recorded| {
         let labels = [("__name__", "test"), ("lane", lane.as_str())];
-        let series = recorded.series_with(&labels).flat_map(|(_, series)| &series.arrivals);
+        let series = recorded
+            .series_with(&labels)
+            .flat_map(|(_, series)| &series.arrivals);
         series.map(|arrival| arrival.timestamp_ms).collect()
     })
 }
@@ -199,13 +254,20 @@ async fn what_was_accepted_is_delivered_in_order_and_in_full_requests() {
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..30));
     figure(&outbox, |figures| &figures.sent_items, 30).await;
     let figures = outbox.figures();
-    assert_eq!((count(&figures.accepted_items), count(&figures.requests)), (30, 3));
+    assert_eq!(
+        (count(&figures.accepted_items), count(&figures.requests)),
+        (30, 3)
+    );
     assert_eq!(figures.newest_sent_ms.load(Ordering::Relaxed), 29);
     assert_eq!(outbox.log().lag_records, 0);
 
     accept(&outbox, 30..33).await;
     sending.stop().await;
-    assert_eq!(arrived(&world.receiver, 7).len(), 33, "stopping does not wait for a request to fill up");
+    assert_eq!(
+        arrived(&world.receiver, 7).len(),
+        33,
+        "stopping does not wait for a request to fill up"
+    );
 }
 
 #[tokio::test]
@@ -215,10 +277,21 @@ async fn a_page_that_is_larger_than_a_segment_is_taken_in_parts() {
     let sending = send(&outbox);
     let pieces: Vec<Piece> = (0..240).map(large_record).collect();
     let bytes: usize = pieces.iter().map(|piece| piece.body.len()).sum();
-    assert!(bytes as u64 > world.options.log.segment_bytes, "{bytes} bytes would fit into one batch");
-    bounded(outbox.accept(&pieces)).await.expect("there is room");
+    assert!(
+        bytes as u64 > world.options.log.segment_bytes,
+        "{bytes} bytes would fit into one batch"
+    );
+    bounded(outbox.accept(&pieces))
+        .await
+        .expect("there is room");
     bounded(outbox.flush(PATIENCE)).await;
-    assert_eq!(world.counts(|counts| counts.samples == 480).await.out_of_order_samples, 0);
+    assert_eq!(
+        world
+            .counts(|counts| counts.samples == 480)
+            .await
+            .out_of_order_samples,
+        0
+    );
     drop(sending);
 }
 
@@ -231,9 +304,15 @@ async fn a_record_that_is_refused_for_good_costs_only_itself() {
     accept(&outbox, 5..20).await;
     let sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples == 19).await;
-    assert_eq!(counts.malformed_requests, 5, "ten, five, three, two, and the bad one alone");
+    assert_eq!(
+        counts.malformed_requests, 5,
+        "ten, five, three, two, and the bad one alone"
+    );
     assert_eq!(counts.requests, 9 + 1);
-    assert_eq!(arrived(&world.receiver, 7), Vec::from_iter((0..20).filter(|number| *number != 4)));
+    assert_eq!(
+        arrived(&world.receiver, 7),
+        Vec::from_iter((0..20).filter(|number| *number != 4))
+    );
     sending.stop().await;
     assert_eq!(count(&outbox.figures().rejected_items), 1);
     assert_eq!(count(&outbox.figures().sent_items), 19);
@@ -249,7 +328,11 @@ async fn too_many_requests_are_repeated_when_the_endpoint_says_so() {
     let started = Instant::now();
     let sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples == 10).await;
-    assert!(started.elapsed() >= Duration::from_secs(1), "{:?}", started.elapsed());
+    assert!(
+        started.elapsed() >= Duration::from_secs(1),
+        "{:?}",
+        started.elapsed()
+    );
     assert_eq!(counts.requests, 2);
     sending.stop().await;
     assert_eq!(count(&outbox.figures().retried_items), 10);
@@ -274,14 +357,24 @@ async fn too_many_requests_drop_data_where_the_configuration_wants_it() {
 async fn an_endpoint_that_fails_is_asked_until_it_takes_the_data() {
     let mut world = World::new().await;
     world.options.endpoint.timeout = Duration::from_millis(200);
-    let failures =
-        [Answer::Refuse(500), Answer::Refuse(503), Answer::HangUp, Answer::Hang, Answer::Refuse(504)];
-    world.receiver.answer_next(failures.into_iter().chain(vec![Answer::Refuse(500); 20]));
+    let failures = [
+        Answer::Refuse(500),
+        Answer::Refuse(503),
+        Answer::HangUp,
+        Answer::Hang,
+        Answer::Refuse(504),
+    ];
+    world
+        .receiver
+        .answer_next(failures.into_iter().chain(vec![Answer::Refuse(500); 20]));
     let outbox = world.open().await;
     accept(&outbox, 0..10).await;
     let sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples > 0).await;
-    assert_eq!((counts.requests, counts.samples, counts.duplicate_samples), (26, 10, 0));
+    assert_eq!(
+        (counts.requests, counts.samples, counts.duplicate_samples),
+        (26, 10, 0)
+    );
     sending.stop().await;
     assert_eq!(count(&outbox.figures().retried_items), 250);
     assert_eq!(count(&outbox.figures().rejected_items), 0);
@@ -332,7 +425,9 @@ async fn a_copy_of_a_working_log_loses_nothing() {
     world.options.directory = copy;
     let outbox = world.open().await;
     let sending = send(&outbox);
-    world.counts(|counts| counts.samples - counts.duplicate_samples >= 30).await;
+    world
+        .counts(|counts| counts.samples - counts.duplicate_samples >= 30)
+        .await;
     sending.stop().await;
     let arrived = arrived(&world.receiver, 7);
     assert!(arrived.ends_with(&Vec::from_iter(10..30)), "{arrived:?}");
@@ -342,14 +437,26 @@ async fn a_copy_of_a_working_log_loses_nothing() {
 #[tokio::test]
 async fn a_lost_acknowledgement_doubles_only_what_was_in_flight() {
     let world = World::new().await;
-    world.receiver.answer_next([Answer::Accept, Answer::AcceptButSay(500), Answer::AcceptButHangUp]);
+    world.receiver.answer_next([
+        Answer::Accept,
+        Answer::AcceptButSay(500),
+        Answer::AcceptButHangUp,
+    ]);
     let outbox = world.open().await;
     accept(&outbox, 0..40).await;
     let sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples == 60).await;
     sending.stop().await;
-    assert_eq!((counts.duplicate_samples, counts.conflicting_samples), (20, 0));
-    let expected: Vec<i64> = (0..10).chain(10..20).chain(10..20).chain(10..20).chain(20..40).collect();
+    assert_eq!(
+        (counts.duplicate_samples, counts.conflicting_samples),
+        (20, 0)
+    );
+    let expected: Vec<i64> = (0..10)
+        .chain(10..20)
+        .chain(10..20)
+        .chain(10..20)
+        .chain(20..40)
+        .collect();
     assert_eq!(arrived(&world.receiver, 7), expected);
 }
 
@@ -375,7 +482,10 @@ async fn a_full_log_refuses_and_takes_again_when_the_endpoint_is_back() {
     assert!(outbox.log().disk_bytes <= 320 << 10, "{:?}", outbox.log());
 
     world.receiver.answer(Answer::Accept);
-    eventually("the log has room again", async || outbox.accept(&[large_record(next)]).await.ok()).await;
+    eventually("the log has room again", async || {
+        outbox.accept(&[large_record(next)]).await.ok()
+    })
+    .await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..=next));
 }
@@ -389,8 +499,14 @@ async fn durable_waits_for_the_sync() {
     let synced = outbox.log().syncs;
     accept(&outbox, 0..1).await;
     let early = tokio::time::timeout(Duration::from_millis(100), outbox.durable()).await;
-    assert!(early.is_err() && outbox.log().syncs == synced, "nothing is synced yet");
-    let (durable, ()) = tokio::join!(tokio::time::timeout(PATIENCE, outbox.durable()), sending.stop());
+    assert!(
+        early.is_err() && outbox.log().syncs == synced,
+        "nothing is synced yet"
+    );
+    let (durable, ()) = tokio::join!(
+        tokio::time::timeout(PATIENCE, outbox.durable()),
+        sending.stop()
+    );
     durable.expect("the last sync makes it durable");
     assert!(outbox.log().syncs > synced);
 }
@@ -413,18 +529,31 @@ async fn lanes_keep_their_order_whatever_the_endpoint_does() {
         Answer::Refuse(429),
         slow(12),
     ];
-    world.receiver.answer_next((0..10).flat_map(|_| script.clone()));
+    world
+        .receiver
+        .answer_next((0..10).flat_map(|_| script.clone()));
     let outbox = world.open().await;
     let sending = send(&outbox);
     for number in 0..RECORDS {
-        let pieces: Vec<Piece> = (0..LANES).map(|lane| record("test", lane, number)).collect();
+        let pieces: Vec<Piece> = (0..LANES)
+            .map(|lane| record("test", lane, number))
+            .collect();
         outbox.accept(&pieces).await.unwrap();
     }
-    let counts = world.counts(|counts| counts.samples == LANES * RECORDS as u64).await;
+    let counts = world
+        .counts(|counts| counts.samples == LANES * RECORDS as u64)
+        .await;
     sending.stop().await;
-    assert_eq!((counts.duplicate_samples, counts.out_of_order_samples), (0, 0));
+    assert_eq!(
+        (counts.duplicate_samples, counts.out_of_order_samples),
+        (0, 0)
+    );
     for lane in 0..LANES {
-        assert_eq!(arrived(&world.receiver, lane), Vec::from_iter(0..RECORDS), "lane {lane}");
+        assert_eq!(
+            arrived(&world.receiver, lane),
+            Vec::from_iter(0..RECORDS),
+            "lane {lane}"
+        );
     }
 }
 
@@ -445,6 +574,10 @@ async fn a_lane_that_hangs_does_not_hold_up_the_others() {
     world.counts(|counts| counts.samples == 20).await;
     assert_eq!(arrived(&world.receiver, 1), Vec::from_iter(0..20));
     figure(&outbox, |figures| &figures.sent_items, 20).await;
-    assert_eq!(outbox.log().lag_records, 1, "only the one that hangs is left");
+    assert_eq!(
+        outbox.log().lag_records,
+        1,
+        "only the one that hangs is left"
+    );
     sending.crash().await;
 }

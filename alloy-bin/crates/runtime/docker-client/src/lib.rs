@@ -43,14 +43,19 @@ impl Access {
             if !host.is_empty() {
                 body.error_at("host", reason);
             }
-            Access { host, place: Place::Url(Uri::default()), http: HttpClientOptions::default() }
+            Access {
+                host,
+                place: Place::Url(Uri::default()),
+                http: HttpClientOptions::default(),
+            }
         })
     }
 
     /// Parses the address of an engine. The options count only for `http://` and `https://`. The error is
     /// human-readable.
     pub fn parse(host: &str, http: HttpClientOptions) -> Result<Self, String> {
-        const EXAMPLES: &str = r#""unix:///var/run/docker.sock", "tcp://HOST:2375", "https://HOST:2376""#;
+        const EXAMPLES: &str =
+            r#""unix:///var/run/docker.sock", "tcp://HOST:2375", "https://HOST:2376""#;
         let place = match host.split_once("://") {
             Some(("unix", path)) if path.starts_with('/') => Ok(Place::Socket(path.into())),
             Some(("tcp", address)) => parse_url(&format!("http://{address}")).map(Place::Url),
@@ -59,14 +64,26 @@ impl Access {
             _ => Err(format!("{host:?} is not the address of an engine")),
         };
         let place = place.map_err(|reason| format!("{reason}; examples: {EXAMPLES}"))?;
-        let http = if host.starts_with("http") { http } else { HttpClientOptions::default() };
-        Ok(Access { host: host.to_owned(), place, http })
+        let http = if host.starts_with("http") {
+            http
+        } else {
+            HttpClientOptions::default()
+        };
+        Ok(Access {
+            host: host.to_owned(),
+            place,
+            http,
+        })
     }
 
     /// Returns the access to an engine that listens on a Unix socket.
     pub fn at_socket(path: PathBuf) -> Self {
         let host = format!("unix://{}", path.display());
-        Access { host, place: Place::Socket(path), http: HttpClientOptions::default() }
+        Access {
+            host,
+            place: Place::Socket(path),
+            http: HttpClientOptions::default(),
+        }
     }
 
     /// Returns the address as it was given.
@@ -125,7 +142,10 @@ impl Engine {
     /// Creates a client. Connections are opened only when needed.
     pub fn new(access: &Access) -> Self {
         let (options, base) = match &access.place {
-            Place::Socket(path) => (HttpClientOptions::at_socket(path.clone()), "http://docker".to_owned()),
+            Place::Socket(path) => (
+                HttpClientOptions::at_socket(path.clone()),
+                "http://docker".to_owned(),
+            ),
             // Each log has its own connection, so that a reader that waits blocks no other.
             Place::Url(url) => (
                 access.http.clone().watching().without_http2(),
@@ -142,7 +162,10 @@ impl Engine {
 
     /// Sets the maximum size of the answers that [`Engine::get`] reads.
     pub fn with_answer_limit(self, answer_bytes_max: usize) -> Self {
-        Engine { answer_bytes_max, ..self }
+        Engine {
+            answer_bytes_max,
+            ..self
+        }
     }
 
     /// Returns the address and the options of the engine.
@@ -151,15 +174,25 @@ impl Engine {
     }
 
     /// Sends a request and returns the whole answer.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Problem> {
+    pub async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        within: Duration,
+    ) -> Result<T, Problem> {
         let whole = async {
             let response = self.request(path).await?;
-            read(response, self.answer_bytes_max).await.map_err(|error| self.no_answer(&error))
+            read(response, self.answer_bytes_max)
+                .await
+                .map_err(|error| self.no_answer(&error))
         };
-        let body =
-            tokio::time::timeout(within, whole).await.unwrap_or_else(|_| Err(self.too_late(within)))?;
+        let body = tokio::time::timeout(within, whole)
+            .await
+            .unwrap_or_else(|_| Err(self.too_late(within)))?;
         serde_json::from_slice(&body).map_err(|error| {
-            Problem::NoAnswer(format!("what answers at {} is no container engine: {error}", self.access.host))
+            Problem::NoAnswer(format!(
+                "what answers at {} is no container engine: {error}",
+                self.access.host
+            ))
         })
     }
 
@@ -169,26 +202,42 @@ impl Engine {
         *request.uri_mut() = format!("{}{path}", self.base)
             .parse()
             .map_err(|error: http::uri::InvalidUri| self.no_answer(&error.into()))?;
-        let response = self.client.send(request).await.map_err(|error| self.no_answer(&error))?;
+        let response = self
+            .client
+            .send(request)
+            .await
+            .map_err(|error| self.no_answer(&error))?;
         if response.status().is_success() {
             return Ok(response);
         }
         let code = response.status().as_u16();
         let body = read(response, ERROR_BYTES_MAX).await.unwrap_or_default();
         let Refusal { message } = serde_json::from_slice(&body).unwrap_or_default();
-        let text = || String::from_utf8_lossy(&body[..body.len().min(200)]).trim().to_owned();
-        Err(Problem::Status { code, message: if message.is_empty() { text() } else { message } })
+        let text = || {
+            String::from_utf8_lossy(&body[..body.len().min(200)])
+                .trim()
+                .to_owned()
+        };
+        Err(Problem::Status {
+            code,
+            message: if message.is_empty() { text() } else { message },
+        })
     }
 
     /// Returns the error for an answer that has not come in time.
     pub fn too_late(&self, within: Duration) -> Problem {
-        Problem::NoAnswer(format!("the engine at {} has not answered within {within:?}", self.access.host))
+        Problem::NoAnswer(format!(
+            "the engine at {} has not answered within {within:?}",
+            self.access.host
+        ))
     }
 
     /// Says what to do if the engine cannot be reached.
     fn no_answer(&self, error: &anyhow::Error) -> Problem {
         let host = &self.access.host;
-        let kind = error.chain().find_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+        let kind = error
+            .chain()
+            .find_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
         let advice = match (&self.access.place, kind) {
             (Place::Socket(_), Some(ErrorKind::PermissionDenied)) => {
                 "the agent's user may not use the socket: run the agent with the socket's group (docker), or as root"
@@ -197,7 +246,11 @@ impl Engine {
                 "there is no such socket: start the engine, or mount the socket if the agent runs in a container"
             }
             (_, Some(ErrorKind::ConnectionRefused)) => "nobody listens there: start the engine",
-            _ => return Problem::NoAnswer(format!("no answer from the engine at {host}: {error:#}")),
+            _ => {
+                return Problem::NoAnswer(format!(
+                    "no answer from the engine at {host}: {error:#}"
+                ));
+            }
         };
         Problem::NoAnswer(format!("cannot connect to {host}: {advice}"))
     }
@@ -235,7 +288,10 @@ mod tests {
         check("https://[::1]:2376", "https://[::1]:2376/");
         let refused = |host: &str, expected: &str| {
             let error = parse(host).unwrap_err();
-            assert!(error.contains(expected) && error.contains("unix:///var/run/docker.sock"), "{error}");
+            assert!(
+                error.contains(expected) && error.contains("unix:///var/run/docker.sock"),
+                "{error}"
+            );
         };
         refused("/var/run/docker.sock", "is not the address of an engine");
         refused("unix://docker.sock", "is not the address of an engine");
@@ -257,9 +313,18 @@ mod tests {
                 .unwrap_err()
                 .to_string()
         };
-        assert!(ask().await.contains("there is no such socket: start the engine"), "{}", ask().await);
+        assert!(
+            ask()
+                .await
+                .contains("there is no such socket: start the engine"),
+            "{}",
+            ask().await
+        );
         // The socket stays when its engine dies.
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        assert_eq!(ask().await, format!("cannot connect to {host}: nobody listens there: start the engine"));
+        assert_eq!(
+            ask().await,
+            format!("cannot connect to {host}: nobody listens there: start the engine")
+        );
     }
 }

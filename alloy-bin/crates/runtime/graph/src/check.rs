@@ -36,7 +36,11 @@ impl Checkup {
 
     /// Writes one line to the log if there are warnings.
     pub(super) fn tell_warnings(&self) {
-        if let Some(first) = self.diagnostics.iter().find(|found| found.severity == Severity::Warning) {
+        if let Some(first) = self
+            .diagnostics
+            .iter()
+            .find(|found| found.severity == Severity::Warning)
+        {
             let first = format!("{}: {}", self.sources.location(first.span), first.message);
             let all = self.diagnostics.iter().count();
             tracing::warn!(
@@ -59,9 +63,17 @@ pub fn check(path: &Path, registrations: &[Registration], hostname: &str) -> Che
         Err(error) => {
             let mut sources = Sources::default();
             let source = sources.add(path.display().to_string(), "");
-            let span = Span { source, start: 0, end: 0 };
+            let span = Span {
+                source,
+                start: 0,
+                end: 0,
+            };
             let diagnostics = Diagnostic::error(span, format!("{error:#}")).into();
-            Checkup { sources, diagnostics, blocks: 0 }
+            Checkup {
+                sources,
+                diagnostics,
+                blocks: 0,
+            }
         }
     }
 }
@@ -83,19 +95,31 @@ pub(super) struct Parsed {
 impl Parsed {
     /// Reads and parses a configuration. An error means that a file could not be read.
     pub(super) fn read(path: &Path) -> anyhow::Result<Parsed> {
-        Ok(Parsed::new(Arc::new(Original { path: path.to_owned(), texts: load::read(path)? })))
+        Ok(Parsed::new(Arc::new(Original {
+            path: path.to_owned(),
+            texts: load::read(path)?,
+        })))
     }
 
     pub(super) fn new(original: Arc<Original>) -> Parsed {
         let (mut sources, mut syntax) = (Sources::default(), Diagnostics::default());
         let statements = load::parse_all(&original.texts, &mut sources, &mut syntax);
-        Parsed { original, sources, statements, syntax }
+        Parsed {
+            original,
+            sources,
+            statements,
+            syntax,
+        }
     }
 
     /// Returns the value of `module_path`.
     pub(super) fn module_path(&self) -> String {
         let path = &self.original.path;
-        if path.is_dir() { path.display().to_string() } else { folder_of(path) }
+        if path.is_dir() {
+            path.display().to_string()
+        } else {
+            folder_of(path)
+        }
     }
 
     /// Checks everything. Also returns the imported contents, so that the components are later
@@ -111,11 +135,21 @@ impl Parsed {
             // The parser has skipped some statements, so every reference to them would cause
             // another error.
             return (
-                Checkup { sources, diagnostics: self.syntax.clone(), blocks: 0 },
+                Checkup {
+                    sources,
+                    diagnostics: self.syntax.clone(),
+                    blocks: 0,
+                },
                 contents.without_files(),
             );
         }
-        let mut walk = Expansion::new(registrations, stdlib, contents.without_files(), sources, None);
+        let mut walk = Expansion::new(
+            registrations,
+            stdlib,
+            contents.without_files(),
+            sources,
+            None,
+        );
         walk.root(&self.statements, &self.module_path());
         let mut all = walk.diagnostics;
         let mut known = HashSet::new();
@@ -125,9 +159,21 @@ impl Parsed {
                 all.push(module.warning);
             }
         }
-        all.extend(self.settings::<Logging>("logging", stdlib).err().unwrap_or_default());
-        all.extend(self.settings::<HttpBlock>("http", stdlib).err().unwrap_or_default());
-        all.extend(self.settings::<LiveDebugging>("livedebugging", stdlib).err().unwrap_or_default());
+        all.extend(
+            self.settings::<Logging>("logging", stdlib)
+                .err()
+                .unwrap_or_default(),
+        );
+        all.extend(
+            self.settings::<HttpBlock>("http", stdlib)
+                .err()
+                .unwrap_or_default(),
+        );
+        all.extend(
+            self.settings::<LiveDebugging>("livedebugging", stdlib)
+                .err()
+                .unwrap_or_default(),
+        );
         // A module that is used twice reports its errors twice, so remove duplicates.
         let mut diagnostics = Diagnostics::default();
         let mut seen = HashSet::new();
@@ -136,7 +182,14 @@ impl Parsed {
                 diagnostics.push(diagnostic);
             }
         }
-        (Checkup { sources: walk.sources, diagnostics, blocks: walk.blocks }, walk.contents)
+        (
+            Checkup {
+                sources: walk.sources,
+                diagnostics,
+                blocks: walk.blocks,
+            },
+            walk.contents,
+        )
     }
 
     /// Decodes a block of settings, or returns the defaults if there is none.
@@ -146,27 +199,39 @@ impl Parsed {
         stdlib: &Arc<Scope>,
     ) -> Result<T, Diagnostics> {
         let mut blocks = self.statements.iter().filter_map(Statement::as_block);
-        let Some(block) = blocks.find(|block| block.full_name() == name) else { return Ok(T::default()) };
+        let Some(block) = blocks.find(|block| block.full_name() == name) else {
+            return Ok(T::default());
+        };
         let base = Definitions::base(stdlib, &self.module_path());
         let mut scope = Scope::inside(base.clone());
         let mut diagnostics = Diagnostics::default();
         // The receivers of the log's lines get them when they are there.
         let is_receivers = |statement: &&Statement| {
-            name == "logging" && statement.as_attribute().is_some_and(|given| given.name.text == "write_to")
+            name == "logging"
+                && statement
+                    .as_attribute()
+                    .is_some_and(|given| given.name.text == "write_to")
         };
         for receiver in block.statements.iter().filter(is_receivers) {
             for reference in references(std::slice::from_ref(receiver)) {
                 scope.set(reference.path.join("."), Value::ANYTHING);
             }
         }
-        let rest: Vec<Statement> =
-            block.statements.iter().filter(|one| !is_receivers(one)).cloned().collect();
+        let rest: Vec<Statement> = block
+            .statements
+            .iter()
+            .filter(|one| !is_receivers(one))
+            .cloned()
+            .collect();
         for reference in references(&rest) {
             if base.resolve(&[&reference.path[0]]).is_none() {
                 let path = reference.path.join(".");
                 let message = format!("block {name:?} cannot refer to {path:?}");
-                let hint = "it is read before components are made; what sys.env says is there by then";
-                diagnostics.push(Diagnostic::error(reference.span, message).with_hint(Some(hint.to_owned())));
+                let hint =
+                    "it is read before components are made; what sys.env says is there by then";
+                diagnostics.push(
+                    Diagnostic::error(reference.span, message).with_hint(Some(hint.to_owned())),
+                );
                 scope.set(path, Value::ANYTHING);
             }
         }
@@ -186,7 +251,11 @@ impl Parsed {
         let http = self.settings("http", stdlib).map_err(text)?;
         let http = Protection::new(http).map_err(|error| format!("{error:#}"))?;
         let live_debugging = self.settings("livedebugging", stdlib).map_err(text)?;
-        Ok(Settings { logging, http, live_debugging })
+        Ok(Settings {
+            logging,
+            http,
+            live_debugging,
+        })
     }
 }
 

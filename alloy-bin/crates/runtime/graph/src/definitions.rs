@@ -81,8 +81,15 @@ impl Definitions {
             (Some(Definition::Declared(block)), _) => Lookup::Declared(block.clone(), self.clone()),
             (Some(Definition::Import(module)), _) => match module.get() {
                 Some(Some(module)) => match module.own.get(&name[1].text) {
-                    Some(Definition::Declared(block)) => Lookup::Declared(block.clone(), module.clone()),
-                    _ => Lookup::Missing(module.declared().map(|name| format!("{first}.{name}")).collect()),
+                    Some(Definition::Declared(block)) => {
+                        Lookup::Declared(block.clone(), module.clone())
+                    }
+                    _ => Lookup::Missing(
+                        module
+                            .declared()
+                            .map(|name| format!("{first}.{name}"))
+                            .collect(),
+                    ),
                 },
                 _ => Lookup::Unknown,
             },
@@ -101,8 +108,10 @@ impl Definitions {
 
     /// Returns the names of custom components, for suggestions.
     pub(super) fn declared(&self) -> impl Iterator<Item = &str> {
-        let declared =
-            self.own.iter().filter(|(_, definition)| matches!(definition, Definition::Declared(_)));
+        let declared = self
+            .own
+            .iter()
+            .filter(|(_, definition)| matches!(definition, Definition::Declared(_)));
         declared.map(|(name, _)| name.as_str())
     }
 
@@ -114,18 +123,29 @@ impl Definitions {
         found
     }
 
-    fn visit<'a>(&'a self, block: &Block, found: &mut BTreeSet<&'a str>, seen: &mut BTreeSet<&'a str>) {
+    fn visit<'a>(
+        &'a self,
+        block: &Block,
+        found: &mut BTreeSet<&'a str>,
+        seen: &mut BTreeSet<&'a str>,
+    ) {
         match self.own.get_key_value(&block.name[0].text) {
             Some((label, Definition::Import(_))) => drop(found.insert(label)),
             Some((name, Definition::Declared(declared))) if seen.insert(name) => {
-                declared.blocks().for_each(|inner| self.visit(inner, found, seen));
+                declared
+                    .blocks()
+                    .for_each(|inner| self.visit(inner, found, seen));
             }
             _ => {}
         }
-        block.blocks().for_each(|inner| self.visit(inner, found, seen));
+        block
+            .blocks()
+            .for_each(|inner| self.visit(inner, found, seen));
     }
 
     fn definition(&self, name: &str) -> Option<&Definition> {
-        self.own.get(name).or_else(|| self.outer.as_ref()?.definition(name))
+        self.own
+            .get(name)
+            .or_else(|| self.outer.as_ref()?.definition(name))
     }
 }

@@ -22,7 +22,11 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
             Role::Component(live) => live.context.health.refresh_interval(),
             _ => Duration::ZERO,
         };
-        let interval = node.needs.iter().map(|(_, need)| intervals[*need]).fold(own, Duration::max);
+        let interval = node
+            .needs
+            .iter()
+            .map(|(_, need)| intervals[*need])
+            .fold(own, Duration::max);
         if clustered.contains(&node.id) {
             ownership.set_refresh_interval(&node.id, interval);
         }
@@ -38,7 +42,9 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
         {
             continue;
         }
-        node.needs.iter().for_each(|(_, need)| is_needed[*need] = true);
+        node.needs
+            .iter()
+            .for_each(|(_, need)| is_needed[*need] = true);
         if let Role::Component(live) = &node.role
             && (live.context.health.is_discovering() || changes.has_exports_of(&node.id))
         {

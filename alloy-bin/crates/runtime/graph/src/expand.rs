@@ -81,7 +81,11 @@ pub(super) struct Needs {
 
 impl Frame<'_> {
     pub(super) fn id(&self, local: &str) -> String {
-        if self.path.is_empty() { local.to_owned() } else { format!("{}/{local}", self.path) }
+        if self.path.is_empty() {
+            local.to_owned()
+        } else {
+            format!("{}/{local}", self.path)
+        }
     }
 
     /// Returns the node with the longest name that the reference begins with. If several bodies
@@ -89,7 +93,9 @@ impl Frame<'_> {
     fn find(&self, reference: &Reference) -> Option<(String, Option<usize>)> {
         reference.prefixes().find_map(|name| {
             let mut frames = std::iter::successors(Some(self), |frame| frame.outer);
-            frames.find_map(|frame| frame.names.get(&name).copied()).map(|node| (name, node))
+            frames
+                .find_map(|frame| frame.names.get(&name).copied())
+                .map(|node| (name, node))
         })
     }
 }
@@ -124,7 +130,11 @@ impl<'a> Expansion<'a> {
     pub(super) fn root(&mut self, statements: &[Statement], module_path: &str) {
         let base = Definitions::base(self.stdlib, module_path);
         let definitions = Definitions::new(statements, None, base);
-        self.body(statements, Place::Root, Frame::module(String::new(), BTreeMap::new(), definitions, true));
+        self.body(
+            statements,
+            Place::Root,
+            Frame::module(String::new(), BTreeMap::new(), definitions, true),
+        );
     }
 
     /// Expands one body and returns the nodes of its exports.
@@ -135,7 +145,13 @@ impl<'a> Expansion<'a> {
         mut frame: Frame<'_>,
     ) -> Vec<(String, usize)> {
         let found = (&self.sources, &mut self.diagnostics);
-        let plan = plan(statements, place, &frame.definitions, self.registrations, found);
+        let plan = plan(
+            statements,
+            place,
+            &frame.definitions,
+            self.registrations,
+            found,
+        );
         for id in plan.ids {
             frame.names.entry(id).or_insert(None);
         }
@@ -163,7 +179,11 @@ impl<'a> Expansion<'a> {
                     let formula: Formula =
                         Arc::new(move |scope| Ok(decode_block::<Export>(&shared, scope)?.value));
                     let node = self.evaluated(&frame, frame.id(&id), needs, formula, Role::Value);
-                    let label = block.label.as_ref().map(|label| label.text.clone()).unwrap_or_default();
+                    let label = block
+                        .label
+                        .as_ref()
+                        .map(|label| label.text.clone())
+                        .unwrap_or_default();
                     exports.push((label, node));
                     continue;
                 }
@@ -194,20 +214,36 @@ impl<'a> Expansion<'a> {
         let scope = Arc::new(self.scope(frame, &needs).keeping_results());
         let id = frame.id(&block.id());
         let placeholder = || {
-            let exports = registration.exports.iter().map(|(name, value)| (*name, value()));
+            let exports = registration
+                .exports
+                .iter()
+                .map(|(name, value)| (*name, value()));
             (Value::object(exports), Role::Value)
         };
         let block = Arc::new(block.clone());
         let formula = formula_of(block.clone());
-        let made = match self.maker.as_mut().filter(|_| !self.diagnostics.has_errors()) {
+        let made = match self
+            .maker
+            .as_mut()
+            .filter(|_| !self.diagnostics.has_errors())
+        {
             None => {
-                self.diagnostics.extend((registration.check)(&block, &scope));
+                self.diagnostics
+                    .extend((registration.check)(&block, &scope));
                 Ok(placeholder())
             }
             Some(maker) => formula(&scope).and_then(|arguments| {
                 let shows_figures = frame.shows_figures;
-                let given = Given { block, scope, arguments: arguments.clone(), shows_figures };
-                Ok((arguments, Role::Component(maker.make(registration, given, &id)?)))
+                let given = Given {
+                    block,
+                    scope,
+                    arguments: arguments.clone(),
+                    shows_figures,
+                };
+                Ok((
+                    arguments,
+                    Role::Component(maker.make(registration, given, &id)?),
+                ))
             }),
         };
         let (value, role) = made.unwrap_or_else(|found| {
@@ -249,11 +285,14 @@ impl<'a> Expansion<'a> {
             return self.diagnostics.error(span, message);
         }
         let field = path.last().copied().unwrap_or_default();
-        let ids =
-            std::iter::successors(Some(frame), |frame| frame.outer).flat_map(|frame| frame.names.keys());
-        let candidates: Vec<String> = ids.flat_map(|id| [id.clone(), format!("{id}.{field}")]).collect();
+        let ids = std::iter::successors(Some(frame), |frame| frame.outer)
+            .flat_map(|frame| frame.names.keys());
+        let candidates: Vec<String> = ids
+            .flat_map(|id| [id.clone(), format!("{id}.{field}")])
+            .collect();
         let hint = did_you_mean(&whole, candidates.iter().map(String::as_str));
-        self.diagnostics.push(Diagnostic::error(span, message).with_hint(hint));
+        self.diagnostics
+            .push(Diagnostic::error(span, message).with_hint(hint));
     }
 
     /// Returns the scope for expressions with these needs.
@@ -292,7 +331,15 @@ impl<'a> Expansion<'a> {
         (formula, value, role): (Formula, Value, Role),
     ) -> usize {
         let base = frame.definitions.base.clone();
-        let node = Node { id: id.into(), base, needs: needs.nodes, formula, value, role, trouble: None };
+        let node = Node {
+            id: id.into(),
+            base,
+            needs: needs.nodes,
+            formula,
+            value,
+            role,
+            trouble: None,
+        };
         self.nodes.push(node);
         self.nodes.len() - 1
     }
@@ -305,7 +352,13 @@ impl Frame<'_> {
         definitions: Arc<Definitions>,
         shows_figures: bool,
     ) -> Self {
-        Frame { path, names, outer: None, definitions, shows_figures }
+        Frame {
+            path,
+            names,
+            outer: None,
+            definitions,
+            shows_figures,
+        }
     }
 }
 

@@ -70,12 +70,18 @@ impl Decode for GitModule {
         let path = PathBuf::from(body.required::<String>("path"));
         let is_inside = |part| matches!(part, Component::Normal(_) | Component::CurDir);
         if !path.components().all(is_inside) {
-            body.error_at("path", "path must be inside the repository, such as \"modules/linux.alloy\"");
+            body.error_at(
+                "path",
+                "path must be inside the repository, such as \"modules/linux.alloy\"",
+            );
         }
         let revision = body.optional("revision", "main".to_owned());
         let is_name = |byte: u8| byte.is_ascii_graphic() && !b"~^:?*[\\".contains(&byte);
         if revision.is_empty() || revision.starts_with('-') || !revision.bytes().all(is_name) {
-            body.error_at("revision", "revision must be a branch, a tag or the full hash of a commit");
+            body.error_at(
+                "revision",
+                "revision must be a branch, a tag or the full hash of a commit",
+            );
         }
         let pull_frequency = body.optional("pull_frequency", Duration::from_secs(60));
         let basic = body.block::<Basic>("basic_auth");
@@ -87,7 +93,13 @@ impl Decode for GitModule {
             (Some(Basic(access)), _) | (None, Some(SshKey(access))) => access,
             (None, None) => Access::Default,
         };
-        GitModule { repository, revision, path, pull_frequency, access }
+        GitModule {
+            repository,
+            revision,
+            path,
+            pull_frequency,
+            access,
+        }
     }
 }
 
@@ -95,7 +107,10 @@ struct Basic(Access);
 
 impl Decode for Basic {
     fn decode(body: &mut Body<'_>) -> Self {
-        Basic(Access::Basic { username: body.required("username"), password: body.required("password") })
+        Basic(Access::Basic {
+            username: body.required("username"),
+            password: body.required("password"),
+        })
     }
 }
 
@@ -105,7 +120,10 @@ impl Decode for SshKey {
     fn decode(body: &mut Body<'_>) -> Self {
         refused(
             body,
-            &[("passphrase", "use a key without one, in a file that only the agent's user can read")],
+            &[(
+                "passphrase",
+                "use a key without one, in a file that only the agent's user can read",
+            )],
         );
         let username = body.required("username");
         let text = body.optional("key", Secret::default());
@@ -113,7 +131,11 @@ impl Decode for SshKey {
         if text.expose().is_empty() == file.is_empty() {
             body.error("exactly one of key and key_file must be set");
         }
-        let key = if file.is_empty() { Key::Text(text) } else { Key::File(file) };
+        let key = if file.is_empty() {
+            Key::Text(text)
+        } else {
+            Key::File(file)
+        };
         SshKey(Access::Key { username, key })
     }
 }
@@ -130,7 +152,10 @@ impl GitModule {
     /// Another repository or revision has another folder.
     pub(super) fn checkout(&self, folder: &Path) -> PathBuf {
         let name = format!("{}\n{}", self.repository, self.revision);
-        folder.join(format!("{:016x}", twox_hash::XxHash64::oneshot(0, name.as_bytes())))
+        folder.join(format!(
+            "{:016x}",
+            twox_hash::XxHash64::oneshot(0, name.as_bytes())
+        ))
     }
 
     /// Returns the module as it is in the repository now. If the repository cannot be reached, returns
@@ -148,7 +173,8 @@ impl GitModule {
     fn update(&self, folder: &Path, checkout: &Path) -> anyhow::Result<()> {
         let found = self.find(folder)?;
         let has_commit = |head: anyhow::Result<String>| head.is_ok_and(|head| head == found.commit);
-        if checkout.exists() && has_commit(self.git(folder, Some(checkout), &["rev-parse", "HEAD"])) {
+        if checkout.exists() && has_commit(self.git(folder, Some(checkout), &["rev-parse", "HEAD"]))
+        {
             return Ok(());
         }
         let new = checkout.with_extension("new");
@@ -157,9 +183,21 @@ impl GitModule {
         let at = Some(new.as_path());
         self.git(folder, at, &["init", "--quiet"])?;
         let address = self.address();
-        let fetch = ["fetch", "--quiet", "--depth=1", "--no-tags", "--", &address, &found.wanted];
+        let fetch = [
+            "fetch",
+            "--quiet",
+            "--depth=1",
+            "--no-tags",
+            "--",
+            &address,
+            &found.wanted,
+        ];
         self.git(folder, at, &fetch)?;
-        self.git(folder, at, &["checkout", "--quiet", "--detach", "FETCH_HEAD"])?;
+        self.git(
+            folder,
+            at,
+            &["checkout", "--quiet", "--detach", "FETCH_HEAD"],
+        )?;
         remove(checkout)?;
         fs::rename(&new, checkout)?;
         Ok(())
@@ -168,15 +206,23 @@ impl GitModule {
     /// Returns the repository as `git` gets it, which runs in another folder than the agent.
     fn address(&self) -> String {
         let folder = fs::canonicalize(&self.repository);
-        folder.map_or_else(|_| self.repository.clone(), |folder| folder.display().to_string())
+        folder.map_or_else(
+            |_| self.repository.clone(),
+            |folder| folder.display().to_string(),
+        )
     }
 
     /// Asks the repository for the commit of the revision. Of a tag and a branch with the same name,
     /// the tag counts, as in Alloy.
     fn find(&self, folder: &Path) -> anyhow::Result<FetchedRevision> {
         let revision = &self.revision;
-        if matches!(revision.len(), 40 | 64) && revision.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Ok(FetchedRevision { commit: revision.to_ascii_lowercase(), wanted: revision.clone() });
+        if matches!(revision.len(), 40 | 64)
+            && revision.bytes().all(|byte| byte.is_ascii_hexdigit())
+        {
+            return Ok(FetchedRevision {
+                commit: revision.to_ascii_lowercase(),
+                wanted: revision.clone(),
+            });
         }
         let names = match revision.as_str() {
             "HEAD" => vec!["HEAD".to_owned()],
@@ -190,28 +236,58 @@ impl GitModule {
         let mut command = vec!["ls-remote", "--", &address];
         command.extend(names.iter().map(String::as_str));
         let listed = self.git(folder, None, &command)?;
-        let listed: Vec<(&str, &str)> = listed.lines().filter_map(|line| line.split_once('\t')).collect();
-        let found = names.iter().find_map(|name| listed.iter().find(|(_, listed)| *listed == name.as_str()));
+        let listed: Vec<(&str, &str)> = listed
+            .lines()
+            .filter_map(|line| line.split_once('\t'))
+            .collect();
+        let found = names
+            .iter()
+            .find_map(|name| listed.iter().find(|(_, listed)| *listed == name.as_str()));
         let (commit, name) = found.with_context(|| {
-            format!("the repository has no branch and no tag {revision:?}; a commit needs its full hash")
+            format!(
+                "the repository has no branch and no tag {revision:?}; a commit needs its full hash"
+            )
         })?;
-        Ok(FetchedRevision { commit: (*commit).to_owned(), wanted: name.trim_end_matches("^{}").to_owned() })
+        Ok(FetchedRevision {
+            commit: (*commit).to_owned(),
+            wanted: name.trim_end_matches("^{}").to_owned(),
+        })
     }
 
     /// Runs `git` in a repository, and returns its output.
     fn git(&self, folder: &Path, at: Option<&Path>, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new("git");
-        command.args(["-c", "core.symlinks=false", "-c", "core.hooksPath=/dev/null", "-c", "gc.auto=0"]);
+        command.args([
+            "-c",
+            "core.symlinks=false",
+            "-c",
+            "core.hooksPath=/dev/null",
+            "-c",
+            "gc.auto=0",
+        ]);
         for variable in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
             command.env_remove(variable);
         }
-        command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_ALLOW_PROTOCOL", PROTOCOLS).env("LC_ALL", "C");
+        command
+            .env("GIT_TERMINAL_PROMPT", "0")
+            .env("GIT_ALLOW_PROTOCOL", PROTOCOLS)
+            .env("LC_ALL", "C");
         self.authorize(&mut command, folder)?;
-        command.current_dir(at.unwrap_or(Path::new("/"))).args(arguments);
-        let (status, output, said) = run(command).with_context(|| format!("git {}", arguments[0]))?;
-        let said = said.trim().replace(&self.repository, &without_user(&self.repository));
+        command
+            .current_dir(at.unwrap_or(Path::new("/")))
+            .args(arguments);
+        let (status, output, said) =
+            run(command).with_context(|| format!("git {}", arguments[0]))?;
+        let said = said
+            .trim()
+            .replace(&self.repository, &without_user(&self.repository));
         let end = said.floor_char_boundary(SHOWN_BYTES_MAX);
-        ensure!(status.success(), "git {}: {}", arguments[0], said[..end].replace('\n', " "));
+        ensure!(
+            status.success(),
+            "git {}: {}",
+            arguments[0],
+            said[..end].replace('\n', " ")
+        );
         Ok(output.trim().to_owned())
     }
 
@@ -223,7 +299,9 @@ impl GitModule {
                 // A redirect to another host does not get them.
                 let key = format!("credential.{}.helper", origin(&self.repository));
                 command.args(["-c", "credential.helper=", "-c", &format!("{key}={HELPER}")]);
-                command.env("ALLOY_GIT_USER", username).env("ALLOY_GIT_PASSWORD", password.expose());
+                command
+                    .env("ALLOY_GIT_USER", username)
+                    .env("ALLOY_GIT_PASSWORD", password.expose());
             }
             Access::Key { username, key } => {
                 let file = match key {
@@ -241,8 +319,13 @@ impl GitModule {
 
 /// Runs a command, and returns its output and its errors.
 fn run(mut command: Command) -> anyhow::Result<(ExitStatus, String, String)> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("cannot run the program git, which import.git needs")?;
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command
+        .spawn()
+        .context("cannot run the program git, which import.git needs")?;
     // Both are read at the same time, because the program waits while a pipe is full.
     let (output, errors) = (reader(child.stdout.take()), reader(child.stderr.take()));
     let started = Instant::now();
@@ -278,7 +361,12 @@ fn write_key(folder: &Path, key: &Secret) -> anyhow::Result<PathBuf> {
     fs::create_dir_all(folder)?;
     let path = folder.join("ssh_key");
     let mut file = fs::OpenOptions::new();
-    let mut file = file.write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+    let mut file = file
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&path)?;
     // OpenSSH refuses a key without a line end.
     file.write_all(format!("{}\n", key.expose().trim_end()).as_bytes())?;
     Ok(path)
@@ -298,7 +386,9 @@ fn quoted(text: &str) -> String {
 
 /// Returns the URL without the user and the password, which messages must not contain.
 fn without_user(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return url.to_owned();
+    };
     let end = rest.find('/').unwrap_or(rest.len());
     let host = rest[..end].rfind('@').map_or(0, |at| at + 1);
     format!("{scheme}://{}", &rest[host..])
@@ -319,15 +409,26 @@ mod tests {
     #[test]
     fn passwords_in_urls_stay_out_of_messages() {
         let check = |url: &str, shown: &str, host: &str| {
-            assert_eq!((without_user(url).as_str(), origin(url).as_str()), (shown, host));
+            assert_eq!(
+                (without_user(url).as_str(), origin(url).as_str()),
+                (shown, host)
+            );
         };
         check(
             "https://me:x@git.example:8443/a.git",
             "https://git.example:8443/a.git",
             "https://git.example:8443",
         );
-        check("https://token@git.example/a@b", "https://git.example/a@b", "https://git.example");
-        check("git@git.example:a.git", "git@git.example:a.git", "git@git.example:a.git");
+        check(
+            "https://token@git.example/a@b",
+            "https://git.example/a@b",
+            "https://git.example",
+        );
+        check(
+            "git@git.example:a.git",
+            "git@git.example:a.git",
+            "git@git.example:a.git",
+        );
         assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 }

@@ -47,9 +47,17 @@ impl Contents {
     /// Returns the contents for a newly read configuration. Files are left out, because they are
     /// read again.
     pub(super) fn without_files(&self) -> Contents {
-        let others = self.read.iter().filter(|(_, content)| !matches!(content.origin, Origin::File(_)));
-        let read = others.map(|(id, content)| (id.clone(), content.clone())).collect();
-        Contents { read, files: BTreeMap::new() }
+        let others = self
+            .read
+            .iter()
+            .filter(|(_, content)| !matches!(content.origin, Origin::File(_)));
+        let read = others
+            .map(|(id, content)| (id.clone(), content.clone()))
+            .collect();
+        Contents {
+            read,
+            files: BTreeMap::new(),
+        }
     }
 
     /// Reads the module of a block. Returns `None` if the arguments are known only at run time, or
@@ -78,30 +86,40 @@ impl Contents {
         let texts = match &origin {
             Origin::File(path) => {
                 let texts = load::read(path);
-                self.files.insert(path.clone(), texts.as_ref().map(load::hash).unwrap_or_default());
+                self.files.insert(
+                    path.clone(),
+                    texts.as_ref().map(load::hash).unwrap_or_default(),
+                );
                 texts
             }
             Origin::Text(text) => Ok(vec![(format!("{id}: content"), text.as_str().into())]),
             Origin::Http(_) | Origin::Git(_) => {
                 let fetcher = storage.and_then(|storage| Fetcher::of(id, &origin, storage));
-                let Some(fetcher) = fetcher else { return Ok(None) };
+                let Some(fetcher) = fetcher else {
+                    return Ok(None);
+                };
                 // This code runs on a thread that may block.
                 tokio::runtime::Handle::current().block_on(fetcher.fetch())
             }
         };
-        let texts = Arc::new(
-            texts.map_err(|error| Diagnostic::error(block.header(), format!("{}: {error:#}", block.id())))?,
-        );
+        let texts = Arc::new(texts.map_err(|error| {
+            Diagnostic::error(block.header(), format!("{}: {error:#}", block.id()))
+        })?);
         let module_path = origin.module_path(&storage.unwrap_or(Path::new("")).join(id));
-        let content =
-            Content { origin, texts: texts.clone(), module_path: module_path.clone(), is_used: true };
+        let content = Content {
+            origin,
+            texts: texts.clone(),
+            module_path: module_path.clone(),
+            is_used: true,
+        };
         self.read.insert(id.to_owned(), content);
         Ok(Some((texts, module_path)))
     }
 
     /// Discards contents that the new configuration does not use.
     pub(super) fn settle(&mut self) {
-        self.read.retain(|_, content| std::mem::take(&mut content.is_used));
+        self.read
+            .retain(|_, content| std::mem::take(&mut content.is_used));
     }
 
     /// Returns all texts of a configuration, for its hash.
@@ -109,7 +127,10 @@ impl Contents {
         &'a self,
         original: &'a Original,
     ) -> impl Iterator<Item = &'a (String, Arc<str>)> {
-        original.texts.iter().chain(self.read.values().flat_map(|content| content.texts.iter()))
+        original
+            .texts
+            .iter()
+            .chain(self.read.values().flat_map(|content| content.texts.iter()))
     }
 
     /// Returns the files and folders that were read, with the hashes of their contents.
@@ -166,7 +187,10 @@ impl Fetcher {
             Origin::Git(module) => Source::Git(module.clone(), storage.join(id)),
             Origin::File(_) | Origin::Text(_) => return None,
         };
-        Some(Fetcher { id: id.to_owned(), source })
+        Some(Fetcher {
+            id: id.to_owned(),
+            source,
+        })
     }
 
     /// Returns the time between two requests, or `None` if there is only one.
@@ -180,9 +204,10 @@ impl Fetcher {
 
     async fn fetch(&self) -> anyhow::Result<Texts> {
         match &self.source {
-            Source::Http(request, client) => {
-                Ok(vec![(request.url.clone(), request.fetch(client).await?.into())])
-            }
+            Source::Http(request, client) => Ok(vec![(
+                request.url.clone(),
+                request.fetch(client).await?.into(),
+            )]),
             Source::Git(module, folder) => {
                 let (module, folder) = (module.clone(), folder.clone());
                 let (texts, trouble) = blocking(move || module.fetch(&folder)).await?;
@@ -196,7 +221,11 @@ impl Fetcher {
 
     fn warn(&self, error: &anyhow::Error) {
         let error = format!("{error:#}");
-        tracing::warn!(import = self.id, error, "cannot fetch a module; the one before is kept");
+        tracing::warn!(
+            import = self.id,
+            error,
+            "cannot fetch a module; the one before is kept"
+        );
     }
 }
 

@@ -79,7 +79,12 @@ impl Live {
             pauses: Pauses::default(),
             started: Instant::now(),
         };
-        Ok(Arc::new(Live { context, registration, changes, state: Mutex::new(state) }))
+        Ok(Arc::new(Live {
+            context,
+            registration,
+            changes,
+            state: Mutex::new(state),
+        }))
     }
 
     pub(super) fn id(&self) -> &Arc<str> {
@@ -96,9 +101,14 @@ impl Live {
 
     /// Writes the component's metrics, labelled with its name.
     pub(super) fn collect(&self, page: &mut Page) {
-        let Some(running) = self.running().filter(|_| self.given().shows_figures) else { return };
+        let Some(running) = self.running().filter(|_| self.given().shows_figures) else {
+            return;
+        };
         let (path, local_id) = self.id().rsplit_once('/').unwrap_or(("", self.id()));
-        let labels = [("component_id", local_id), ("component_path", &format!("/{path}"))];
+        let labels = [
+            ("component_id", local_id),
+            ("component_path", &format!("/{path}")),
+        ];
         page.labelled(&labels, |page| {
             running.collect(page);
             collect_balance(self.account(), page);
@@ -141,7 +151,9 @@ impl Live {
     /// Starts the component.
     pub(super) fn start(&self) {
         let mut state = self.lock();
-        let Some(running) = state.running.clone().filter(|_| state.task.is_none()) else { return };
+        let Some(running) = state.running.clone().filter(|_| state.task.is_none()) else {
+            return;
+        };
         let stop = CancellationToken::new();
         let (token, health) = (stop.child_token(), self.context.health.clone());
         let (id, changes) = (self.id().clone(), self.changes.clone());
@@ -155,7 +167,12 @@ impl Live {
                 _ if stop_signal.is_cancelled() => return,
                 ended => ended.unwrap_or("was aborted").to_owned(),
             };
-            tracing::error!(problem = false, component_id = &*id, reason, "a component works no more");
+            tracing::error!(
+                problem = false,
+                component_id = &*id,
+                reason,
+                "a component works no more"
+            );
             health.ended(reason);
             if !stop_signal.is_cancelled() {
                 changes.note(|news| {
@@ -163,18 +180,27 @@ impl Live {
                 });
             }
         }));
-        state.task = Some(Task { stop, watcher, work: abort });
+        state.task = Some(Task {
+            stop,
+            watcher,
+            work: abort,
+        });
         state.started = Instant::now();
         state.was_started = true;
     }
 
     /// Stops the component by `deadline`. If it does not stop in time, its task is aborted.
     pub(super) async fn stop(&self, deadline: Instant) {
-        let Some(mut task) = self.lock().task.take() else { return };
+        let Some(mut task) = self.lock().task.take() else {
+            return;
+        };
         task.stop.cancel();
         let deadline = deadline.min(Instant::now() + STOP_PATIENCE);
         if timeout_at(deadline, &mut task.watcher).await.is_err() {
-            tracing::error!(component_id = &**self.id(), "a component does not stop; it is ended by force");
+            tracing::error!(
+                component_id = &**self.id(),
+                "a component does not stop; it is ended by force"
+            );
             task.work.abort();
             let _ = task.watcher.await;
         }
@@ -185,8 +211,10 @@ impl Live {
     pub(super) async fn apply(&self, given: Given) -> Result<(), Diagnostics> {
         let refused = match self.running().filter(|_| self.is_up()) {
             Some(running) => {
-                let update =
-                    AssertUnwindSafe(|| self.account().enter(|| running.update(&given.block, &given.scope)));
+                let update = AssertUnwindSafe(|| {
+                    self.account()
+                        .enter(|| running.update(&given.block, &given.scope))
+                });
                 match catch_unwind(update) {
                     Ok(Ok(())) => {
                         self.lock().given = given;
@@ -199,7 +227,11 @@ impl Live {
             }
             None => "it does not work now".to_owned(),
         };
-        tracing::info!(component_id = &**self.id(), reason = refused, "a component is restarted");
+        tracing::info!(
+            component_id = &**self.id(),
+            reason = refused,
+            "a component is restarted"
+        );
         let old = self.given();
         self.rebuild(given, Some(old)).await
     }
@@ -235,7 +267,11 @@ impl Live {
         self.context.removal.is_for_successor(true);
         self.stop(Instant::now() + STOP_PATIENCE).await;
         self.context.removal.is_for_successor(false);
-        let weak = self.lock().running.take().map(|running| Arc::downgrade(&running));
+        let weak = self
+            .lock()
+            .running
+            .take()
+            .map(|running| Arc::downgrade(&running));
         let deadline = Instant::now() + RELEASE_PATIENCE;
         while !(is_released() && weak.as_ref().is_none_or(|weak| weak.strong_count() == 0))
             && Instant::now() < deadline
@@ -267,7 +303,8 @@ impl Live {
     }
 
     async fn build(&self, given: Given) -> Result<(), Diagnostics> {
-        let (registration, for_build, context) = (self.registration, given.clone(), self.context.clone());
+        let (registration, for_build, context) =
+            (self.registration, given.clone(), self.context.clone());
         self.account().forget_faults();
         // Building opens files, and the disk may be slow.
         let running = blocking(move || build(registration, &for_build, context)).await?;
@@ -282,14 +319,20 @@ impl Live {
     pub(super) fn await_revival(&self) {
         let wait = {
             let mut state = self.lock();
-            if state.task.take_if(|task| task.work.is_finished()).is_none() && state.running.is_some() {
+            if state.task.take_if(|task| task.work.is_finished()).is_none()
+                && state.running.is_some()
+            {
                 // The component has already been rebuilt.
                 return;
             }
             let ran = state.started.elapsed();
             state.pauses.after_failure(ran)
         };
-        tracing::info!(component_id = &**self.id(), ?wait, "a component will be restarted");
+        tracing::info!(
+            component_id = &**self.id(),
+            ?wait,
+            "a component will be restarted"
+        );
         let (id, changes) = (self.id().clone(), self.changes.clone());
         alloy_system::spawn(async move {
             tokio::time::sleep(wait).await;
@@ -302,7 +345,10 @@ impl Live {
     /// Returns true if the component is running, or was never started.
     pub(super) fn is_up(&self) -> bool {
         let state = self.lock();
-        let is_at_work = state.task.as_ref().map_or(!state.was_started, |task| !task.work.is_finished());
+        let is_at_work = state
+            .task
+            .as_ref()
+            .map_or(!state.was_started, |task| !task.work.is_finished());
         state.running.is_some() && is_at_work
     }
 
@@ -339,7 +385,10 @@ fn collect_balance(account: &Account, page: &mut Page) {
     }
     let mut by_fate: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     for one in &discarded {
-        by_fate.entry(Fate::name(one.reason.fate)).or_default().insert(one.reason.name, one.items);
+        by_fate
+            .entry(Fate::name(one.reason.fate))
+            .or_default()
+            .insert(one.reason.name, one.items);
     }
     write_metrics! { page,
         /// Items that the component has taken from other components or, as a source, from outside.
@@ -364,8 +413,9 @@ fn build(
     context: Context,
 ) -> Result<Arc<dyn Running>, Diagnostics> {
     let account = context.health.account().clone();
-    let build =
-        AssertUnwindSafe(|| account.enter(|| (registration.build)(&given.block, &given.scope, context)));
+    let build = AssertUnwindSafe(|| {
+        account.enter(|| (registration.build)(&given.block, &given.scope, context))
+    });
     catch_unwind(build).unwrap_or_else(|_| {
         let message = format!("{}: it panicked when it was made", given.block.id());
         Err(Diagnostic::error(given.block.header(), message).into())

@@ -18,11 +18,14 @@ pub(super) fn watch(live: &Arc<Live>, watcher: Watcher) -> bool {
     if has_receiver(&exports) {
         let live = Arc::downgrade(live);
         let rules = move || {
-            Arc::<Rules>::from_value(&export(&live.upgrade()?.context.exports.value(), "rules")?).ok()
+            Arc::<Rules>::from_value(&export(&live.upgrade()?.context.exports.value(), "rules")?)
+                .ok()
         };
         return alloy_component::watch(&exports, watcher.with_rules(rules));
     }
-    let Err(watcher) = live.watch(watcher) else { return true };
+    let Err(watcher) = live.watch(watcher) else {
+        return true;
+    };
     if export(&exports, "targets").is_none() && live.relabeled().is_none() {
         return false;
     }
@@ -31,7 +34,9 @@ pub(super) fn watch(live: &Arc<Live>, watcher: Watcher) -> bool {
 }
 
 fn export(exports: &Value, name: &str) -> Option<Value> {
-    let Value::Object(fields) = exports else { return None };
+    let Value::Object(fields) = exports else {
+        return None;
+    };
     fields.get(name).cloned()
 }
 
@@ -39,7 +44,9 @@ fn export(exports: &Value, name: &str) -> Option<Value> {
 async fn follow_targets(live: Weak<Live>, watcher: Watcher) {
     let mut shown: Option<(Vec<SharedTarget>, Option<Rules>)> = None;
     while !watcher.is_gone() {
-        let Some(now) = live.upgrade().map(|live| targets(&live)) else { return };
+        let Some(now) = live.upgrade().map(|live| targets(&live)) else {
+            return;
+        };
         let is_same = shown.as_ref().is_some_and(|(targets, _)| *targets == now.0);
         if !is_same {
             for target in &now.0 {
@@ -63,9 +70,21 @@ fn targets(live: &Live) -> (Vec<SharedTarget>, Option<Rules>) {
 
 fn item(target: &SharedTarget, rules: Option<&Rules>) -> Item {
     let target = target.target();
-    let pairs = || target.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let labels: Vec<String> = pairs().map(|(name, value)| format!("{name}={value:?}")).collect();
-    let item = Item::new("target", None, format!("{{{}}}", labels.join(", ")), String::new());
+    let pairs = || {
+        target
+            .0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+    };
+    let labels: Vec<String> = pairs()
+        .map(|(name, value)| format!("{name}={value:?}"))
+        .collect();
+    let item = Item::new(
+        "target",
+        None,
+        format!("{{{}}}", labels.join(", ")),
+        String::new(),
+    );
     match rules {
         Some(rules) => item.relabeled(rules, pairs()),
         None => item,

@@ -25,9 +25,15 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Texts> {
         let of = || format!("cannot read the configuration {}", name.display());
         let size = std::fs::metadata(&file).with_context(of)?.len();
         if size > FILE_BYTES_MAX {
-            bail!("{}: {size} bytes are more than the limit of {FILE_BYTES_MAX}", of());
+            bail!(
+                "{}: {size} bytes are more than the limit of {FILE_BYTES_MAX}",
+                of()
+            );
         }
-        texts.push((name.display().to_string(), std::fs::read_to_string(&file).with_context(of)?.into()));
+        texts.push((
+            name.display().to_string(),
+            std::fs::read_to_string(&file).with_context(of)?.into(),
+        ));
     }
     Ok(texts)
 }
@@ -44,7 +50,11 @@ fn files(path: &Path) -> anyhow::Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(&folder).with_context(of)? {
         let file = entry.with_context(of)?.path();
-        if file.extension().is_some_and(|extension| extension == "alloy") && file.is_file() {
+        if file
+            .extension()
+            .is_some_and(|extension| extension == "alloy")
+            && file.is_file()
+        {
             files.push((path.join(file.file_name().unwrap_or_default()), file));
         }
     }
@@ -78,5 +88,9 @@ pub(super) fn hash<'a>(texts: impl IntoIterator<Item = &'a (String, Arc<str>)>) 
     for (_, text) in texts {
         sha256.update(text.as_bytes());
     }
-    sha256.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    sha256
+        .finalize()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }

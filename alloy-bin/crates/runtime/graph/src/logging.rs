@@ -50,8 +50,12 @@ enum Format {
 
 impl FromValue for Level {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices =
-            [("error", Level::Error), ("warn", Level::Warn), ("info", Level::Info), ("debug", Level::Debug)];
+        let choices = [
+            ("error", Level::Error),
+            ("warn", Level::Warn),
+            ("info", Level::Info),
+            ("debug", Level::Debug),
+        ];
         ConversionError::one_of(value, &choices)
     }
 }
@@ -75,16 +79,25 @@ impl From<Level> for LevelFilter {
 
 impl Decode for Logging {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::only(body, "destination", "stderr".to_owned(), "only \"stderr\" is supported");
+        alloy_config::only(
+            body,
+            "destination",
+            "stderr".to_owned(),
+            "only \"stderr\" is supported",
+        );
         // The component `forward::Forwarding` sends the lines.
         let _: Vec<LogsReceiver> = body.optional("write_to", Vec::new());
         let levels: BTreeMap<String, Level> = body.optional("levels", BTreeMap::new());
         let is_module = |name: &str| {
-            name.split("::")
-                .all(|part| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
+            name.split("::").all(|part| {
+                !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+            })
         };
         if let Some(name) = levels.keys().find(|name| !is_module(name)) {
-            body.error_at("levels", format!("{name:?} is not a module, such as \"alloy_bin::outbox\""));
+            body.error_at(
+                "levels",
+                format!("{name:?} is not a module, such as \"alloy_bin::outbox\""),
+            );
         }
         Logging {
             level: body.optional("level", Level::default()),
@@ -108,10 +121,15 @@ impl Logs {
     pub fn start(logging: &Logging) -> anyhow::Result<Logs> {
         let (levels, change_levels) = reload::Layer::new(filter(logging));
         let lines = Lines::new(logging.format);
-        let layer = tracing_subscriber::fmt::layer().event_format(lines.clone()).with_writer(|| Writer);
+        let layer = tracing_subscriber::fmt::layer()
+            .event_format(lines.clone())
+            .with_writer(|| Writer);
         let listing = listing::Listing.with_filter(LevelFilter::WARN);
-        let subscriber = Registry::default().with(layer.with_filter(levels)).with(listing);
-        tracing::subscriber::set_global_default(subscriber).context("the log is started already")?;
+        let subscriber = Registry::default()
+            .with(layer.with_filter(levels))
+            .with(listing);
+        tracing::subscriber::set_global_default(subscriber)
+            .context("the log is started already")?;
         forward::switch(logging.is_forwarded);
         let change = move |logging: &Logging| {
             lines.change(logging.format);
@@ -119,7 +137,9 @@ impl Logs {
             let _ = change_levels.reload(filter(logging));
             forward::switch(logging.is_forwarded);
         };
-        Ok(Logs { change: Box::new(change) })
+        Ok(Logs {
+            change: Box::new(change),
+        })
     }
 
     /// Changes the level and the format.
@@ -138,8 +158,14 @@ impl Logs {
         let recent = RECENT.lock().expect("no code panics while holding it");
         let bytes: Vec<u8> = recent.iter().copied().collect();
         let is_cut = bytes.len() >= RECENT_BYTES;
-        let begin =
-            if is_cut { bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1) } else { 0 };
+        let begin = if is_cut {
+            bytes
+                .iter()
+                .position(|byte| *byte == b'\n')
+                .map_or(0, |at| at + 1)
+        } else {
+            0
+        };
         String::from_utf8_lossy(&bytes[begin..]).into_owned()
     }
 }
@@ -152,7 +178,11 @@ fn filter(logging: &Logging) -> Targets {
     let levels = modules::levels(logging.level, &logging.levels);
     Targets::new()
         .with_default(level.min(LevelFilter::WARN))
-        .with_targets(levels.into_iter().map(|(path, level)| (path, LevelFilter::from(level))))
+        .with_targets(
+            levels
+                .into_iter()
+                .map(|(path, level)| (path, LevelFilter::from(level))),
+        )
 }
 
 /// Writes to standard error, and keeps the last bytes.

@@ -16,9 +16,14 @@ pub(super) struct Argument {
 impl Decode for Argument {
     fn decode(body: &mut Body<'_>) -> Self {
         let _: String = body.optional("comment", String::new());
-        let default = body.has("default").then(|| body.optional("default", Value::Null));
+        let default = body
+            .has("default")
+            .then(|| body.optional("default", Value::Null));
         let optional = body.optional("optional", default.is_some());
-        Argument { optional: optional || default.is_some(), default }
+        Argument {
+            optional: optional || default.is_some(),
+            default,
+        }
     }
 }
 
@@ -29,7 +34,9 @@ pub(super) struct Export {
 
 impl Decode for Export {
     fn decode(body: &mut Body<'_>) -> Self {
-        Export { value: body.required("value") }
+        Export {
+            value: body.required("value"),
+        }
     }
 }
 
@@ -46,8 +53,14 @@ pub(super) struct Foreach {
 impl Decode for Foreach {
     fn decode(body: &mut Body<'_>) -> Self {
         let collection: Value = body.required("collection");
-        if !matches!(collection, Value::Array(_) | Value::Unknown("array" | "anything") | Value::Null) {
-            body.error_at("collection", format!("expected array, got {}", collection.type_name()));
+        if !matches!(
+            collection,
+            Value::Array(_) | Value::Unknown("array" | "anything") | Value::Null
+        ) {
+            body.error_at(
+                "collection",
+                format!("expected array, got {}", collection.type_name()),
+            );
         }
         let variable: String = body.required("var");
         let is_name = variable.chars().all(|c| c.is_alphanumeric() || c == '_')
@@ -88,7 +101,9 @@ impl Foreach {
 
     /// Returns the elements with their names. `may_show` tells whether a text may be part of a name.
     fn items_named(&self, may_show: fn(&str) -> bool) -> Vec<(String, Value)> {
-        let Value::Array(elements) = &self.collection else { return Vec::new() };
+        let Value::Array(elements) = &self.collection else {
+            return Vec::new();
+        };
         let mut items: Vec<(String, Value)> = Vec::new();
         let mut counts = std::collections::HashMap::<String, usize>::new();
         for element in elements.iter() {
@@ -107,12 +122,19 @@ impl Foreach {
             Value::Object(fields) if !self.id.is_empty() => fields.get(&self.id).unwrap_or(element),
             other => other,
         };
-        let hashed = |text: &str| format!("{:016x}", twox_hash::XxHash64::oneshot(0, text.as_bytes()));
+        let hashed =
+            |text: &str| format!("{:016x}", twox_hash::XxHash64::oneshot(0, text.as_bytes()));
         match named {
             Value::String(text) if !self.hash_string_id && may_show(text) => {
-                let safe: String =
-                    text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
-                if safe.len() > NAME_BYTES_MAX { hashed(text) } else { safe }
+                let safe: String = text
+                    .chars()
+                    .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+                    .collect();
+                if safe.len() > NAME_BYTES_MAX {
+                    hashed(text)
+                } else {
+                    safe
+                }
             }
             Value::String(text) => hashed(text),
             Value::Number(number) => number.to_string().replace(['.', '-'], "_"),
@@ -139,9 +161,13 @@ impl Origin {
             Origin::File(path) if path.is_dir() => Some(path.display().to_string()),
             Origin::File(path) => Some(folder_of(path)),
             Origin::Text(_) => None,
-            Origin::Http(request) => {
-                Some(request.url.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned())
-            }
+            Origin::Http(request) => Some(
+                request
+                    .url
+                    .rsplit_once('/')
+                    .map_or("", |(folder, _)| folder)
+                    .to_owned(),
+            ),
             Origin::Git(module) => Some(module.checkout(folder).display().to_string()),
         }
     }
@@ -186,7 +212,10 @@ impl Decode for ImportString {
             Value::String(text) => ImportString(text.to_string()),
             Value::Unknown(_) | Value::Null => ImportString(String::new()),
             other => {
-                body.error_at("content", format!("expected string, got {}", other.type_name()));
+                body.error_at(
+                    "content",
+                    format!("expected string, got {}", other.type_name()),
+                );
                 ImportString(String::new())
             }
         }
@@ -201,14 +230,23 @@ mod tests {
     fn a_folder_with_a_password_in_its_name_is_renamed_with_its_content() {
         let collection = Value::array(["plain", "http://a:secret@b/"].map(Value::from));
         let (variable, id) = ("url".to_owned(), String::new());
-        let foreach = Foreach { collection, variable, id, hash_string_id: false, enable_metrics: false };
+        let foreach = Foreach {
+            collection,
+            variable,
+            id,
+            hash_string_id: false,
+            enable_metrics: false,
+        };
         let folder = tempfile::tempdir().unwrap();
         for former in ["foreach_plain_1", "foreach_http___a_secret_b__1"] {
             std::fs::create_dir_all(folder.path().join(former).join("wal")).unwrap();
         }
         foreach.rename_folders(folder.path()).unwrap();
         for (name, _) in foreach.items() {
-            assert!(!name.contains("secret") && folder.path().join(&name).join("wal").exists(), "{name}");
+            assert!(
+                !name.contains("secret") && folder.path().join(&name).join("wal").exists(),
+                "{name}"
+            );
         }
     }
 }

@@ -65,10 +65,14 @@ impl Node {
 /// equal if and only if the arguments are equal.
 pub(super) fn content(statements: &[Statement], scope: &Scope) -> Result<Value, Diagnostic> {
     let parts = statements.iter().map(|statement| match statement {
-        Statement::Attribute(attribute) => {
-            Ok(Value::array([attribute.name.text.as_str().into(), evaluate(&attribute.value, scope)?]))
-        }
-        Statement::Block(block) => Ok(Value::array([block.id().into(), content(&block.statements, scope)?])),
+        Statement::Attribute(attribute) => Ok(Value::array([
+            attribute.name.text.as_str().into(),
+            evaluate(&attribute.value, scope)?,
+        ])),
+        Statement::Block(block) => Ok(Value::array([
+            block.id().into(),
+            content(&block.statements, scope)?,
+        ])),
     });
     Ok(Value::array(parts.collect::<Result<Vec<_>, _>>()?))
 }

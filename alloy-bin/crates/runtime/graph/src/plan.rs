@@ -47,9 +47,17 @@ pub(super) enum Kind {
 /// Alloy's blocks that are not components, with the places where they are allowed.
 const BLOCKS: &[(&str, Kind, &[Place])] = &[
     ("argument", Kind::Argument, &[Place::Module]),
-    ("declare", Kind::Declare, &[Place::Root, Place::Module, Place::Library, Place::Remote]),
+    (
+        "declare",
+        Kind::Declare,
+        &[Place::Root, Place::Module, Place::Library, Place::Remote],
+    ),
     ("export", Kind::Export, &[Place::Module]),
-    ("foreach", Kind::Foreach, &[Place::Root, Place::Module, Place::Template, Place::Remote]),
+    (
+        "foreach",
+        Kind::Foreach,
+        &[Place::Root, Place::Module, Place::Template, Place::Remote],
+    ),
     ("http", Kind::Settings, &[Place::Root]),
     ("import.file", Kind::Import, IMPORT),
     ("import.git", Kind::Import, IMPORT),
@@ -67,8 +75,10 @@ const SINGLE: &str = "tracing";
 const ROOT: &[Place] = &[Place::Root];
 
 /// Blocks that Alloy supports but this agent does not, with the alternatives.
-const UNSUPPORTED_BLOCKS: &[(&str, &str)] =
-    &[("tracing", "this build was made without the feature \"otelcol\"")];
+const UNSUPPORTED_BLOCKS: &[(&str, &str)] = &[(
+    "tracing",
+    "this build was made without the feature \"otelcol\"",
+)];
 
 /// The blocks of a body in order.
 pub(super) struct Plan<'a> {
@@ -95,7 +105,8 @@ pub(super) fn plan<'a>(
             Statement::Attribute(attribute) => {
                 let message = format!("unrecognized attribute name \"{}\"", attribute.name.text);
                 let hint = "only blocks stand here, such as components".to_owned();
-                diagnostics.push(Diagnostic::error(attribute.name.span, message).with_hint(Some(hint)));
+                diagnostics
+                    .push(Diagnostic::error(attribute.name.span, message).with_hint(Some(hint)));
                 continue;
             }
         };
@@ -112,7 +123,10 @@ pub(super) fn plan<'a>(
             _ => id.clone(),
         };
         if let Some(first) = declared.get(&key) {
-            let message = format!("block {id} already declared at {}", sources.location(*first));
+            let message = format!(
+                "block {id} already declared at {}",
+                sources.location(*first)
+            );
             diagnostics.error(block.header(), message);
             continue;
         }
@@ -128,10 +142,19 @@ pub(super) fn plan<'a>(
     // visible outside of it.
     let has_value = |block: &&Block| {
         let name = block.full_name();
-        block.label.is_some() && (name == "argument" || !BLOCKS.iter().any(|(known, ..)| *known == name))
+        block.label.is_some()
+            && (name == "argument" || !BLOCKS.iter().any(|(known, ..)| *known == name))
     };
-    let ids = statements.iter().filter_map(Statement::as_block).filter(has_value).map(Block::id).collect();
-    Plan { ids, blocks: order.into_iter().map(|index| blocks[index]).collect() }
+    let ids = statements
+        .iter()
+        .filter_map(Statement::as_block)
+        .filter(has_value)
+        .map(Block::id)
+        .collect();
+    Plan {
+        ids,
+        blocks: order.into_iter().map(|index| blocks[index]).collect(),
+    }
 }
 
 fn kind(
@@ -146,19 +169,29 @@ fn kind(
     };
     let with_label = |kind: Kind, what: &str| match block.label {
         Some(_) => Ok(kind),
-        None => {
-            at_header(format!("{what} \"{name}\" must have a label"), Some(format!("{name} \"default\" {{")))
-        }
+        None => at_header(
+            format!("{what} \"{name}\" must have a label"),
+            Some(format!("{name} \"default\" {{")),
+        ),
     };
-    let known = BLOCKS.iter().find(|(known, ..)| *known == name).map(|(_, kind, places)| (*kind, *places));
-    let single = || registrations.iter().find(|found| name == SINGLE && found.name == name);
+    let known = BLOCKS
+        .iter()
+        .find(|(known, ..)| *known == name)
+        .map(|(_, kind, places)| (*kind, *places));
+    let single = || {
+        registrations
+            .iter()
+            .find(|found| name == SINGLE && found.name == name)
+    };
     if let Some((kind, places)) = known.or_else(|| Some((Kind::Component(*single()?), ROOT))) {
         if !places.contains(&place) {
             let place = match place {
                 _ if matches!(kind, Kind::Argument | Kind::Export) => "only in a declare block",
                 Place::Root => "only in a declare block",
                 Place::Module => "only at the top of the configuration",
-                Place::Library => "not in a module that is imported: only declare and import blocks do",
+                Place::Library => {
+                    "not in a module that is imported: only declare and import blocks do"
+                }
                 Place::Template => "not in a template",
                 Place::Remote => "in the local configuration, not in that of a server",
             };
@@ -169,9 +202,9 @@ fn kind(
         }
         return match (kind, &block.label) {
             (Kind::Settings | Kind::Remote | Kind::Component(_), None) => Ok(kind),
-            (Kind::Settings | Kind::Remote | Kind::Component(_), Some(label)) => {
-                Err(Diagnostic::error(label.span, format!("block {name:?} has no label")))
-            }
+            (Kind::Settings | Kind::Remote | Kind::Component(_), Some(label)) => Err(
+                Diagnostic::error(label.span, format!("block {name:?} has no label")),
+            ),
             _ => with_label(kind, "block"),
         };
     }
@@ -181,16 +214,25 @@ fn kind(
     }
     if place == Place::Library {
         let hint = "put it into a declare block and use that".to_owned();
-        return at_header(format!("component \"{name}\" stands in a module that is imported"), Some(hint));
+        return at_header(
+            format!("component \"{name}\" stands in a module that is imported"),
+            Some(hint),
+        );
     }
     if definitions.is_custom(&block.name) {
         return with_label(Kind::Custom, "component");
     }
-    if let Some(found) = registrations.iter().find(|registration| registration.name == name) {
+    if let Some(found) = registrations
+        .iter()
+        .find(|registration| registration.name == name)
+    {
         return with_label(Kind::Component(*found), "component");
     }
     let known = registrations.iter().map(|registration| registration.name);
-    let (message, hint) = unknown_component(&name, &known.chain(definitions.declared()).collect::<Vec<_>>());
+    let (message, hint) = unknown_component(
+        &name,
+        &known.chain(definitions.declared()).collect::<Vec<_>>(),
+    );
     let or = way_to_leave_out(&name).unwrap_or_default();
     at_header(message, Some(hint + &or))
 }
@@ -213,17 +255,28 @@ fn edges(
     for (index, (block, kind)) in blocks.iter().enumerate() {
         let mut needs = BTreeSet::new();
         // References inside a definition count where the definition is used.
-        let statements: &[Statement] = if let Kind::Declare = kind { &[] } else { &block.statements };
+        let statements: &[Statement] = if let Kind::Declare = kind {
+            &[]
+        } else {
+            &block.statements
+        };
         for reference in references(statements) {
             match reference.prefixes().find_map(|id| ids.get(&id)) {
-                Some(other) if *other == index => diagnostics.error(reference.span, "cannot reference self"),
+                Some(other) if *other == index => {
+                    diagnostics.error(reference.span, "cannot reference self")
+                }
                 Some(other) => drop(needs.insert(*other)),
                 None => {}
             }
         }
         if let Kind::Custom | Kind::Foreach = kind {
             let used = definitions.imports_used(block);
-            needs.extend(imports.iter().filter(|(label, _)| used.contains(label)).map(|(_, index)| index));
+            needs.extend(
+                imports
+                    .iter()
+                    .filter(|(label, _)| used.contains(label))
+                    .map(|(_, index)| index),
+            );
         }
         all.push(needs);
     }
@@ -232,14 +285,20 @@ fn edges(
 
 /// Returns the indexes in order: each block comes after those it needs, and blocks that need each
 /// other come last.
-fn order(blocks: &[(&Block, Kind)], needs: &[BTreeSet<usize>], diagnostics: &mut Diagnostics) -> Vec<usize> {
+fn order(
+    blocks: &[(&Block, Kind)],
+    needs: &[BTreeSet<usize>],
+    diagnostics: &mut Diagnostics,
+) -> Vec<usize> {
     let mut users = vec![Vec::new(); blocks.len()];
     for (user, needs) in needs.iter().enumerate() {
         needs.iter().for_each(|need| users[*need].push(user));
     }
     // The number of blocks that each one needs and that are not placed yet.
     let mut open: Vec<usize> = needs.iter().map(BTreeSet::len).collect();
-    let mut order: Vec<usize> = (0..blocks.len()).filter(|index| open[*index] == 0).collect();
+    let mut order: Vec<usize> = (0..blocks.len())
+        .filter(|index| open[*index] == 0)
+        .collect();
     let mut done = 0;
     while let Some(placed) = order.get(done).copied() {
         for user in &users[placed] {
@@ -261,10 +320,17 @@ fn order(blocks: &[(&Block, Kind)], needs: &[BTreeSet<usize>], diagnostics: &mut
                 break path.split_off(at);
             }
             path.push(here);
-            here = needs[here].iter().find(|need| open[**need] > 0).copied().unwrap_or(here);
+            here = needs[here]
+                .iter()
+                .find(|need| open[**need] > 0)
+                .copied()
+                .unwrap_or(here);
         };
         let ids: Vec<String> = cycle.iter().map(|index| blocks[*index].0.id()).collect();
-        diagnostics.error(blocks[cycle[0]].0.header(), format!("cycle detected: {}", ids.join(", ")));
+        diagnostics.error(
+            blocks[cycle[0]].0.header(),
+            format!("cycle detected: {}", ids.join(", ")),
+        );
     }
     order.extend(rest);
     order

@@ -90,7 +90,11 @@ impl Component for RemoteConfiguration {
             context.exports.set(Offer::EXPORT, Offer::nothing().into());
         }
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(RemoteConfiguration { context, arguments, metrics: RemoteMetrics::default() })
+        Ok(RemoteConfiguration {
+            context,
+            arguments,
+            metrics: RemoteMetrics::default(),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -108,7 +112,12 @@ impl Component for RemoteConfiguration {
 
     fn collect(&self, page: &mut Page) {
         self.metrics.collect(page);
-        let hash = self.metrics.hash.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let hash = self
+            .metrics
+            .hash
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         write_metrics! { page,
             /// Hash of the currently active remote configuration.
             gauge("remotecfg_hash", hash = &*hash) = (!hash.is_empty()).then_some(1.0),
@@ -167,7 +176,9 @@ impl RemoteConfiguration {
         }
         let answer = api.configuration(&known.hash, &known.outcome).await?;
         self.metrics.answered_s.store(now().as_secs(), Relaxed);
-        self.metrics.is_unchanged.store(matches!(answer, Answer::Unchanged), Relaxed);
+        self.metrics
+            .is_unchanged
+            .store(matches!(answer, Answer::Unchanged), Relaxed);
         if let Answer::Text { text, hash } = answer {
             known.hash = hash;
             if known.received.as_ref() != Some(&text) {
@@ -194,17 +205,25 @@ impl RemoteConfiguration {
         };
         let result = Offer::make(&self.context.exports, text).await;
         if result.is_ok() {
-            *self.metrics.hash.lock().unwrap_or_else(PoisonError::into_inner) = hash;
+            *self
+                .metrics
+                .hash
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = hash;
         }
         result
     }
 
     async fn load_from_disk(&self, arguments: &Arguments) {
         let path = self.saved(arguments);
-        let Ok(text) = tokio::fs::read_to_string(&path).await else { return };
+        let Ok(text) = tokio::fs::read_to_string(&path).await else {
+            return;
+        };
         let path = path.display();
         match self.load(text).await {
-            Ok(()) => tracing::warn!(%path, "the last configuration of the server is loaded from disk"),
+            Ok(()) => {
+                tracing::warn!(%path, "the last configuration of the server is loaded from disk")
+            }
             Err(error) => tracing::error!(%path, error, "the saved configuration cannot be loaded"),
         }
     }
@@ -226,14 +245,20 @@ impl RemoteConfiguration {
     fn trouble(&self, error: &str) {
         let trouble = format!("{error}; the last good configuration is kept");
         if self.context.health.trouble().as_ref() != Some(&trouble) {
-            tracing::error!(component_id = "remotecfg", error, "the last good configuration is kept");
+            tracing::error!(
+                component_id = "remotecfg",
+                error,
+                "the last good configuration is kept"
+            );
         }
         self.context.health.unhealthy(trouble);
     }
 }
 
 fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
 }
 
 fn nanoseconds() -> u32 {

@@ -54,13 +54,26 @@ struct World {
 impl Checked {
     /// Reads and checks a configuration. The error is a human-readable text. `hostname` is the
     /// value of `constants.hostname`.
-    pub fn load(path: &Path, registrations: &[Registration], hostname: &str) -> Result<Self, String> {
+    pub fn load(
+        path: &Path,
+        registrations: &[Registration],
+        hostname: &str,
+    ) -> Result<Self, String> {
         let parsed = Parsed::read(path).map_err(|error| format!("{error:#}"))?;
         let stdlib = Arc::new(stdlib(hostname));
         let (checkup, contents) = parsed.check(registrations, &stdlib, &Contents::default());
         checkup.result()?;
-        let world = World { path: path.to_owned(), registrations: registrations.to_vec(), stdlib };
-        Ok(Checked { parsed, contents, world, checkup })
+        let world = World {
+            path: path.to_owned(),
+            registrations: registrations.to_vec(),
+            stdlib,
+        };
+        Ok(Checked {
+            parsed,
+            contents,
+            world,
+            checkup,
+        })
     }
 
     /// Returns the settings of the agent itself.
@@ -75,7 +88,12 @@ impl Checked {
         host: Host,
         settings: impl Fn(Settings) + Send + Sync + 'static,
     ) -> Result<Graph, String> {
-        let Checked { parsed, contents, world, checkup } = self;
+        let Checked {
+            parsed,
+            contents,
+            world,
+            checkup,
+        } = self;
         // The log starts only after the check.
         checkup.tell_warnings();
         let (requests, asked) = mpsc::channel(1);
@@ -88,8 +106,15 @@ impl Checked {
             pollers: Mutex::default(),
             status: Status::default(),
         };
-        let graph = Graph { inner: Arc::new(inner), requests, asked: Mutex::new(Some(asked)) };
-        graph.inner.status.attempted(contents.files(&parsed.original));
+        let graph = Graph {
+            inner: Arc::new(inner),
+            requests,
+            asked: Mutex::new(Some(asked)),
+        };
+        graph
+            .inner
+            .status
+            .attempted(contents.files(&parsed.original));
         let (first, _) = graph.inner.clone().make(Arc::new(parsed), contents).await?;
         graph.inner.status.succeeded(first.hash());
         // New components start only when the graph runs.
@@ -133,7 +158,11 @@ pub(super) struct State {
 impl State {
     /// Returns the SHA-256 of all texts.
     fn hash(&self) -> String {
-        load::hash(self.original.iter().flat_map(|original| self.contents.texts(original)))
+        load::hash(
+            self.original
+                .iter()
+                .flat_map(|original| self.contents.texts(original)),
+        )
     }
 }
 
@@ -141,16 +170,27 @@ impl Graph {
     /// Runs all components until `stop`, then stops each one after those that send to it. It can be
     /// called only once.
     pub async fn run(&self, stop: CancellationToken) {
-        let asked = self.asked.lock().expect("no code panics while holding it").take();
+        let asked = self
+            .asked
+            .lock()
+            .expect("no code panics while holding it")
+            .take();
         let mut asked = asked.expect("a graph runs once");
         self.inner.lives().iter().for_each(|live| live.start());
         // Announce the configuration here and not when the graph is built: the task that talks to
         // the other members runs only now.
-        self.inner.host.ownership.announce_configuration(&self.hash()).await;
+        self.inner
+            .host
+            .ownership
+            .announce_configuration(&self.hash())
+            .await;
         loop {
             // Between two steps, every change of exports is either applied or still among the news.
-            let is_discovering =
-                discovery::report(&self.inner.state().nodes, &self.inner.changes, &self.inner.host.ownership);
+            let is_discovering = discovery::report(
+                &self.inner.state().nodes,
+                &self.inner.changes,
+                &self.inner.host.ownership,
+            );
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = tokio::time::sleep(discovery::CHECK_INTERVAL), if is_discovering => {}
@@ -158,7 +198,11 @@ impl Graph {
                 Some(answer) = asked.recv() => drop(answer.send(self.inner.reload().await)),
             }
         }
-        self.inner.pollers.lock().expect("no code panics while holding it").abort_all();
+        self.inner
+            .pollers
+            .lock()
+            .expect("no code panics while holding it")
+            .abort_all();
         let groups = stop_order(&self.inner.state().nodes, &BTreeSet::new());
         stop_all(groups).await;
     }
@@ -234,7 +278,11 @@ impl Inner {
     async fn try_reload(self: &Arc<Self>) -> Result<(), String> {
         let (inner, known) = (self.clone(), self.state().contents.clone());
         let checked = blocking(move || {
-            let World { path, registrations, stdlib } = &inner.world;
+            let World {
+                path,
+                registrations,
+                stdlib,
+            } = &inner.world;
             let parsed = Parsed::read(path).map_err(|error| format!("{error:#}"))?;
             let (checkup, contents) = parsed.check(registrations, stdlib, &known);
             inner.status.attempted(contents.files(&parsed.original));
@@ -250,7 +298,11 @@ impl Inner {
     }
 
     /// Replaces the running configuration by this one, and announces it to the other members.
-    async fn turn_to(self: &Arc<Self>, parsed: Arc<Parsed>, contents: Contents) -> Result<(), String> {
+    async fn turn_to(
+        self: &Arc<Self>,
+        parsed: Arc<Parsed>,
+        contents: Contents,
+    ) -> Result<(), String> {
         let offered = Offered::of(&self.state().nodes);
         let result = self.try_turn_to(parsed.clone(), contents.clone()).await;
         match &result {
@@ -262,7 +314,11 @@ impl Inner {
         result
     }
 
-    async fn try_turn_to(self: &Arc<Self>, parsed: Arc<Parsed>, contents: Contents) -> Result<(), String> {
+    async fn try_turn_to(
+        self: &Arc<Self>,
+        parsed: Arc<Parsed>,
+        contents: Contents,
+    ) -> Result<(), String> {
         let (next, steps) = self.clone().make(parsed, contents).await?;
         let hash = next.hash();
         self.commit(next, steps).await?;
@@ -278,22 +334,54 @@ impl Inner {
         parsed: Arc<Parsed>,
         contents: Contents,
     ) -> Result<(State, Vec<Step>), String> {
-        let old: BTreeMap<Arc<str>, Arc<Live>> =
-            self.lives().into_iter().map(|live| (live.id().clone(), live)).collect();
+        let old: BTreeMap<Arc<str>, Arc<Live>> = self
+            .lives()
+            .into_iter()
+            .map(|live| (live.id().clone(), live))
+            .collect();
         // This opens files and fetches modules.
         blocking(move || {
-            let World { registrations, stdlib, .. } = &self.world;
-            let maker = Maker { host: &self.host, changes: &self.changes, old: &old, steps: Vec::new() };
-            let mut walk =
-                Expansion::new(registrations, stdlib, contents, parsed.sources.clone(), Some(maker));
+            let World {
+                registrations,
+                stdlib,
+                ..
+            } = &self.world;
+            let maker = Maker {
+                host: &self.host,
+                changes: &self.changes,
+                old: &old,
+                steps: Vec::new(),
+            };
+            let mut walk = Expansion::new(
+                registrations,
+                stdlib,
+                contents,
+                parsed.sources.clone(),
+                Some(maker),
+            );
             walk.root(&parsed.statements, &parsed.module_path());
-            let Expansion { nodes, sources, diagnostics, mut contents, maker, .. } = walk;
+            let Expansion {
+                nodes,
+                sources,
+                diagnostics,
+                mut contents,
+                maker,
+                ..
+            } = walk;
             if diagnostics.has_errors() {
                 return Err(diagnostics.render(&sources));
             }
             contents.settle();
             let steps = maker.map(|maker| maker.steps).unwrap_or_default();
-            Ok((State { nodes, sources, original: Some(parsed.original.clone()), contents }, steps))
+            Ok((
+                State {
+                    nodes,
+                    sources,
+                    original: Some(parsed.original.clone()),
+                    contents,
+                },
+                steps,
+            ))
         })
         .await
     }
@@ -302,12 +390,17 @@ impl Inner {
     async fn commit(&self, next: State, steps: Vec<Step>) -> Result<(), String> {
         let mut applied: Vec<(&Arc<Live>, Given)> = Vec::new();
         for step in &steps {
-            let Step::Apply(live, given) = step else { continue };
+            let Step::Apply(live, given) = step else {
+                continue;
+            };
             let before = live.given();
             if let Err(diagnostics) = live.apply(given.clone()).await {
                 for (live, before) in applied.into_iter().rev() {
                     if live.apply(before).await.is_err() {
-                        tracing::error!(component_id = &**live.id(), "cannot take its old arguments again");
+                        tracing::error!(
+                            component_id = &**live.id(),
+                            "cannot take its old arguments again"
+                        );
                     }
                 }
                 let error = diagnostics.render(&next.sources);
@@ -334,7 +427,10 @@ impl Inner {
             }
         }
         let removed = stop_order(&old, &kept);
-        removed.iter().flatten().for_each(|live| live.context.removal.announce());
+        removed
+            .iter()
+            .flatten()
+            .for_each(|live| live.context.removal.announce());
         stop_all(removed).await;
         blocking(move || drop(old)).await;
         Ok(())
@@ -342,7 +438,10 @@ impl Inner {
 
     /// Stores the new state as the running one. Returns the nodes of the previous one.
     fn adopt(&self, next: State) -> Vec<Node> {
-        *self.pollers.lock().expect("no code panics while holding it") =
+        *self
+            .pollers
+            .lock()
+            .expect("no code panics while holding it") =
             next.contents.poll(&self.changes, &self.host.storage);
         std::mem::replace(&mut *self.state(), next).nodes
     }
@@ -370,14 +469,17 @@ impl Inner {
             self.status.waited(since.elapsed());
         }
         let shape = self.propagate(&news.exports).await;
-        let Some(shape) = shape.or_else(|| news.imports.keys().next().map(|id| id.as_str().into())) else {
+        let Some(shape) = shape.or_else(|| news.imports.keys().next().map(|id| id.as_str().into()))
+        else {
             return;
         };
         let (original, mut contents) = {
             let state = self.state();
             (state.original.clone(), state.contents.clone())
         };
-        news.imports.into_iter().for_each(|(id, texts)| contents.replace(&id, texts));
+        news.imports
+            .into_iter()
+            .for_each(|(id, texts)| contents.replace(&id, texts));
         let Some(original) = original else { return };
         let parsed = blocking(move || Arc::new(Parsed::new(original))).await;
         if let Err(error) = self.turn_to(parsed, contents).await {
@@ -396,18 +498,27 @@ impl Inner {
     /// Evaluates all nodes that depend on the exports of `changed`. Returns a node whose change
     /// requires other nodes to exist, if there is one.
     async fn propagate(&self, changed: &BTreeSet<Arc<str>>) -> Option<Arc<str>> {
-        let mut dirty: Vec<bool> = self.state().nodes.iter().map(|node| changed.contains(&node.id)).collect();
+        let mut dirty: Vec<bool> = self
+            .state()
+            .nodes
+            .iter()
+            .map(|node| changed.contains(&node.id))
+            .collect();
         let mut shape = None;
         for index in 0..dirty.len() {
             let to_apply = {
                 let mut state = self.state();
-                if !state.nodes[index].needs.iter().any(|(_, need)| dirty[*need]) {
+                if !state.nodes[index]
+                    .needs
+                    .iter()
+                    .any(|(_, need)| dirty[*need])
+                {
                     continue;
                 }
                 let scope = Arc::new(state.nodes[index].scope(&state.nodes).keeping_results());
                 let started = Instant::now();
-                let result =
-                    (state.nodes[index].formula)(&scope).map_err(|found| found.render(&state.sources));
+                let result = (state.nodes[index].formula)(&scope)
+                    .map_err(|found| found.render(&state.sources));
                 self.status.evaluation(started.elapsed());
                 let node = &mut state.nodes[index];
                 match (result, &node.role) {
@@ -420,7 +531,11 @@ impl Inner {
                         None
                     }
                     (Ok(arguments), Role::Component(live)) => {
-                        let given = Given { scope, arguments, ..live.given() };
+                        let given = Given {
+                            scope,
+                            arguments,
+                            ..live.given()
+                        };
                         Some((live.clone(), given)).filter(|(live, given)| {
                             let is_new = given.arguments != node.value;
                             if !is_new {

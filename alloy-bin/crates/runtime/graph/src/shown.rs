@@ -13,58 +13,95 @@ use super::running::{Graph, State};
 impl alloy_server::Components for Graph {
     fn unhealthy(&self) -> Vec<(String, String)> {
         let lives = self.lives();
-        let components =
-            lives.iter().filter_map(|live| Some((live.id().to_string(), live.context.health.trouble()?)));
+        let components = lives
+            .iter()
+            .filter_map(|live| Some((live.id().to_string(), live.context.health.trouble()?)));
         components.chain(self.troubles()).collect()
     }
 
     fn delayed(&self) -> Vec<(String, String)> {
         let delays = |live: &Arc<Live>| {
             let id = live.id().to_string();
-            live.context.health.delays().into_iter().map(move |delay| (id.clone(), delay))
+            live.context
+                .health
+                .delays()
+                .into_iter()
+                .map(move |delay| (id.clone(), delay))
         };
         self.lives().iter().flat_map(delays).collect()
     }
 
     fn accounts(&self) -> Vec<Account> {
-        self.lives().iter().map(|live| live.account().clone()).collect()
+        self.lives()
+            .iter()
+            .map(|live| live.account().clone())
+            .collect()
     }
 
     fn target(&self, id: &str, key: u64) -> Option<alloy_component::SharedTarget> {
-        self.lives().into_iter().find(|live| **live.id() == *id)?.target(key)
+        self.lives()
+            .into_iter()
+            .find(|live| **live.id() == *id)?
+            .target(key)
     }
 
     fn dropped_targets(&self) -> Vec<(String, usize)> {
         let dropped = |live: &Arc<Live>| {
-            let Value::Object(exports) = live.context.exports.value() else { return None };
-            let Value::Array(kept) = exports.get("output")? else { return None };
-            Some((live.id().to_string(), live.relabeled()?.0.len().saturating_sub(kept.len())))
+            let Value::Object(exports) = live.context.exports.value() else {
+                return None;
+            };
+            let Value::Array(kept) = exports.get("output")? else {
+                return None;
+            };
+            Some((
+                live.id().to_string(),
+                live.relabeled()?.0.len().saturating_sub(kept.len()),
+            ))
         };
-        self.lives().iter().filter_map(dropped).filter(|(_, count)| *count > 0).collect()
+        self.lives()
+            .iter()
+            .filter_map(dropped)
+            .filter(|(_, count)| *count > 0)
+            .collect()
     }
 
     fn refused_configuration(&self) -> Option<String> {
         self.status().refused()
     }
 
-    fn relabeled(&self, id: &str) -> Option<(Vec<alloy_component::SharedTarget>, alloy_relabel::Rules)> {
-        self.lives().into_iter().find(|live| **live.id() == *id)?.relabeled()
+    fn relabeled(
+        &self,
+        id: &str,
+    ) -> Option<(Vec<alloy_component::SharedTarget>, alloy_relabel::Rules)> {
+        self.lives()
+            .into_iter()
+            .find(|live| **live.id() == *id)?
+            .relabeled()
     }
 
     fn list(&self) -> Vec<alloy_server::Component> {
         self.look(|state| {
-            let references: Vec<BTreeSet<usize>> =
-                (0..state.nodes.len()).map(|index| references(&state.nodes, index)).collect();
+            let references: Vec<BTreeSet<usize>> = (0..state.nodes.len())
+                .map(|index| references(&state.nodes, index))
+                .collect();
             let component = |(index, node): (usize, &Node)| match &node.role {
                 Role::Component(live) => Some(component(state, &references, index, live)),
                 _ => None,
             };
-            state.nodes.iter().enumerate().filter_map(component).collect()
+            state
+                .nodes
+                .iter()
+                .enumerate()
+                .filter_map(component)
+                .collect()
         })
     }
 
     fn details(&self, id: &str) -> Option<alloy_server::Details> {
-        let component = self.list().into_iter().find(|component| component.id() == id)?;
+        let component = self
+            .list()
+            .into_iter()
+            .find(|component| component.id() == id)?;
         let live = self.lives().into_iter().find(|live| **live.id() == *id)?;
         let arguments = live.arguments().iter().map(Argument::to_json).collect();
         Some(alloy_server::Details {
@@ -93,13 +130,24 @@ fn component(
     let (module, local_id) = live.id().rsplit_once('/').unwrap_or(("", live.id()));
     let block = live.given().block;
     let ids = |indexes: &mut dyn Iterator<Item = usize>| -> Vec<String> {
-        indexes.map(|index| state.nodes[index].id.to_string()).collect()
+        indexes
+            .map(|index| state.nodes[index].id.to_string())
+            .collect()
     };
     let is_component = |index: &usize| matches!(state.nodes[*index].role, Role::Component(_));
     let refers = |other: &usize| references[*other].contains(&index);
     alloy_server::Component {
-        name: block.name.iter().map(|part| part.text.as_str()).collect::<Vec<_>>().join("."),
-        label: block.label.as_ref().map(|label| label.text.clone()).unwrap_or_default(),
+        name: block
+            .name
+            .iter()
+            .map(|part| part.text.as_str())
+            .collect::<Vec<_>>()
+            .join("."),
+        label: block
+            .label
+            .as_ref()
+            .map(|label| label.text.clone())
+            .unwrap_or_default(),
         local_id: local_id.to_owned(),
         module_id: module.to_owned(),
         references_to: ids(&mut references[index].iter().copied()),

@@ -67,7 +67,9 @@ impl Status {
         last.hash = hash;
         last.is_success = true;
         last.errors = None;
-        last.success = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        last.success = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
     }
 
     pub(super) fn failed(&self, errors: &str) {
@@ -127,7 +129,10 @@ impl Collect for Graph {
     fn collect(&self, page: &mut Page) {
         self.status().collect(page);
         let lives = self.lives();
-        let trouble = lives.iter().filter(|live| live.context.health.trouble().is_some()).count();
+        let trouble = lives
+            .iter()
+            .filter(|live| live.context.health.trouble().is_some())
+            .count();
         let last = self.status().lock();
         write_metrics! { page,
             /// Hash of the currently active config file.

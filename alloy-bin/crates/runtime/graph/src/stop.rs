@@ -40,8 +40,10 @@ pub(super) fn stop_order(nodes: &[Node], kept: &BTreeSet<Arc<str>>) -> Vec<Vec<A
 pub(super) async fn stop_all(groups: Vec<Vec<Arc<Live>>>) {
     let deadline = Instant::now() + STOP_PATIENCE;
     for group in groups {
-        let mut stopping: JoinSet<()> =
-            group.into_iter().map(|live| async move { live.stop(deadline).await }).collect();
+        let mut stopping: JoinSet<()> = group
+            .into_iter()
+            .map(|live| async move { live.stop(deadline).await })
+            .collect();
         while stopping.join_next().await.is_some() {}
     }
 }

@@ -29,8 +29,10 @@ mod running;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The components of the tests.
-const REGISTRATIONS: [Registration; 2] =
-    [Registration::of::<Node>(), Registration::of::<Polled<polled::Text>>()];
+const REGISTRATIONS: [Registration; 2] = [
+    Registration::of::<Node>(),
+    Registration::of::<Polled<polled::Text>>(),
+];
 
 /// The record of the events in one world, with the contexts of its components.
 #[derive(Clone, Default)]
@@ -47,7 +49,11 @@ static JOURNALS: LazyLock<Mutex<HashMap<PathBuf, Journal>>> = LazyLock::new(Mute
 impl Journal {
     fn of(storage: &Path) -> Journal {
         let journals = JOURNALS.lock().unwrap();
-        storage.ancestors().find_map(|folder| journals.get(folder)).expect("a world's component").clone()
+        storage
+            .ancestors()
+            .find_map(|folder| journals.get(folder))
+            .expect("a world's component")
+            .clone()
     }
 
     fn write(&self, line: String) {
@@ -57,7 +63,8 @@ impl Journal {
     /// Returns the lines since the last call.
     fn take(&self) -> Vec<String> {
         let mut taken = Vec::new();
-        self.lines.send_modify(|lines| taken = std::mem::take(lines));
+        self.lines
+            .send_modify(|lines| taken = std::mem::take(lines));
         taken
     }
 
@@ -97,8 +104,10 @@ impl Decode for Arguments {
 #[async_trait]
 impl Component for Node {
     const NAME: &'static str = "test.node";
-    const EXPORTS: &'static [ExportType] =
-        &[("value", || Value::Unknown("number")), ("list", export::targets)];
+    const EXPORTS: &'static [ExportType] = &[
+        ("value", || Value::Unknown("number")),
+        ("list", export::targets),
+    ];
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -106,12 +115,23 @@ impl Component for Node {
         let journal = Journal::of(&context.storage);
         journal.write(format!("build {name} {:?}", arguments.inputs));
         anyhow::ensure!(arguments.behaviour != "fail", "cannot be built");
-        anyhow::ensure!(arguments.inputs.iter().all(|input| *input > -100), "cannot be built of that");
+        anyhow::ensure!(
+            arguments.inputs.iter().all(|input| *input > -100),
+            "cannot be built of that"
+        );
         anyhow::ensure!(!journal.broken.lock().unwrap().contains(&name), "is broken");
         context.exports.set("value", Value::from(Number::Int(1)));
         context.exports.set("list", Value::array([]));
-        journal.contexts.lock().unwrap().insert(name.clone(), context);
-        Ok(Node { name, behaviour: arguments.behaviour, journal })
+        journal
+            .contexts
+            .lock()
+            .unwrap()
+            .insert(name.clone(), context);
+        Ok(Node {
+            name,
+            behaviour: arguments.behaviour,
+            journal,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -132,9 +152,13 @@ impl Component for Node {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         assert!(!arguments.inputs.contains(&666), "the script says so");
-        anyhow::ensure!(arguments.inputs.iter().all(|input| *input >= 0), "a negative input");
+        anyhow::ensure!(
+            arguments.inputs.iter().all(|input| *input >= 0),
+            "a negative input"
+        );
         anyhow::ensure!(arguments.behaviour == self.behaviour, "another behaviour");
-        self.journal.write(format!("update {} {:?}", self.name, arguments.inputs));
+        self.journal
+            .write(format!("update {} {:?}", self.name, arguments.inputs));
         Ok(())
     }
 
@@ -163,7 +187,10 @@ impl World {
     fn new(text: &str) -> World {
         let folder = tempfile::tempdir().unwrap();
         let journal = Journal::default();
-        JOURNALS.lock().unwrap().insert(folder.path().to_owned(), journal.clone());
+        JOURNALS
+            .lock()
+            .unwrap()
+            .insert(folder.path().to_owned(), journal.clone());
         let world = World {
             folder,
             config: "main.alloy",
@@ -177,8 +204,11 @@ impl World {
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.path(name), text.replace("$HERE", &self.folder.path().display().to_string()))
-            .unwrap();
+        std::fs::write(
+            self.path(name),
+            text.replace("$HERE", &self.folder.path().display().to_string()),
+        )
+        .unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -197,8 +227,15 @@ impl World {
 
     async fn try_build(&mut self) -> Result<(), String> {
         let flags = ClusterFlags::default();
-        let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into()).await.unwrap().ownership;
-        let host = Host { storage: self.path("storage"), ownership, cluster_name: "blue".to_owned() };
+        let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into())
+            .await
+            .unwrap()
+            .ownership;
+        let host = Host {
+            storage: self.path("storage"),
+            ownership,
+            cluster_name: "blue".to_owned(),
+        };
         let checked = Checked::load(&self.path(self.config), &REGISTRATIONS, "host");
         let built = match checked {
             Ok(checked) => checked.build(host, |_| ()).await,
@@ -236,7 +273,10 @@ impl World {
 
     async fn reload(&self, text: &str) -> Result<(), String> {
         self.write("main.alloy", text);
-        self.graph().reload().await.map_err(|error| self.short(&error))
+        self.graph()
+            .reload()
+            .await
+            .map_err(|error| self.short(&error))
     }
 
     fn export(&self, name: &str, value: i64) {
@@ -256,7 +296,9 @@ impl World {
     fn trouble(&self) -> Option<(String, String)> {
         let mut unhealthy = self.graph().unhealthy();
         assert!(unhealthy.len() < 2, "{unhealthy:?}");
-        unhealthy.pop().map(|(id, reason)| (id, self.short(&reason)))
+        unhealthy
+            .pop()
+            .map(|(id, reason)| (id, self.short(&reason)))
     }
 
     async fn until_unhealthy(&self) -> (String, String) {
@@ -268,7 +310,9 @@ impl World {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, unhealthy).await.expect("it becomes unhealthy")
+        tokio::time::timeout(PATIENCE, unhealthy)
+            .await
+            .expect("it becomes unhealthy")
     }
 
     async fn end(mut self) -> Vec<String> {
@@ -280,15 +324,24 @@ impl World {
     async fn stop(&mut self) {
         std::mem::take(&mut self.stop).cancel();
         let task = self.task.take().expect("it runs");
-        tokio::time::timeout(PATIENCE, task).await.expect("it stops in time").expect("it does not panic");
+        tokio::time::timeout(PATIENCE, task)
+            .await
+            .expect("it stops in time")
+            .expect("it does not panic");
     }
 }
 
 fn place(lines: &[String], line: &str) -> usize {
-    lines.iter().position(|other| other == line).unwrap_or_else(|| panic!("{line:?} is not in {lines:?}"))
+    lines
+        .iter()
+        .position(|other| other == line)
+        .unwrap_or_else(|| panic!("{line:?} is not in {lines:?}"))
 }
 
 /// Returns the first line of each message.
 fn headlines(errors: &str) -> Vec<&str> {
-    errors.lines().filter_map(|line| line.strip_prefix("Error: ")).collect()
+    errors
+        .lines()
+        .filter_map(|line| line.strip_prefix("Error: "))
+        .collect()
 }

@@ -43,7 +43,8 @@ impl Expansion<'_> {
                 let message = format!("cannot find the definition of component name \"{name}\"");
                 let hint = did_you_mean(&name, there.iter().map(String::as_str))
                     .unwrap_or_else(|| format!("the module declares: {}", there.join(", ")));
-                self.diagnostics.push(Diagnostic::error(block.header(), message).with_hint(Some(hint)));
+                self.diagnostics
+                    .push(Diagnostic::error(block.header(), message).with_hint(Some(hint)));
                 return None;
             }
         };
@@ -53,7 +54,10 @@ impl Expansion<'_> {
             let export = |name: &String| Some((name.clone(), scope.resolve(&[name])?.1.clone()));
             Ok(Value::object(names.iter().filter_map(export)))
         });
-        let needs = Needs { nodes: exports, missing: Vec::new() };
+        let needs = Needs {
+            nodes: exports,
+            missing: Vec::new(),
+        };
         Some(self.evaluated(frame, frame.id(&block.id()), needs, formula, Role::Value))
     }
 
@@ -71,7 +75,9 @@ impl Expansion<'_> {
         let definitions = Definitions::inside(home, &module.statements);
         let inner = Frame::module(path, names, definitions, frame.shows_figures);
         let mut exports = Vec::new();
-        self.inside(named, module.span, |walk| exports = walk.body(&module.statements, Place::Module, inner));
+        self.inside(named, module.span, |walk| {
+            exports = walk.body(&module.statements, Place::Module, inner)
+        });
         exports
     }
 
@@ -86,13 +92,20 @@ impl Expansion<'_> {
     ) -> BTreeMap<String, Option<usize>> {
         let mut names = BTreeMap::new();
         let mut known = Vec::new();
-        let mut blocks: Vec<&Block> =
-            module.blocks().filter(|block| block.full_name() == "argument").collect();
+        let mut blocks: Vec<&Block> = module
+            .blocks()
+            .filter(|block| block.full_name() == "argument")
+            .collect();
         // A default may refer to other arguments, which must exist before it.
         blocks.sort_by_key(|block| refers_to_argument(block));
         for block in blocks {
             let others = if refers_to_argument(block) {
-                let own = Frame::module(path.to_owned(), names.clone(), home.clone(), frame.shows_figures);
+                let own = Frame::module(
+                    path.to_owned(),
+                    names.clone(),
+                    home.clone(),
+                    frame.shows_figures,
+                );
                 let needs = self.needs(&own, &block.statements);
                 Some((self.scope(&own, &needs), needs))
             } else {
@@ -103,12 +116,20 @@ impl Expansion<'_> {
                 Ok(argument) => argument,
                 Err(found) => {
                     self.diagnostics.extend(found);
-                    Argument { optional: true, default: Some(Value::ANYTHING) }
+                    Argument {
+                        optional: true,
+                        default: Some(Value::ANYTHING),
+                    }
                 }
             };
-            let Some(label) = block.label.as_ref().map(|label| label.text.clone()) else { continue };
-            let given = user.and_then(|user| user.attributes().find(|given| given.name.text == label));
-            let derived = others.map(|(_, needs)| needs).filter(|_| user.is_some() && optional);
+            let Some(label) = block.label.as_ref().map(|label| label.text.clone()) else {
+                continue;
+            };
+            let given =
+                user.and_then(|user| user.attributes().find(|given| given.name.text == label));
+            let derived = others
+                .map(|(_, needs)| needs)
+                .filter(|_| user.is_some() && optional);
             let (needs, formula): (Needs, Formula) = match (given, derived) {
                 (Some(given), _) => {
                     let needs = self.needs(frame, &[Statement::Attribute(given.clone())]);
@@ -137,7 +158,10 @@ impl Expansion<'_> {
                             Value::ANYTHING
                         }
                     };
-                    (Needs::default(), Arc::new(move |_| Ok(argument(value.clone()))))
+                    (
+                        Needs::default(),
+                        Arc::new(move |_| Ok(argument(value.clone()))),
+                    )
                 }
             };
             let id = format!("{path}/{}", block.id());
@@ -155,15 +179,19 @@ impl Expansion<'_> {
         let mut seen = BTreeSet::new();
         for statement in &user.statements {
             let (kind, name, span) = match statement {
-                Statement::Attribute(given) => ("attribute", given.name.text.clone(), given.name.span),
+                Statement::Attribute(given) => {
+                    ("attribute", given.name.text.clone(), given.name.span)
+                }
                 Statement::Block(block) => ("block", block.full_name(), block.header()),
             };
             if kind == "block" || !known.contains(&name) {
                 let hint = did_you_mean(&name, known.iter().map(String::as_str));
                 let message = format!("unrecognized {kind} name {name:?}");
-                self.diagnostics.push(Diagnostic::error(span, message).with_hint(hint));
+                self.diagnostics
+                    .push(Diagnostic::error(span, message).with_hint(hint));
             } else if !seen.insert(name.clone()) {
-                self.diagnostics.error(span, format!("attribute {name:?} may only be set once"));
+                self.diagnostics
+                    .error(span, format!("attribute {name:?} may only be set once"));
             }
         }
     }
@@ -185,9 +213,16 @@ impl Expansion<'_> {
         self.nodes.truncate(nodes);
         let found = self.diagnostics.split_off(diagnostics).errors();
         if let Some(first) = found.into_iter().next() {
-            let message = format!("{} is not used, and cannot be: {}", block.id(), first.message);
+            let message = format!(
+                "{} is not used, and cannot be: {}",
+                block.id(),
+                first.message
+            );
             let warning = Diagnostic::warning(first.span, message).with_hint(first.hint);
-            self.faulty.push(FaultyModule { declared: block.span, warning });
+            self.faulty.push(FaultyModule {
+                declared: block.span,
+                warning,
+            });
         }
     }
 
@@ -205,9 +240,12 @@ impl Expansion<'_> {
                 return;
             }
         };
-        let Some(template) = block.blocks().find(|block| is_template(block)) else { return };
+        let Some(template) = block.blocks().find(|block| is_template(block)) else {
+            return;
+        };
         if let Some(maker) = &self.maker
-            && let Err(error) = decoded.rename_folders(&maker.host.storage.join(frame.id(&block.id())))
+            && let Err(error) =
+                decoded.rename_folders(&maker.host.storage.join(frame.id(&block.id())))
         {
             tracing::warn!(block = block.id(), %error, "cannot rename a storage folder; its data is not sent");
         }
@@ -217,8 +255,11 @@ impl Expansion<'_> {
             items.push(("foreach_1".to_owned(), Value::ANYTHING));
         }
         let shared = Arc::new(block.clone());
-        let formula: Formula =
-            Arc::new(move |scope| Ok(Value::object(decode_block::<Foreach>(&shared, scope)?.items())));
+        let formula: Formula = Arc::new(move |scope| {
+            Ok(Value::object(
+                decode_block::<Foreach>(&shared, scope)?.items(),
+            ))
+        });
         let local = block.id();
         let value = Value::object(items.iter().cloned());
         let all = self.push(frame, frame.id(&local), needs, (formula, value, Role::Keys));
@@ -232,7 +273,10 @@ impl Expansion<'_> {
                 Ok(element.unwrap_or(Value::ANYTHING))
             });
             let path = format!("{}/{name}", frame.id(&local));
-            let needs = Needs { nodes: vec![("all".to_owned(), all)], missing: Vec::new() };
+            let needs = Needs {
+                nodes: vec![("all".to_owned(), all)],
+                missing: Vec::new(),
+            };
             let id = format!("{path}/{}", decoded.variable);
             let item = self.evaluated(frame, id, needs, formula, Role::Value);
             let inner = Frame {
@@ -252,11 +296,24 @@ impl Expansion<'_> {
     pub(super) fn import(&mut self, frame: &Frame<'_>, block: &Block) {
         let needs = self.needs(frame, &block.statements);
         let scope = self.scope(frame, &needs);
-        let label = block.label.as_ref().map(|label| label.text.clone()).unwrap_or_default();
+        let label = block
+            .label
+            .as_ref()
+            .map(|label| label.text.clone())
+            .unwrap_or_default();
         let id = frame.id(&block.id());
-        let storage = self.maker.as_ref().map(|maker| maker.host.storage.as_path());
+        let storage = self
+            .maker
+            .as_ref()
+            .map(|maker| maker.host.storage.as_path());
         let read = self.contents.read(&id, block, &scope, storage);
-        self.evaluated(frame, id.clone(), needs, formula_of(Arc::new(block.clone())), Role::Shape);
+        self.evaluated(
+            frame,
+            id.clone(),
+            needs,
+            formula_of(Arc::new(block.clone())),
+            Role::Shape,
+        );
         let read = match read {
             Ok(read) => read,
             Err(found) => {
@@ -272,7 +329,9 @@ impl Expansion<'_> {
             };
             let definitions = Definitions::new(&statements, None, base);
             let inner = Frame::module(id, BTreeMap::new(), definitions.clone(), true);
-            self.inside(block, block.span, |walk| drop(walk.body(&statements, Place::Library, inner)));
+            self.inside(block, block.span, |walk| {
+                drop(walk.body(&statements, Place::Library, inner))
+            });
             definitions
         });
         frame.definitions.imported(&label, module);
@@ -281,14 +340,28 @@ impl Expansion<'_> {
     /// Expands the configuration that a server has given to the component `remotecfg`. It cannot refer to
     /// the local one, and the local one cannot refer to it.
     pub(super) fn remote(&mut self, frame: &Frame<'_>, block: &Block) {
-        let Some(component) = self.component(frame, block, remotecfg::REGISTRATION) else { return };
+        let Some(component) = self.component(frame, block, remotecfg::REGISTRATION) else {
+            return;
+        };
         let id = block.id();
-        let needs = Needs { nodes: vec![(id.clone(), component)], missing: Vec::new() };
+        let needs = Needs {
+            nodes: vec![(id.clone(), component)],
+            missing: Vec::new(),
+        };
         let name = id.clone();
         let formula: Formula = Arc::new(move |scope| {
-            Ok(scope.resolve(&[name.as_str()]).map(|(_, exports)| exports.clone()).unwrap_or_default())
+            Ok(scope
+                .resolve(&[name.as_str()])
+                .map(|(_, exports)| exports.clone())
+                .unwrap_or_default())
         });
-        let received = self.evaluated(frame, format!("{id}/configuration"), needs, formula, Role::Shape);
+        let received = self.evaluated(
+            frame,
+            format!("{id}/configuration"),
+            needs,
+            formula,
+            Role::Shape,
+        );
         let text = remotecfg::Offer::text(&self.nodes[received].value);
         if text.is_empty() {
             return;
@@ -297,7 +370,9 @@ impl Expansion<'_> {
         let statements = load::parse_all(&texts, &mut self.sources, &mut self.diagnostics);
         let definitions = Definitions::new(&statements, None, frame.definitions.base.clone());
         let inner = Frame::module(id, BTreeMap::new(), definitions, true);
-        self.inside(block, block.span, |walk| drop(walk.body(&statements, Place::Remote, inner)));
+        self.inside(block, block.span, |walk| {
+            drop(walk.body(&statements, Place::Remote, inner))
+        });
     }
 
     /// Expands the body at `opened`, unless the expansion would never end or become too large.
@@ -324,7 +399,9 @@ impl Expansion<'_> {
 
 /// Returns true if the default of an argument depends on other arguments.
 fn refers_to_argument(block: &Block) -> bool {
-    references(&block.statements).iter().any(|reference| reference.path[0] == "argument")
+    references(&block.statements)
+        .iter()
+        .any(|reference| reference.path[0] == "argument")
 }
 
 /// Returns the value through which expressions see an argument.

@@ -12,7 +12,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
 };
 use sha2::{Digest, Sha256};
 
@@ -32,19 +33,32 @@ pub struct Authorities {
 impl Authorities {
     /// Reads a PEM text. Certificates that cannot be used are left out, but at least one must be usable.
     pub fn read(pem: &[u8]) -> anyhow::Result<Self> {
-        let (mut roots, mut digests, mut left_out) = (RootCertStore::empty(), HashSet::new(), Vec::new());
-        for (at, found) in CertificateDer::pem_slice_iter(decode_text_lossy(pem).as_bytes()).enumerate() {
+        let (mut roots, mut digests, mut left_out) =
+            (RootCertStore::empty(), HashSet::new(), Vec::new());
+        for (at, found) in
+            CertificateDer::pem_slice_iter(decode_text_lossy(pem).as_bytes()).enumerate()
+        {
             // The original error is not shown, because it may quote the text.
-            let added = found.map_err(|_| "not valid PEM".to_owned()).and_then(|certificate| {
-                digests.insert(digest(&certificate));
-                roots.add(certificate).map_err(|error| error.to_string())
-            });
-            left_out.extend(added.err().map(|error| format!("number {}: {error}", at + 1)));
+            let added = found
+                .map_err(|_| "not valid PEM".to_owned())
+                .and_then(|certificate| {
+                    digests.insert(digest(&certificate));
+                    roots.add(certificate).map_err(|error| error.to_string())
+                });
+            left_out.extend(
+                added
+                    .err()
+                    .map(|error| format!("number {}: {error}", at + 1)),
+            );
         }
         match (roots.is_empty(), left_out.first()) {
             (true, None) => bail!("has no certificate in PEM"),
             (true, Some(problem)) => bail!("has no certificate that can be used; {problem}"),
-            (false, _) => Ok(Authorities { roots, themselves: Themselves(digests), left_out }),
+            (false, _) => Ok(Authorities {
+                roots,
+                themselves: Themselves(digests),
+                left_out,
+            }),
         }
     }
 
@@ -65,10 +79,19 @@ impl Authorities {
         self,
         provider: Arc<CryptoProvider>,
     ) -> anyhow::Result<Arc<dyn ServerCertVerifier>> {
-        let (roots, algorithms) = (Arc::new(self.roots), provider.signature_verification_algorithms);
+        let (roots, algorithms) = (
+            Arc::new(self.roots),
+            provider.signature_verification_algorithms,
+        );
         let chains = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider);
-        let chains: Arc<dyn ServerCertVerifier> = chains.build().context("no usable CA certificates")?;
-        Ok(Arc::new(Verifier { chains, roots, algorithms, themselves: self.themselves }))
+        let chains: Arc<dyn ServerCertVerifier> =
+            chains.build().context("no usable CA certificates")?;
+        Ok(Arc::new(Verifier {
+            chains,
+            roots,
+            algorithms,
+            themselves: self.themselves,
+        }))
     }
 
     /// Returns a verifier for servers, which checks clients.
@@ -77,14 +100,22 @@ impl Authorities {
         provider: Arc<CryptoProvider>,
         needed: CertificateNeeded,
     ) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
-        let (roots, algorithms) = (Arc::new(self.roots), provider.signature_verification_algorithms);
+        let (roots, algorithms) = (
+            Arc::new(self.roots),
+            provider.signature_verification_algorithms,
+        );
         let chains = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider);
         let chains = match needed {
             CertificateNeeded::Always => chains,
             CertificateNeeded::IfGiven => chains.allow_unauthenticated(),
         };
         let chains = chains.build().context("no usable CA certificates")?;
-        Ok(Arc::new(Verifier { chains, roots, algorithms, themselves: self.themselves }))
+        Ok(Arc::new(Verifier {
+            chains,
+            roots,
+            algorithms,
+            themselves: self.themselves,
+        }))
     }
 }
 
@@ -111,7 +142,11 @@ impl Themselves {
     /// webpki does not accept a CA certificate for a server or client, but `openssl req -x509`
     /// creates such certificates. webpki checks the dates before anything else, so with the errors
     /// below the certificate is valid now.
-    fn find<'c>(&self, certificate: &'c CertificateDer<'c>, error: &Error) -> Option<ParsedCertificate<'c>> {
+    fn find<'c>(
+        &self,
+        certificate: &'c CertificateDer<'c>,
+        error: &Error,
+    ) -> Option<ParsedCertificate<'c>> {
         use CertificateError::{
             BadSignature, Other, UnknownIssuer, UnsupportedSignatureAlgorithmContext,
             UnsupportedSignatureAlgorithmForPublicKeyContext,
@@ -127,7 +162,9 @@ impl Themselves {
             return None;
         };
         let is_here = self.0.contains(&digest(certificate));
-        ParsedCertificate::try_from(certificate).ok().filter(|_| is_here)
+        ParsedCertificate::try_from(certificate)
+            .ok()
+            .filter(|_| is_here)
     }
 }
 
@@ -150,11 +187,13 @@ impl ServerCertVerifier for Verifier<dyn ServerCertVerifier> {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.chains.verify_server_cert(certificate, chain, name, ocsp, now).or_else(|error| {
-            let itself = self.themselves.find(certificate, &error).ok_or(error)?;
-            verify_server_name(&itself, name)?;
-            Ok(ServerCertVerified::assertion())
-        })
+        self.chains
+            .verify_server_cert(certificate, chain, name, ocsp, now)
+            .or_else(|error| {
+                let itself = self.themselves.find(certificate, &error).ok_or(error)?;
+                verify_server_name(&itself, name)?;
+                Ok(ServerCertVerified::assertion())
+            })
     }
 
     fn verify_tls12_signature(
@@ -163,7 +202,8 @@ impl ServerCertVerifier for Verifier<dyn ServerCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signed)
+        self.chains
+            .verify_tls12_signature(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -172,7 +212,8 @@ impl ServerCertVerifier for Verifier<dyn ServerCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signed)
+        self.chains
+            .verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -202,10 +243,12 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
             }
             return Ok(ClientCertVerified::assertion());
         }
-        self.chains.verify_client_cert(certificate, chain, now).or_else(|error| {
-            self.themselves.find(certificate, &error).ok_or(error)?;
-            Ok(ClientCertVerified::assertion())
-        })
+        self.chains
+            .verify_client_cert(certificate, chain, now)
+            .or_else(|error| {
+                self.themselves.find(certificate, &error).ok_or(error)?;
+                Ok(ClientCertVerified::assertion())
+            })
     }
 
     fn verify_tls12_signature(
@@ -216,7 +259,9 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
             Some(old) => old.verify_tls12_signature(message, signed, &self.algorithms),
-            None => self.chains.verify_tls12_signature(message, certificate, signed),
+            None => self
+                .chains
+                .verify_tls12_signature(message, certificate, signed),
         }
     }
 
@@ -228,7 +273,9 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
             Some(old) => old.verify_tls13_signature(message, signed, &self.algorithms),
-            None => self.chains.verify_tls13_signature(message, certificate, signed),
+            None => self
+                .chains
+                .verify_tls13_signature(message, certificate, signed),
         }
     }
 

@@ -44,7 +44,10 @@ impl HttpClient {
                 .round_robin
                 .then(|| Box::new(RoundRobin::new(connection, Names::system()))),
             authorizer: Authorizer::new(&options.credentials),
-            signer: options.aws.as_ref().map(|aws| Signer::new(aws, &options.connection)),
+            signer: options
+                .aws
+                .as_ref()
+                .map(|aws| Signer::new(aws, &options.connection)),
             headers: options.headers.clone(),
             follow_redirects: options.follow_redirects,
         }))
@@ -52,7 +55,12 @@ impl HttpClient {
 
     /// Returns the region that requests are signed for. It may come from the environment.
     pub async fn aws_region(&self) -> anyhow::Result<String> {
-        self.0.signer.as_ref().context("requests are not signed")?.region().await
+        self.0
+            .signer
+            .as_ref()
+            .context("requests are not signed")?
+            .region()
+            .await
     }
 
     /// Sends the request and returns the response's head; the caller still has to read the body.
@@ -66,15 +74,26 @@ impl HttpClient {
     pub async fn send(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
         let client = &*self.0;
         let (mut parts, body) = request.into_parts();
-        parts.headers.entry(header::USER_AGENT).or_insert_with(|| USER_AGENT.clone());
+        parts
+            .headers
+            .entry(header::USER_AGENT)
+            .or_insert_with(|| USER_AGENT.clone());
         let first = parts.uri.clone();
         for redirects in 0..=REDIRECTS_MAX {
             let is_trusted = is_same_origin(&first, &parts.uri);
-            let credentials = if is_trusted { client.authorizer.value().await? } else { None };
+            let credentials = if is_trusted {
+                client.authorizer.value().await?
+            } else {
+                None
+            };
             let mut hop = Request::from_parts(parts.clone(), ());
             if is_trusted {
                 hop.headers_mut().extend(client.headers.clone());
-                hop.headers_mut().extend(credentials.clone().map(|value| (header::AUTHORIZATION, value)));
+                hop.headers_mut().extend(
+                    credentials
+                        .clone()
+                        .map(|value| (header::AUTHORIZATION, value)),
+                );
             } else {
                 remove_secret_headers(hop.headers_mut());
             }
@@ -85,7 +104,10 @@ impl HttpClient {
             let (head, ()) = hop.into_parts();
             let make = || Request::from_parts(head.clone(), Full::new(body.clone()));
             let repeat = Repeat::of(&parts.method);
-            let balanced = client.round_robin.as_ref().and_then(|all| Some((all, all.name_of(&parts.uri)?)));
+            let balanced = client
+                .round_robin
+                .as_ref()
+                .and_then(|all| Some((all, all.name_of(&parts.uri)?)));
             let mut response = match balanced {
                 // The box keeps the futures of all other requests small.
                 Some((all, name)) => Box::pin(all.request(name, repeat, make)).await?,
@@ -94,7 +116,9 @@ impl HttpClient {
             if redirects > 0 {
                 response.extensions_mut().insert(Redirected);
             }
-            if let Some(credentials) = credentials.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+            if let Some(credentials) =
+                credentials.filter(|_| response.status() == StatusCode::UNAUTHORIZED)
+            {
                 client.authorizer.refused(&credentials).await;
             }
             if let Some(signer) = signer.filter(|_| response.status() == StatusCode::FORBIDDEN) {
@@ -125,13 +149,23 @@ pub fn is_redirected(response: &Response<Incoming>) -> bool {
 pub fn parse_url(url: &str) -> Result<Uri, String> {
     let parsed: Option<Uri> = url.parse().ok();
     let Some(uri) = parsed.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https"))) else {
-        let shown = if url.contains('@') { "it" } else { &format!("{url:?}") };
+        let shown = if url.contains('@') {
+            "it"
+        } else {
+            &format!("{url:?}")
+        };
         if !url.contains("://")
-            && format!("http://{url}").parse::<Uri>().is_ok_and(|uri| uri.host().is_some())
+            && format!("http://{url}")
+                .parse::<Uri>()
+                .is_ok_and(|uri| uri.host().is_some())
         {
-            return Err(format!("{shown} has no scheme: write \"http://\" or \"https://\" in front of it"));
+            return Err(format!(
+                "{shown} has no scheme: write \"http://\" or \"https://\" in front of it"
+            ));
         }
-        return Err(format!("{shown} is not a URL such as \"https://host:9090/path\""));
+        return Err(format!(
+            "{shown} is not a URL such as \"https://host:9090/path\""
+        ));
     };
     match uri.authority() {
         Some(authority) if authority.as_str().contains('@') => {
@@ -145,9 +179,14 @@ pub fn parse_url(url: &str) -> Result<Uri, String> {
 
 /// Reads the body. Fails if it is longer than `bytes_max`.
 pub async fn read(response: Response<Incoming>, bytes_max: usize) -> anyhow::Result<Bytes> {
-    match Limited::new(response.into_body(), bytes_max).collect().await {
+    match Limited::new(response.into_body(), bytes_max)
+        .collect()
+        .await
+    {
         Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => bail!("the answer is larger than {bytes_max} bytes"),
+        Err(error) if error.is::<LengthLimitError>() => {
+            bail!("the answer is larger than {bytes_max} bytes")
+        }
         Err(error) => Err(anyhow::Error::from_boxed(error).context("the answer was broken off")),
     }
 }
@@ -157,7 +196,9 @@ pub fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for byte in text.bytes() {
         match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => escaped.push(byte.into()),
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
+                escaped.push(byte.into())
+            }
             _ => escaped.push_str(&format!("%{byte:02X}")),
         }
     }

@@ -35,18 +35,30 @@ impl Authorizer {
     pub(super) fn new(credentials: &Credentials) -> Self {
         let (scheme, text) = match credentials {
             Credentials::None => return Authorizer::None,
-            Credentials::OAuth2(options) => return Authorizer::OAuth2(Box::new(OAuth2::new(options))),
-            Credentials::Basic { username, password } => (Scheme::Basic(username.clone()), password.clone()),
+            Credentials::OAuth2(options) => {
+                return Authorizer::OAuth2(Box::new(OAuth2::new(options)));
+            }
+            Credentials::Basic { username, password } => {
+                (Scheme::Basic(username.clone()), password.clone())
+            }
             Credentials::Typed { kind, text } => (Scheme::Typed(kind.clone()), text.clone()),
         };
-        Authorizer::Text { scheme, value: Watched::new(text.files()), text }
+        Authorizer::Text {
+            scheme,
+            value: Watched::new(text.files()),
+            text,
+        }
     }
 
     /// Returns the value for a request that is sent now.
     pub(super) async fn value(&self) -> anyhow::Result<Option<HeaderValue>> {
         match self {
             Authorizer::None => Ok(None),
-            Authorizer::Text { scheme, text, value } => {
+            Authorizer::Text {
+                scheme,
+                text,
+                value,
+            } => {
                 let make = |files: &[Vec<u8>]| {
                     let made = scheme.value(&text.read(files)?);
                     match text {
@@ -54,8 +66,10 @@ impl Authorizer {
                         Text::File(path) => made.with_context(|| path.display().to_string()),
                     }
                 };
-                let value =
-                    value.current(make).await.map_err(|error| BadCredentials(format!("{error:#}")))?;
+                let value = value
+                    .current(make)
+                    .await
+                    .map_err(|error| BadCredentials(format!("{error:#}")))?;
                 Ok(Some(HeaderValue::clone(&value)))
             }
             Authorizer::OAuth2(tokens) => tokens.value().await.context("oauth2").map(Some),
@@ -86,8 +100,8 @@ impl Text {
             Text::Given(secret) => Ok(secret.expose().to_owned()),
             Text::File(path) => {
                 let content = files.first().map(Vec::as_slice).unwrap_or_default();
-                let text =
-                    decode_text(content).with_context(|| format!("{} is not UTF-8", path.display()))?;
+                let text = decode_text(content)
+                    .with_context(|| format!("{} is not UTF-8", path.display()))?;
                 Ok(text.trim().to_owned())
             }
         }
@@ -105,12 +119,15 @@ impl Scheme {
 
 /// Builds the value for basic authentication (RFC 7617).
 pub(super) fn basic(user: &str, password: &str) -> anyhow::Result<HeaderValue> {
-    sensitive(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+    sensitive(&format!(
+        "Basic {}",
+        STANDARD.encode(format!("{user}:{password}"))
+    ))
 }
 
 pub(super) fn sensitive(text: &str) -> anyhow::Result<HeaderValue> {
-    let mut value =
-        HeaderValue::from_str(text).context("credentials with characters that a header may not have")?;
+    let mut value = HeaderValue::from_str(text)
+        .context("credentials with characters that a header may not have")?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -16,7 +16,9 @@ impl Failure {
     /// Returns the reason for an error of the client.
     pub fn of(error: &anyhow::Error) -> Self {
         let is_connect = |cause: &(dyn std::error::Error + 'static)| {
-            cause.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect)
+            cause
+                .downcast_ref()
+                .is_some_and(hyper_util::client::legacy::Error::is_connect)
         };
         if error.is::<BadCredentials>() {
             Failure::Credentials

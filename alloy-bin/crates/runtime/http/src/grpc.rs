@@ -38,7 +38,10 @@ pub fn prepare(request: &mut Request<Bytes>, encoding: Option<&'static str>) {
     if let Some(encoding) = encoding {
         headers.insert("grpc-encoding", HeaderValue::from_static(encoding));
     }
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/grpc"),
+    );
     headers.insert(header::TE, HeaderValue::from_static("trailers"));
 }
 
@@ -50,12 +53,22 @@ pub async fn call(
     bytes_max: usize,
 ) -> anyhow::Result<Reply> {
     let mut builder = http2::Builder::new(TokioExecutor::new());
-    let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = builder
+        .timer(TokioTimer::new())
+        .handshake(TokioIo::new(stream))
+        .await?;
     // The set ends the task of the connection when it is dropped.
     let mut tasks = JoinSet::new();
     tasks.spawn(alloy_system::inherit(connection));
-    let response = sender.send_request(request.map(Full::new)).await.context("no answer")?;
-    ensure!(response.status().is_success(), "the server answers with the HTTP status {}", response.status());
+    let response = sender
+        .send_request(request.map(Full::new))
+        .await
+        .context("no answer")?;
+    ensure!(
+        response.status().is_success(),
+        "the server answers with the HTTP status {}",
+        response.status()
+    );
     Reply::read(response, bytes_max).await
 }
 
@@ -71,9 +84,16 @@ impl Reply {
     /// Reads a response up to its trailers. Fails if its body has more than `bytes_max` bytes.
     pub async fn read(response: Response<Incoming>, bytes_max: usize) -> anyhow::Result<Reply> {
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, bytes_max).collect().await.map_err(anyhow::Error::from_boxed)?;
+        let body = Limited::new(body, bytes_max)
+            .collect()
+            .await
+            .map_err(anyhow::Error::from_boxed)?;
         let trailers = body.trailers().cloned().unwrap_or_default();
-        Ok(Reply { head, body: body.to_bytes(), trailers })
+        Ok(Reply {
+            head,
+            body: body.to_bytes(),
+            trailers,
+        })
     }
 
     /// Returns the HTTP status and the headers.
@@ -98,18 +118,27 @@ impl Reply {
 
     /// Returns the description of the status, or an empty string.
     pub fn description(&self) -> String {
-        percent_decode_str(self.field("grpc-message").unwrap_or_default()).decode_utf8_lossy().into_owned()
+        percent_decode_str(self.field("grpc-message").unwrap_or_default())
+            .decode_utf8_lossy()
+            .into_owned()
     }
 
     /// Returns the details of the status: an encoded `google.rpc.Status`.
     pub fn details(&self) -> Option<Vec<u8>> {
         let text = self.field("grpc-status-details-bin")?;
-        STANDARD_NO_PAD.decode(text).or_else(|_| STANDARD.decode(text)).ok()
+        STANDARD_NO_PAD
+            .decode(text)
+            .or_else(|_| STANDARD.decode(text))
+            .ok()
     }
 
     /// Returns a trailer. A response without a message has its trailers in the head.
     fn field(&self, name: &str) -> Option<&str> {
-        self.trailers.get(name).or_else(|| self.head.headers.get(name))?.to_str().ok()
+        self.trailers
+            .get(name)
+            .or_else(|| self.head.headers.get(name))?
+            .to_str()
+            .ok()
     }
 }
 
@@ -123,15 +152,28 @@ mod tests {
         let (client, server) = tokio::io::duplex(4096);
         let answer = async |request: Request<h2::RecvStream>,
                             mut respond: h2::server::SendResponse<Bytes>| {
-            assert_eq!((request.method().as_str(), request.uri().path()), ("POST", "/a.B/C"));
+            assert_eq!(
+                (request.method().as_str(), request.uri().path()),
+                ("POST", "/a.B/C")
+            );
             assert_eq!(request.headers()["content-type"], "application/grpc");
             assert_eq!(request.headers()["te"], "trailers");
-            assert_eq!(request.into_body().data().await.unwrap().unwrap(), &b"\0\0\0\0\x04ping"[..]);
-            let mut stream = respond.send_response(head.body(()).unwrap(), body.is_empty()).unwrap();
+            assert_eq!(
+                request.into_body().data().await.unwrap().unwrap(),
+                &b"\0\0\0\0\x04ping"[..]
+            );
+            let mut stream = respond
+                .send_response(head.body(()).unwrap(), body.is_empty())
+                .unwrap();
             if !body.is_empty() {
                 stream.send_data(Bytes::from_static(body), false).unwrap();
-                let status = (header::HeaderName::from_static("grpc-status"), HeaderValue::from(0));
-                stream.send_trailers(HeaderMap::from_iter([status])).unwrap();
+                let status = (
+                    header::HeaderName::from_static("grpc-status"),
+                    HeaderValue::from(0),
+                );
+                stream
+                    .send_trailers(HeaderMap::from_iter([status]))
+                    .unwrap();
             }
         };
         let serve = async {
@@ -139,13 +181,22 @@ mod tests {
             let (request, respond) = connection.accept().await.unwrap().unwrap();
             tokio::join!(answer(request, respond), connection.accept());
         };
-        tokio::join!(call(client, request("http://server/a.B/C", b"ping").unwrap(), 9), serve).0
+        tokio::join!(
+            call(client, request("http://server/a.B/C", b"ping").unwrap(), 9),
+            serve
+        )
+        .0
     }
 
     #[tokio::test]
     async fn a_reply_has_its_message_and_the_status_of_its_trailers() {
-        let reply = call_server(Response::builder(), b"\0\0\0\0\x04pong").await.unwrap();
-        assert_eq!((reply.code(), reply.message()), (Some(0), Some(&b"pong"[..])));
+        let reply = call_server(Response::builder(), b"\0\0\0\0\x04pong")
+            .await
+            .unwrap();
+        assert_eq!(
+            (reply.code(), reply.message()),
+            (Some(0), Some(&b"pong"[..]))
+        );
     }
 
     #[tokio::test]
@@ -157,16 +208,29 @@ mod tests {
                 .header("grpc-status-details-bin", details);
             let reply = call_server(head, b"").await.unwrap();
             assert_eq!((reply.code(), reply.message()), (Some(14), None));
-            assert_eq!((reply.description().as_str(), reply.details()), ("100% full", Some(vec![8, 14])));
+            assert_eq!(
+                (reply.description().as_str(), reply.details()),
+                ("100% full", Some(vec![8, 14]))
+            );
         }
-        assert_eq!(call_server(Response::builder(), b"").await.unwrap().code(), None);
+        assert_eq!(
+            call_server(Response::builder(), b"").await.unwrap().code(),
+            None
+        );
     }
 
     #[tokio::test]
     async fn a_long_reply_and_an_http_error_are_refused() {
-        let error = call_server(Response::builder(), b"\0\0\0\0\x05pongs").await.unwrap_err();
+        let error = call_server(Response::builder(), b"\0\0\0\0\x05pongs")
+            .await
+            .unwrap_err();
         assert_eq!(error.to_string(), "length limit exceeded");
-        let error = call_server(Response::builder().status(502), b"").await.unwrap_err();
-        assert_eq!(error.to_string(), "the server answers with the HTTP status 502 Bad Gateway");
+        let error = call_server(Response::builder().status(502), b"")
+            .await
+            .unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the server answers with the HTTP status 502 Bad Gateway"
+        );
     }
 }

@@ -74,7 +74,10 @@ pub struct InMemoryPage {
 /// Registers a page with this path at [`IN_MEMORY_ADDRESS`].
 pub fn serve_in_memory(path: &str, page: PageSource) -> InMemoryPage {
     let account = Account::current();
-    register(path, Source::Page(Arc::new(move || account.enter(|| page()))))
+    register(
+        path,
+        Source::Page(Arc::new(move || account.enter(|| page()))),
+    )
 }
 
 /// Registers a page that depends on the parameters of the request.
@@ -82,14 +85,19 @@ pub fn make_in_memory(path: &str, maker: PageMaker) -> InMemoryPage {
     let account = Account::current();
     register(
         path,
-        Source::Maker(Arc::new(move |request| Box::pin(account.scope(account.enter(|| maker(request)))))),
+        Source::Maker(Arc::new(move |request| {
+            Box::pin(account.scope(account.enter(|| maker(request))))
+        })),
     )
 }
 
 fn register(path: &str, page: Source) -> InMemoryPage {
     let mut pages = PAGES.write().expect("no code panics while holding it");
     pages.entry(path.to_owned()).or_default().push(page.clone());
-    InMemoryPage { path: path.to_owned(), page }
+    InMemoryPage {
+        path: path.to_owned(),
+        page,
+    }
 }
 
 impl Drop for InMemoryPage {
@@ -121,12 +129,18 @@ pub fn in_memory_maker(path: &str) -> Option<PageMaker> {
 }
 
 fn newest(path: &str) -> Option<Source> {
-    PAGES.read().expect("no code panics while holding it").get(path)?.last().cloned()
+    PAGES
+        .read()
+        .expect("no code panics while holding it")
+        .get(path)?
+        .last()
+        .cloned()
 }
 
 /// True if the URL belongs to these pages.
 pub(super) fn is_in_memory(uri: &Uri) -> bool {
-    uri.authority().is_some_and(|authority| authority.as_str() == IN_MEMORY_ADDRESS)
+    uri.authority()
+        .is_some_and(|authority| authority.as_str() == IN_MEMORY_ADDRESS)
 }
 
 /// Opens a connection to the pages: a pair of unnamed sockets, with a task that answers at the
@@ -150,7 +164,12 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Inf
         }
         Some(Source::Maker(maker)) => {
             let query = request.uri().query().unwrap_or_default().to_owned();
-            maker(PageRequest { query, headers: request.headers().clone(), is_from_outside: false }).await
+            maker(PageRequest {
+                query,
+                headers: request.headers().clone(),
+                is_from_outside: false,
+            })
+            .await
         }
         None => Err((StatusCode::NOT_FOUND, String::new())),
     };
@@ -172,7 +191,8 @@ mod tests {
     #[test]
     fn a_page_that_is_tried_and_taken_back_leaves_the_one_before_it() {
         let shown = || in_memory_page("/tried").map(|page| page());
-        let serve = |text: &'static str| serve_in_memory("/tried", Arc::new(move || text.to_owned()));
+        let serve =
+            |text: &'static str| serve_in_memory("/tried", Arc::new(move || text.to_owned()));
         let first = serve("first");
         let tried = serve("tried");
         assert_eq!(shown().as_deref(), Some("tried"));

@@ -19,13 +19,21 @@ pub struct Lenient<S> {
 impl<S> Lenient<S> {
     /// Wraps a connection on which either side may speak first.
     pub fn new(stream: S) -> Self {
-        Lenient { stream, may_read: true, reader: None }
+        Lenient {
+            stream,
+            may_read: true,
+            reader: None,
+        }
     }
 
     /// Wraps a connection for HTTP, which reads nothing before the first request. Some servers answer at once, and hyper
     /// takes an answer that comes before its request for an error.
     pub fn for_requests(stream: S) -> Self {
-        Lenient { stream, may_read: false, reader: None }
+        Lenient {
+            stream,
+            may_read: false,
+            reader: None,
+        }
     }
 
     pub(super) fn inner(&self) -> &S {
@@ -53,14 +61,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
             return Poll::Pending;
         }
         match Pin::new(&mut self.stream).poll_read(turn, buffer) {
-            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Poll::Ready(Ok(()))
+            }
             other => other,
         }
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
-    fn poll_write(mut self: Pin<&mut Self>, turn: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        turn: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.begin_writing().poll_write(turn, bytes)
     }
 

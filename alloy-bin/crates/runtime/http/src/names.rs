@@ -69,7 +69,11 @@ impl Names {
     pub(super) fn system() -> Self {
         static SYSTEM: LazyLock<Names> = LazyLock::new(|| {
             let lookup = |name: &str| Ok((name, 0).to_socket_addrs()?.collect());
-            let limits = Limits { threads: THREADS_MAX, threads_for_quick: THREADS_FOR_QUICK, quick: QUICK };
+            let limits = Limits {
+                threads: THREADS_MAX,
+                threads_for_quick: THREADS_FOR_QUICK,
+                quick: QUICK,
+            };
             Names::new(Box::new(lookup), limits)
         });
         SYSTEM.clone()
@@ -78,19 +82,36 @@ impl Names {
     /// Creates a resolver that finds these addresses for every name.
     #[cfg(test)]
     pub(super) fn fixed(addresses: Vec<SocketAddr>) -> Self {
-        let limits = Limits { threads: 1, threads_for_quick: 0, quick: QUICK };
+        let limits = Limits {
+            threads: 1,
+            threads_for_quick: 0,
+            quick: QUICK,
+        };
         Names::new(Box::new(move |_| Ok(addresses.clone())), limits)
     }
 
     fn new(lookup: Box<Lookup>, limits: Limits) -> Self {
-        Names(Arc::new(Lookups { lookup, limits, state: Mutex::default() }))
+        Names(Arc::new(Lookups {
+            lookup,
+            limits,
+            state: Mutex::default(),
+        }))
     }
 
     /// Returns the addresses of a name. Dropping the future cancels the request.
-    pub(super) async fn find(self, name: Arc<str>) -> Result<std::vec::IntoIter<SocketAddr>, Arc<io::Error>> {
+    pub(super) async fn find(
+        self,
+        name: Arc<str>,
+    ) -> Result<std::vec::IntoIter<SocketAddr>, Arc<io::Error>> {
         let mut answer = self.0.want(name)?;
-        let answer = answer.wait_for(Option::is_some).await.map(|answer| answer.clone());
-        let addresses = answer.ok().flatten().unwrap_or_else(|| Err(failed("the lookup has ended")))?;
+        let answer = answer
+            .wait_for(Option::is_some)
+            .await
+            .map(|answer| answer.clone());
+        let addresses = answer
+            .ok()
+            .flatten()
+            .unwrap_or_else(|| Err(failed("the lookup has ended")))?;
         Ok(Vec::from(&*addresses).into_iter())
     }
 }
@@ -106,7 +127,9 @@ impl Service<Name> for Resolver {
 
     fn call(&mut self, name: Name) -> Self::Future {
         match self.0 {
-            Some(ip) => Box::pin(std::future::ready(Ok(vec![SocketAddr::new(ip, 0)].into_iter()))),
+            Some(ip) => Box::pin(std::future::ready(Ok(
+                vec![SocketAddr::new(ip, 0)].into_iter()
+            ))),
             None => Box::pin(Names::system().find(name.as_str().into())),
         }
     }
@@ -114,7 +137,10 @@ impl Service<Name> for Resolver {
 
 impl Lookups {
     /// Adds the name to its queue, unless it is there already, and starts a thread if possible.
-    fn want(self: &Arc<Self>, name: Arc<str>) -> Result<watch::Receiver<Option<Answer>>, Arc<io::Error>> {
+    fn want(
+        self: &Arc<Self>,
+        name: Arc<str>,
+    ) -> Result<watch::Receiver<Option<Answer>>, Arc<io::Error>> {
         let mut state = self.state();
         if let Some(wanted) = state.wanted.get(&name) {
             return Ok(wanted.subscribe());
@@ -132,7 +158,10 @@ impl Lookups {
         }
         if state.threads < self.limits.threads {
             let lookups = self.clone();
-            match std::thread::Builder::new().name("lookup".to_owned()).spawn(move || lookups.work()) {
+            match std::thread::Builder::new()
+                .name("lookup".to_owned())
+                .spawn(move || lookups.work())
+            {
                 Ok(_) => state.threads += 1,
                 // Another thread will process the name.
                 Err(_) if state.threads > 0 => {}
@@ -141,7 +170,9 @@ impl Lookups {
                     state.wanted.clear();
                     state.quick.clear();
                     state.slow.clear();
-                    return Err(failed(&format!("cannot start a thread that looks up names: {error}")));
+                    return Err(failed(&format!(
+                        "cannot start a thread that looks up names: {error}"
+                    )));
                 }
             }
         }
@@ -176,12 +207,18 @@ impl Lookups {
         loop {
             let (name, is_slow) = match state.quick.pop_front() {
                 Some(name) => (name, false),
-                None if state.threads_with_slow + self.limits.threads_for_quick >= self.limits.threads => {
+                None if state.threads_with_slow + self.limits.threads_for_quick
+                    >= self.limits.threads =>
+                {
                     return None;
                 }
                 None => (state.slow.pop_front()?, true),
             };
-            if state.wanted.get(&name).is_some_and(|wanted| wanted.receiver_count() > 0) {
+            if state
+                .wanted
+                .get(&name)
+                .is_some_and(|wanted| wanted.receiver_count() > 0)
+            {
                 return Some((name, is_slow));
             }
             state.wanted.remove(&name);
@@ -223,13 +260,19 @@ mod tests {
     }
 
     async fn answer(mut wanted: watch::Receiver<Option<Answer>>) -> usize {
-        let answer = tokio::time::timeout(PATIENCE, wanted.wait_for(Option::is_some)).await.unwrap();
+        let answer = tokio::time::timeout(PATIENCE, wanted.wait_for(Option::is_some))
+            .await
+            .unwrap();
         answer.unwrap().clone().unwrap().unwrap().len()
     }
 
     #[tokio::test]
     async fn a_name_is_looked_up_once_for_all_and_never_for_nobody() {
-        let limits = Limits { threads: 1, threads_for_quick: 0, quick: QUICK };
+        let limits = Limits {
+            threads: 1,
+            threads_for_quick: 0,
+            quick: QUICK,
+        };
         let (names, open, asked) = resolver(limits);
         let want = |name: &str| names.0.want(name.into()).unwrap();
         let (first, second) = (want("silent"), want("silent"));
@@ -237,7 +280,14 @@ mod tests {
         drop(want("given up"));
         let last = want("last");
         open.send(()).unwrap();
-        assert_eq!((answer(first).await, answer(second).await, answer(last).await), (1, 1, 1));
+        assert_eq!(
+            (
+                answer(first).await,
+                answer(second).await,
+                answer(last).await
+            ),
+            (1, 1, 1)
+        );
         assert_eq!(*asked.lock().unwrap(), ["silent", "last"]);
         open.send(()).unwrap();
         assert_eq!(answer(want("silent")).await, 1, "nothing is remembered");
@@ -246,7 +296,11 @@ mod tests {
     #[tokio::test]
     async fn names_that_were_slow_leave_threads_for_others() {
         // With these limits, every name counts as slow after its first lookup.
-        let limits = Limits { threads: 2, threads_for_quick: 1, quick: Duration::ZERO };
+        let limits = Limits {
+            threads: 2,
+            threads_for_quick: 1,
+            quick: Duration::ZERO,
+        };
         let (names, open, _) = resolver(limits);
         let want = |name: &str| names.0.want(name.into()).unwrap();
         let slow = ["silent 1", "silent 2", "silent 3"];

@@ -75,8 +75,10 @@ impl OAuth2 {
     pub(super) async fn value(&self) -> anyhow::Result<HeaderValue> {
         let mut state = self.state.lock().await;
         let now = Instant::now();
-        if let Some(token) =
-            state.token.as_ref().filter(|token| token.expires.is_none_or(|expires| now < expires))
+        if let Some(token) = state
+            .token
+            .as_ref()
+            .filter(|token| token.expires.is_none_or(|expires| now < expires))
         {
             return Ok(token.value.clone());
         }
@@ -92,7 +94,11 @@ impl OAuth2 {
         match fetched.unwrap_or_else(|_| Err(anyhow!("no token within {TIMEOUT:?}"))) {
             Ok((token, style)) => {
                 let value = token.value.clone();
-                *state = State { token: Some(token), failed: None, style: Some(style) };
+                *state = State {
+                    token: Some(token),
+                    failed: None,
+                    style: Some(style),
+                };
                 Ok(value)
             }
             Err(error) => {
@@ -105,13 +111,17 @@ impl OAuth2 {
     /// Discards the token, unless it is new.
     pub(super) async fn refused(&self, value: &HeaderValue) {
         let mut state = self.state.lock().await;
-        let is_old = |token: &Token| token.value == value && token.fetched.elapsed() >= REFUSED_AFTER;
+        let is_old =
+            |token: &Token| token.value == value && token.fetched.elapsed() >= REFUSED_AFTER;
         state.token.take_if(|token| is_old(token));
     }
 
     /// Requests a token. Tries both ways to send the credentials if none has worked yet.
     async fn fetch(&self, style: Option<Style>) -> anyhow::Result<(Token, Style)> {
-        let secret = self.secret.current(|files| self.options.client_secret.read(files)).await;
+        let secret = self
+            .secret
+            .current(|files| self.options.client_secret.read(files))
+            .await;
         let secret = secret.map_err(|error| BadCredentials(format!("{error:#}")))?;
         let first = style.unwrap_or(Style::Header);
         match self.ask(&secret, first).await {
@@ -147,7 +157,13 @@ impl OAuth2 {
     }
 
     async fn ask(&self, secret: &str, style: Style) -> anyhow::Result<Token> {
-        let OAuth2Options { client_id, scopes, token_url, endpoint_params, .. } = &self.options;
+        let OAuth2Options {
+            client_id,
+            scopes,
+            token_url,
+            endpoint_params,
+            ..
+        } = &self.options;
         let scope = scopes.join(" ");
         let mut form = vec![("grant_type", "client_credentials")];
         form.extend((!scope.is_empty()).then_some(("scope", scope.as_str())));
@@ -157,16 +173,28 @@ impl OAuth2 {
         // A parameter may occur only once in the form (RFC 6749, section 3.2). Parameters of the
         // configuration have priority.
         form.retain(|(name, _)| !endpoint_params.contains_key(*name));
-        form.extend(endpoint_params.iter().map(|(name, value)| (name.as_str(), value.expose())));
-        let form: Vec<String> =
-            form.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
+        form.extend(
+            endpoint_params
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.expose())),
+        );
+        let form: Vec<String> = form
+            .iter()
+            .map(|(name, value)| format!("{}={}", escape(name), escape(value)))
+            .collect();
         let form = Bytes::from(form.join("&"));
         let mut headers = HeaderMap::new();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/x-www-form-urlencoded"),
+        );
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
         headers.insert(header::USER_AGENT, USER_AGENT.clone());
         if style == Style::Header {
-            headers.insert(header::AUTHORIZATION, basic(&escape(client_id), &escape(secret))?);
+            headers.insert(
+                header::AUTHORIZATION,
+                basic(&escape(client_id), &escape(secret))?,
+            );
         }
         let asked = Instant::now();
         let response = self
@@ -174,7 +202,9 @@ impl OAuth2 {
             .await
             .with_context(|| format!("cannot ask {token_url} for a token"))?;
         let status = response.status();
-        let answer = read(response, ANSWER_BYTES_MAX).await.context("the token")?;
+        let answer = read(response, ANSWER_BYTES_MAX)
+            .await
+            .context("the token")?;
         let answer: serde_json::Value =
             serde_json::from_slice(&answer).unwrap_or_else(|_| from_form(&answer));
         if !status.is_success() {
@@ -183,29 +213,49 @@ impl OAuth2 {
             let error: String = error.chars().take(80).collect();
             let text = format!("{token_url} answered with status {status} {error}");
             let is_lasting = status.is_client_error() && !matches!(status.as_u16(), 408 | 429);
-            return Err(if is_lasting { BadCredentials(text).into() } else { anyhow!(text) });
+            return Err(if is_lasting {
+                BadCredentials(text).into()
+            } else {
+                anyhow!(text)
+            });
         }
-        let token =
-            answer["access_token"].as_str().with_context(|| format!("{token_url} sent no access_token"))?;
+        let token = answer["access_token"]
+            .as_str()
+            .with_context(|| format!("{token_url} sent no access_token"))?;
         let kind = answer["token_type"]
             .as_str()
             .filter(|kind| !kind.is_empty() && !kind.eq_ignore_ascii_case("bearer"));
         let value = sensitive(&format!("{} {token}", kind.unwrap_or("Bearer")))?;
         // The RFC requires a number, but some servers send text.
         let seconds = &answer["expires_in"];
-        let seconds =
-            seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok()).filter(|seconds| *seconds > 0.0);
+        let seconds = seconds
+            .as_f64()
+            .or_else(|| seconds.as_str()?.parse().ok())
+            .filter(|seconds| *seconds > 0.0);
         let life = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         // A token with a short lifetime is renewed after half of it.
         let kept = life.map(|life| life.saturating_sub(RENEW_BEFORE).max(life / 2));
-        Ok(Token { value, fetched: asked, expires: kept.and_then(|kept| asked.checked_add(kept)) })
+        Ok(Token {
+            value,
+            fetched: asked,
+            expires: kept.and_then(|kept| asked.checked_add(kept)),
+        })
     }
 }
 
 /// Parses the fields of a form. Some servers send one instead of JSON, as in drafts of the RFC.
 fn from_form(form: &[u8]) -> serde_json::Value {
-    let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+    let decoded = |text: &str| {
+        percent_decode_str(&text.replace('+', " "))
+            .decode_utf8_lossy()
+            .into_owned()
+    };
     let form = String::from_utf8_lossy(form);
-    let fields = form.trim().split('&').filter_map(|field| field.split_once('='));
-    fields.map(|(name, value)| (decoded(name), serde_json::Value::from(decoded(value)))).collect()
+    let fields = form
+        .trim()
+        .split('&')
+        .filter_map(|field| field.split_once('='));
+    fields
+        .map(|(name, value)| (decoded(name), serde_json::Value::from(decoded(value))))
+        .collect()
 }

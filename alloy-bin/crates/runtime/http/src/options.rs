@@ -132,7 +132,10 @@ impl Default for HttpClientOptions {
     fn default() -> Self {
         HttpClientOptions {
             credentials: Credentials::None,
-            connection: ConnectionOptions { http2: true, ..ConnectionOptions::default() },
+            connection: ConnectionOptions {
+                http2: true,
+                ..ConnectionOptions::default()
+            },
             headers: HeaderMap::new(),
             follow_redirects: true,
             aws: None,
@@ -191,8 +194,14 @@ impl HttpClientOptions {
 
     /// Returns options for a server that listens on a Unix socket. The host in URLs has no effect.
     pub fn at_socket(path: PathBuf) -> Self {
-        let connection = ConnectionOptions { socket: Some(path), ..ConnectionOptions::default() };
-        HttpClientOptions { connection, ..HttpClientOptions::default() }
+        let connection = ConnectionOptions {
+            socket: Some(path),
+            ..ConnectionOptions::default()
+        };
+        HttpClientOptions {
+            connection,
+            ..HttpClientOptions::default()
+        }
     }
 }
 
@@ -222,16 +231,31 @@ impl HttpClientOptions {
 impl HttpClientOptions {
     /// Creates options with credentials that do not come from the configuration.
     pub fn new(credentials: Credentials, tls: TlsOptions, proxy_url: Option<Secret>) -> Self {
-        let proxy = ProxyOptions { url: proxy_url, ..ProxyOptions::default() };
-        let connection = ConnectionOptions { tls, proxy, http2: true, ..ConnectionOptions::default() };
-        HttpClientOptions { credentials, connection, ..HttpClientOptions::default() }
+        let proxy = ProxyOptions {
+            url: proxy_url,
+            ..ProxyOptions::default()
+        };
+        let connection = ConnectionOptions {
+            tls,
+            proxy,
+            http2: true,
+            ..ConnectionOptions::default()
+        };
+        HttpClientOptions {
+            credentials,
+            connection,
+            ..HttpClientOptions::default()
+        }
     }
 }
 
 impl HttpClientOptions {
     /// Creates options for OTLP, where credentials are sent as separate headers.
     pub fn otel(tls: TlsOptions, proxy_url: Option<Secret>, is_grpc: bool) -> Self {
-        let proxy = ProxyOptions { url: proxy_url, ..ProxyOptions::default() };
+        let proxy = ProxyOptions {
+            url: proxy_url,
+            ..ProxyOptions::default()
+        };
         let connection = ConnectionOptions {
             tls,
             proxy,
@@ -239,12 +263,18 @@ impl HttpClientOptions {
             only_http2: is_grpc,
             ..ConnectionOptions::default()
         };
-        HttpClientOptions { connection, ..HttpClientOptions::default() }
+        HttpClientOptions {
+            connection,
+            ..HttpClientOptions::default()
+        }
     }
 
     /// Adds credentials that the client gets and renews by itself.
     pub fn with_credentials(self, credentials: Credentials) -> Self {
-        HttpClientOptions { credentials, ..self }
+        HttpClientOptions {
+            credentials,
+            ..self
+        }
     }
 }
 
@@ -255,11 +285,16 @@ impl OAuth2Options {
         if client_secret.is_none() {
             body.error("one of client_secret and client_secret_file must be set");
         }
-        let parameters: BTreeMap<String, Vec<Secret>> = body.optional("endpoint_params", BTreeMap::new());
+        let parameters: BTreeMap<String, Vec<Secret>> =
+            body.optional("endpoint_params", BTreeMap::new());
         if parameters.values().any(|values| values.len() != 1) {
-            body.error_at("endpoint_params", "every parameter must have exactly one value");
+            body.error_at(
+                "endpoint_params",
+                "every parameter must have exactly one value",
+            );
         }
-        let first = |(name, values): (String, Vec<Secret>)| Some((name, values.into_iter().next()?));
+        let first =
+            |(name, values): (String, Vec<Secret>)| Some((name, values.into_iter().next()?));
         let token_url: String = body.required("token_url");
         OAuth2Options {
             client_id: body.required("client_id"),
@@ -267,7 +302,11 @@ impl OAuth2Options {
             scopes: body.optional("scopes", Vec::new()),
             token_url: checked_url(body, "token_url", &token_url),
             endpoint_params: parameters.into_iter().filter_map(first).collect(),
-            connection: ConnectionOptions { tls, http2: true, ..ConnectionOptions::default() },
+            connection: ConnectionOptions {
+                tls,
+                http2: true,
+                ..ConnectionOptions::default()
+            },
         }
     }
 }
@@ -289,11 +328,18 @@ impl Credentials {
         let basic = body
             .block("basic_auth")
             .map(|BasicAuth { username, password }| Credentials::Basic { username, password });
-        let typed =
-            body.block("authorization").map(|Authorization { kind, text }| Credentials::Typed { kind, text });
-        let oauth2 = body.block("oauth2").map(|options| Credentials::OAuth2(Box::new(options)));
-        let bearer = text_or_file(body, "bearer_token", "bearer_token_file")
-            .map(|text| Credentials::Typed { kind: "Bearer".to_owned(), text });
+        let typed = body
+            .block("authorization")
+            .map(|Authorization { kind, text }| Credentials::Typed { kind, text });
+        let oauth2 = body
+            .block("oauth2")
+            .map(|options| Credentials::OAuth2(Box::new(options)));
+        let bearer = text_or_file(body, "bearer_token", "bearer_token_file").map(|text| {
+            Credentials::Typed {
+                kind: "Bearer".to_owned(),
+                text,
+            }
+        });
         let mut given = [basic, typed, oauth2, bearer].into_iter().flatten();
         let first = given.next();
         if given.next().is_some() {
@@ -313,9 +359,15 @@ impl Decode for BasicAuth {
         let username = body.optional("username", String::new());
         if username.contains(':') {
             // Required by RFC 7617, section 2.
-            body.error_at("username", "the username of basic authentication cannot have a colon");
+            body.error_at(
+                "username",
+                "the username of basic authentication cannot have a colon",
+            );
         }
-        BasicAuth { username, password: text_or_file(body, "password", "password_file").unwrap_or_default() }
+        BasicAuth {
+            username,
+            password: text_or_file(body, "password", "password_file").unwrap_or_default(),
+        }
     }
 }
 
@@ -327,7 +379,11 @@ struct Authorization {
 impl Decode for Authorization {
     fn decode(body: &mut Body<'_>) -> Self {
         let kind = body.optional("type", "Bearer".to_owned());
-        let kind = if kind.is_empty() { "Bearer".to_owned() } else { kind };
+        let kind = if kind.is_empty() {
+            "Bearer".to_owned()
+        } else {
+            kind
+        };
         if kind.eq_ignore_ascii_case("basic") {
             body.error_at(
                 "type",
@@ -367,7 +423,11 @@ impl ProxyOptions {
             from_environment: body.optional("proxy_from_environment", false),
             connect_headers: headers(body, "proxy_connect_header", &[]),
         };
-        if proxy.url.as_ref().is_some_and(|url| !is_proxy(url.expose())) {
+        if proxy
+            .url
+            .as_ref()
+            .is_some_and(|url| !is_proxy(url.expose()))
+        {
             // The message does not show the URL, because it may contain a password.
             body.error_at(
                 "proxy_url",
@@ -379,7 +439,10 @@ impl ProxyOptions {
                 "if proxy_from_environment is configured, proxy_url and no_proxy must not be configured",
             );
         } else if proxy.url.is_none() && !proxy.no_proxy.is_empty() {
-            body.error_at("no_proxy", "if no_proxy is configured, proxy_url must also be configured");
+            body.error_at(
+                "no_proxy",
+                "if no_proxy is configured, proxy_url must also be configured",
+            );
         }
         if !proxy.connect_headers.is_empty() && proxy.url.is_none() && !proxy.from_environment {
             let message = "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also be configured";
@@ -391,7 +454,10 @@ impl ProxyOptions {
 
 fn is_proxy(url: &str) -> bool {
     let url: Option<Uri> = url.parse().ok();
-    let scheme = url.as_ref().filter(|url| url.authority().is_some()).and_then(Uri::scheme_str);
+    let scheme = url
+        .as_ref()
+        .filter(|url| url.authority().is_some())
+        .and_then(Uri::scheme_str);
     scheme.is_some_and(|scheme| ["http", "https", "socks5", "socks5h"].contains(&scheme))
 }
 
@@ -401,7 +467,9 @@ impl Decode for TlsOptions {
             ca: text_or_file(body, "ca_pem", "ca_file"),
             certificate: text_or_file(body, "cert_pem", "cert_file"),
             key: text_or_file(body, "key_pem", "key_file"),
-            server_name: body.optional("server_name", None).filter(|name: &String| !name.is_empty()),
+            server_name: body
+                .optional("server_name", None)
+                .filter(|name: &String| !name.is_empty()),
             insecure_skip_verify: body.optional("insecure_skip_verify", false),
             min_version: body.optional("min_version", MinVersion::default()),
         };
@@ -427,8 +495,7 @@ impl FromValue for MinVersion {
             ("TLS 1.2", MinVersion::Tls12),
             ("TLS 1.3", MinVersion::Tls13),
         ];
-        let old =
-            matches!(value, Value::String(text) if matches!(&**text, "TLS10" | "TLS11" | "1.0" | "1.1"));
+        let old = matches!(value, Value::String(text) if matches!(&**text, "TLS10" | "TLS11" | "1.0" | "1.1"));
         if old {
             return Err(ConversionError::new(
                 "TLS 1.0 and 1.1 are not spoken here; \"TLS12\" and \"TLS13\" are",
@@ -447,15 +514,22 @@ impl Default for Text {
 /// Returns the text of one of two attributes. An empty attribute counts as not set, as in Alloy.
 fn text_or_file(body: &mut Body<'_>, given: &str, file: &str) -> Option<Text> {
     let text = secret(body, given);
-    let path: Option<String> = body.optional(file, None).filter(|path: &String| !path.is_empty());
+    let path: Option<String> = body
+        .optional(file, None)
+        .filter(|path: &String| !path.is_empty());
     if text.is_some() && path.is_some() {
-        body.error_at(file, format!("at most one of {given} & {file} must be configured"));
+        body.error_at(
+            file,
+            format!("at most one of {given} & {file} must be configured"),
+        );
     }
-    text.map(Text::Given).or_else(|| path.map(|path| Text::File(path.into())))
+    text.map(Text::Given)
+        .or_else(|| path.map(|path| Text::File(path.into())))
 }
 
 fn secret(body: &mut Body<'_>, name: &str) -> Option<Secret> {
-    body.optional(name, None).filter(|secret: &Secret| !secret.is_empty())
+    body.optional(name, None)
+        .filter(|secret: &Secret| !secret.is_empty())
 }
 
 /// Parses a URL, and reports an error if it is invalid; then the returned URL is a placeholder. An
@@ -507,8 +581,9 @@ fn headers(body: &mut Body<'_>, attribute: &str, reserved: &[&str]) -> HeaderMap
                     headers.append(parsed.clone(), value);
                 }
                 Err(_) => {
-                    let message =
-                        format!("the value of header {name:?} has characters that a header may not have");
+                    let message = format!(
+                        "the value of header {name:?} has characters that a header may not have"
+                    );
                     body.error_at(attribute, message);
                 }
             }

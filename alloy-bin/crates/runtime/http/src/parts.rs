@@ -84,7 +84,10 @@ impl ClientParts {
     /// Returns the proxy for this URL, and the headers for its `CONNECT` requests.
     pub fn proxy(&self, url: &Uri) -> Option<(Intercept, &HeaderMap)> {
         let proxy = self.proxy.as_ref()?;
-        Some((proxy.intercept(url)?, &self.options.connection.proxy.connect_headers))
+        Some((
+            proxy.intercept(url)?,
+            &self.options.connection.proxy.connect_headers,
+        ))
     }
 }
 
@@ -97,5 +100,7 @@ pub async fn addresses(name: &str) -> Result<Vec<SocketAddr>, Arc<io::Error>> {
 /// need them: a client keeps no more of an authority than its name and key.
 pub(super) fn native_certificates() -> Arc<[CertificateDer<'static>]> {
     static CERTIFICATES: OnceLock<Arc<[CertificateDer<'static>]>> = OnceLock::new();
-    CERTIFICATES.get_or_init(|| rustls_native_certs::load_native_certs().certs.into()).clone()
+    CERTIFICATES
+        .get_or_init(|| rustls_native_certs::load_native_certs().certs.into())
+        .clone()
 }

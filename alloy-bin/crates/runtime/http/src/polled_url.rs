@@ -39,19 +39,33 @@ impl Decode for PolledUrl {
         });
         let mut headers = HeaderMap::new();
         for (name, value) in body.optional("headers", BTreeMap::<String, Secret>::new()) {
-            match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value.expose())) {
+            match (
+                HeaderName::from_bytes(name.as_bytes()),
+                HeaderValue::from_str(value.expose()),
+            ) {
                 (Ok(name), Ok(mut value)) => {
                     value.set_sensitive(true);
                     headers.insert(name, value);
                 }
-                _ => body.error_at("headers", format!("header {name:?} or its value can't be sent")),
+                _ => body.error_at(
+                    "headers",
+                    format!("header {name:?} or its value can't be sent"),
+                ),
             }
         }
         let poll_frequency = positive(body, "poll_frequency", Duration::from_secs(60));
         let poll_timeout = positive(body, "poll_timeout", Duration::from_secs(10));
         let client = body.block("client").unwrap_or_default();
         let body = body.optional("body", String::new());
-        PolledUrl { url, method, headers, body, poll_frequency, poll_timeout, client }
+        PolledUrl {
+            url,
+            method,
+            headers,
+            body,
+            poll_frequency,
+            poll_timeout,
+            client,
+        }
     }
 }
 
@@ -70,7 +84,11 @@ impl PolledUrl {
     pub async fn fetch(&self, client: &HttpClient) -> anyhow::Result<String> {
         match tokio::time::timeout(self.poll_timeout, self.ask(client)).await {
             Ok(text) => text.with_context(|| format!("cannot get {}", self.url)),
-            Err(_) => bail!("{} gives no answer within {:?} (poll_timeout)", self.url, self.poll_timeout),
+            Err(_) => bail!(
+                "{} gives no answer within {:?} (poll_timeout)",
+                self.url,
+                self.poll_timeout
+            ),
         }
     }
 
@@ -81,10 +99,13 @@ impl PolledUrl {
         *request.headers_mut() = self.headers.clone();
         let response = client.send(request).await?;
         let status = response.status();
-        ensure!(status == StatusCode::OK, "the server answered with status {status}");
+        ensure!(
+            status == StatusCode::OK,
+            "the server answered with status {status}"
+        );
         let body = read(response, BODY_BYTES_MAX).await?;
-        let text =
-            decode_text(&body).context("the answer is neither UTF-8 nor UTF-16 with a byte-order mark")?;
+        let text = decode_text(&body)
+            .context("the answer is neither UTF-8 nor UTF-16 with a byte-order mark")?;
         Ok(text.into_owned())
     }
 }

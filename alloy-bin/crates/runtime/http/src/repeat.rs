@@ -29,7 +29,11 @@ pub(super) enum Repeat {
 impl Repeat {
     /// Decides by the method alone: RFC 9110, section 9.2.1.
     pub(super) fn of(method: &Method) -> Self {
-        if method.is_safe() { Repeat::Harmless } else { Repeat::IfUnread }
+        if method.is_safe() {
+            Repeat::Harmless
+        } else {
+            Repeat::IfUnread
+        }
     }
 
     /// Returns the pause before the request is sent again, or `None` if this result is final. The
@@ -46,7 +50,9 @@ impl Repeat {
         let is_closed = match answer {
             Ok(response) => is_late(response) && is_older(response.extensions(), sent),
             Err(error) => match http2_error(error) {
-                Some(error) if is_refused(error) => return Some(REFUSED_PAUSE * 2_u32.pow(repeats)),
+                Some(error) if is_refused(error) => {
+                    return Some(REFUSED_PAUSE * 2_u32.pow(repeats));
+                }
                 // The connection still works, so this is the server's response to the request.
                 Some(error) if error.is_reset() => false,
                 // If there was no connection, this information is missing. If a new connection is
@@ -78,7 +84,8 @@ fn is_older(extensions: &Extensions, sent: Instant) -> bool {
 }
 
 fn http2_error(error: &Error) -> Option<&h2::Error> {
-    let mut causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+    let mut causes =
+        std::iter::successors(std::error::Error::source(error), |cause| cause.source());
     causes.find_map(|cause| cause.downcast_ref())
 }
 

@@ -58,14 +58,24 @@ struct Attempt<'a> {
 impl RoundRobin {
     pub(super) fn new(options: &ConnectionOptions, names: Names) -> Self {
         let proxy = Proxy::new(&options.proxy);
-        RoundRobin { options: options.clone(), proxy, names, hosts: Mutex::default() }
+        RoundRobin {
+            options: options.clone(),
+            proxy,
+            names,
+            hosts: Mutex::default(),
+        }
     }
 
     /// Returns the name in the URL, unless it is an address or a proxy looks it up.
     pub(super) fn name_of<'u>(&self, uri: &'u Uri) -> Option<&'u str> {
-        let is_proxied = self.proxy.as_ref().is_some_and(|proxy| proxy.intercept(uri).is_some());
+        let is_proxied = self
+            .proxy
+            .as_ref()
+            .is_some_and(|proxy| proxy.intercept(uri).is_some());
         let is_name = |host: &&str| !host.starts_with('[') && host.parse::<IpAddr>().is_err();
-        uri.host().filter(is_name).filter(|_| !is_proxied && !is_in_memory(uri))
+        uri.host()
+            .filter(is_name)
+            .filter(|_| !is_proxied && !is_in_memory(uri))
     }
 
     /// Sends the request to the next address of the name. If there is no connection, it goes to the one after that.
@@ -77,12 +87,18 @@ impl RoundRobin {
     ) -> anyhow::Result<Response<Incoming>> {
         let mut untried = self.look_up(name).await?;
         loop {
-            let address = self.next(name).with_context(|| format!("{name} has no address"))?;
-            let mut attempt = Attempt { address: &address, is_answered: false };
+            let address = self
+                .next(name)
+                .with_context(|| format!("{name} has no address"))?;
+            let mut attempt = Attempt {
+                address: &address,
+                is_answered: false,
+            };
             let answer = address.transport.request(repeat, &make).await;
             attempt.is_answered = answer.is_ok();
             untried -= 1;
-            if untried == 0 || answer.as_ref().err().map(Failure::of) != Some(Failure::Unreachable) {
+            if untried == 0 || answer.as_ref().err().map(Failure::of) != Some(Failure::Unreachable)
+            {
                 return answer;
             }
         }
@@ -92,7 +108,8 @@ impl RoundRobin {
     async fn look_up(&self, name: &str) -> anyhow::Result<usize> {
         let known = match lock(&self.hosts).get_mut(name) {
             Some(host)
-                if host.looked_up.elapsed() < REFRESH && host.addresses.iter().any(|one| one.works()) =>
+                if host.looked_up.elapsed() < REFRESH
+                    && host.addresses.iter().any(|one| one.works()) =>
             {
                 return Ok(host.addresses.len());
             }
@@ -104,27 +121,48 @@ impl RoundRobin {
         };
         let lookup = self.names.clone().find(name.into());
         let found = match known {
-            None => lookup.await.with_context(|| format!("cannot look up {name}"))?,
+            None => lookup
+                .await
+                .with_context(|| format!("cannot look up {name}"))?,
             Some(known) => match tokio::time::timeout(LOOKUP_PATIENCE, lookup).await {
                 Ok(Ok(found)) => found,
                 _ => return Ok(known),
             },
         };
-        let mut ips: Vec<IpAddr> = found.map(|address| address.ip()).take(ADDRESSES_MAX).collect();
+        let mut ips: Vec<IpAddr> = found
+            .map(|address| address.ip())
+            .take(ADDRESSES_MAX)
+            .collect();
         anyhow::ensure!(!ips.is_empty(), "{name} has no address");
         let mut hosts = lock(&self.hosts);
-        let mut addresses = hosts.remove(name).map(|host| host.addresses).unwrap_or_default();
+        let mut addresses = hosts
+            .remove(name)
+            .map(|host| host.addresses)
+            .unwrap_or_default();
         addresses.retain(|address| ips.contains(&address.ip));
         ips.retain(|ip| addresses.iter().all(|address| address.ip != *ip));
         for ip in ips {
-            let transport = Transport::new(&ConnectionOptions { address: Some(ip), ..self.options.clone() });
-            addresses.push(Arc::new(Address { ip, transport, failed: Mutex::default() }));
+            let transport = Transport::new(&ConnectionOptions {
+                address: Some(ip),
+                ..self.options.clone()
+            });
+            addresses.push(Arc::new(Address {
+                ip,
+                transport,
+                failed: Mutex::default(),
+            }));
         }
         if hosts.len() >= NAMES_MAX {
             hosts.clear();
         }
         let count = addresses.len();
-        hosts.insert(name.to_owned(), Host { looked_up: Instant::now(), addresses });
+        hosts.insert(
+            name.to_owned(),
+            Host {
+                looked_up: Instant::now(),
+                addresses,
+            },
+        );
         Ok(count)
     }
 
@@ -132,7 +170,10 @@ impl RoundRobin {
     fn next(&self, name: &str) -> Option<Arc<Address>> {
         let mut hosts = lock(&self.hosts);
         let addresses = &mut hosts.get_mut(name)?.addresses;
-        let place = addresses.iter().position(|address| address.works()).unwrap_or(0);
+        let place = addresses
+            .iter()
+            .position(|address| address.works())
+            .unwrap_or(0);
         addresses.rotate_left(place + 1);
         addresses.last().cloned()
     }

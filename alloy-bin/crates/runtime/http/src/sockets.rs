@@ -94,7 +94,9 @@ impl Sockets {
                 return Ok(response);
             }
         }
-        let stream = connect(uri.clone()).await.map_err(|error| CannotConnect(error.into()))?;
+        let stream = connect(uri.clone())
+            .await
+            .map_err(|error| CannotConnect(error.into()))?;
         self.exchange(server, stream, make()).await
     }
 
@@ -155,10 +157,20 @@ impl Sockets {
     /// Keeps the socket of a connection whose response is read.
     fn keep(&self, server: Authority, connection: Connection<Stream, Full<Bytes>>) {
         let parts = connection.into_parts();
-        let Some(kept) = Kept::one_more().filter(|_| parts.read_buf.is_empty()) else { return };
-        let socket = Socket { stream: parts.io, since: Instant::now(), _kept: kept };
+        let Some(kept) = Kept::one_more().filter(|_| parts.read_buf.is_empty()) else {
+            return;
+        };
+        let socket = Socket {
+            stream: parts.io,
+            since: Instant::now(),
+            _kept: kept,
+        };
         let mut waiting = self.lock();
-        waiting.sockets.entry(server).or_insert_with(|| Vec::with_capacity(1)).push(socket);
+        waiting
+            .sockets
+            .entry(server)
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push(socket);
         if !std::mem::replace(&mut waiting.is_looked_after, true) {
             alloy_system::spawn(close_unused(Arc::downgrade(&self.0)));
         }
@@ -173,10 +185,13 @@ impl Sockets {
 async fn close_unused(waiting: Weak<Mutex<Waiting>>) {
     loop {
         tokio::time::sleep(IDLE / 3).await;
-        let Some(waiting) = waiting.upgrade() else { return };
+        let Some(waiting) = waiting.upgrade() else {
+            return;
+        };
         let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.sockets.retain(|_, sockets| {
-            sockets.retain_mut(|socket| socket.since.elapsed() < IDLE && is_quiet(&mut socket.stream));
+            sockets
+                .retain_mut(|socket| socket.since.elapsed() < IDLE && is_quiet(&mut socket.stream));
             !sockets.is_empty()
         });
         if waiting.sockets.is_empty() {
@@ -190,7 +205,9 @@ async fn close_unused(waiting: Weak<Mutex<Waiting>>) {
 fn is_quiet(stream: &mut Stream) -> bool {
     let mut byte = [0];
     let mut buffer = ReadBuf::new(&mut byte);
-    Pin::new(stream).poll_read(&mut Turn::from_waker(Waker::noop()), buffer.unfilled()).is_pending()
+    Pin::new(stream)
+        .poll_read(&mut Turn::from_waker(Waker::noop()), buffer.unfilled())
+        .is_pending()
 }
 
 /// Adds the header `Host`, and leaves the server out of the URL, except for a proxy.
@@ -201,7 +218,10 @@ fn address(request: &mut Request<Full<Bytes>>, is_proxied: bool) -> anyhow::Resu
         Some(port) => HeaderValue::try_from(format!("{host}:{port}"))?,
         None => HeaderValue::try_from(host)?,
     };
-    let path = uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
+    let path = uri
+        .path_and_query()
+        .cloned()
+        .unwrap_or_else(|| PathAndQuery::from_static("/"));
     request.headers_mut().entry(header::HOST).or_insert(host);
     if !is_proxied {
         *request.uri_mut() = path.into();

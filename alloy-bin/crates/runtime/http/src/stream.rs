@@ -44,7 +44,10 @@ impl Stream {
 
     /// Wraps a connection to a proxy that gets requests with complete URLs.
     pub(super) fn proxied(io: impl Io + 'static) -> Self {
-        Stream { is_proxied: true, ..Stream::new(io) }
+        Stream {
+            is_proxied: true,
+            ..Stream::new(io)
+        }
     }
 
     /// True if the connection leads to a proxy that gets requests with complete URLs.
@@ -59,9 +62,22 @@ impl Stream {
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
-        let connected = Connected::new().proxy(self.is_proxied).extra(Opened(Instant::now()));
-        let is_http2 = self.io.inner().get_ref().inner().inner().connected().is_negotiated_h2();
-        if is_http2 { connected.negotiated_h2() } else { connected }
+        let connected = Connected::new()
+            .proxy(self.is_proxied)
+            .extra(Opened(Instant::now()));
+        let is_http2 = self
+            .io
+            .inner()
+            .get_ref()
+            .inner()
+            .inner()
+            .connected()
+            .is_negotiated_h2();
+        if is_http2 {
+            connected.negotiated_h2()
+        } else {
+            connected
+        }
     }
 }
 
@@ -89,7 +105,10 @@ impl Write for Stream {
         self.io().poll_flush(turn)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, turn: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(
+        mut self: Pin<&mut Self>,
+        turn: &mut Context<'_>,
+    ) -> Poll<std::io::Result<()>> {
         self.io().poll_shutdown(turn)
     }
 

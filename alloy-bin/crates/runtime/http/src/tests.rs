@@ -47,7 +47,11 @@ fn decoded<T: Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();
     let id = sources.add("main.alloy", text);
     let (file, diagnostics) = parse(&sources, id);
-    assert!(!diagnostics.has_errors(), "{}", diagnostics.render(&sources));
+    assert!(
+        !diagnostics.has_errors(),
+        "{}",
+        diagnostics.render(&sources)
+    );
     let header = file.statements.first().map_or_else(
         || unreachable!("no test is empty"),
         |first| match first {
@@ -75,7 +79,9 @@ struct Seen {
 
 impl Seen {
     fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("-", |value| value.to_str().unwrap())
+        self.headers
+            .get(name)
+            .map_or("-", |value| value.to_str().unwrap())
     }
 }
 
@@ -107,7 +113,8 @@ impl Server {
         let (requests, answers) = (seen.clone(), script.clone());
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (requests, answers, acceptor) = (requests.clone(), answers.clone(), acceptor.clone());
+                let (requests, answers, acceptor) =
+                    (requests.clone(), answers.clone(), acceptor.clone());
                 tokio::spawn(async move {
                     match acceptor {
                         None => serve(TokioIo::new(stream), requests, answers).await,
@@ -119,7 +126,12 @@ impl Server {
                 });
             }
         });
-        Server { address, seen, script, task }
+        Server {
+            address,
+            seen,
+            script,
+            task,
+        }
     }
 
     fn answer(&self, answer: Response<Full<Bytes>>) {
@@ -128,12 +140,17 @@ impl Server {
 
     fn json(&self, status: u16, body: &str) {
         self.answer(
-            Response::builder().status(status).body(Full::new(Bytes::from(body.to_owned()))).unwrap(),
+            Response::builder()
+                .status(status)
+                .body(Full::new(Bytes::from(body.to_owned())))
+                .unwrap(),
         );
     }
 
     fn redirect(&self, status: u16, location: &str) {
-        let response = Response::builder().status(status).header("location", location);
+        let response = Response::builder()
+            .status(status)
+            .header("location", location);
         self.answer(response.body(Full::default()).unwrap());
     }
 
@@ -163,7 +180,11 @@ async fn serve(
         let (seen, script) = (seen.clone(), script.clone());
         async move {
             let (parts, body) = request.into_parts();
-            let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            let body = body
+                .collect()
+                .await
+                .map(|body| body.to_bytes())
+                .unwrap_or_default();
             seen.lock().unwrap().push(Seen {
                 method: parts.method,
                 uri: parts.uri.to_string(),
@@ -172,8 +193,14 @@ async fn serve(
                 body: String::from_utf8_lossy(&body).into_owned(),
             });
             let mut script = script.lock().unwrap();
-            let answer = if script.len() > 1 { script.pop_front() } else { script.front().cloned() };
-            Ok::<_, Infallible>(answer.unwrap_or_else(|| Response::new(Full::new(Bytes::from_static(b"ok")))))
+            let answer = if script.len() > 1 {
+                script.pop_front()
+            } else {
+                script.front().cloned()
+            };
+            Ok::<_, Infallible>(
+                answer.unwrap_or_else(|| Response::new(Full::new(Bytes::from_static(b"ok")))),
+            )
         }
     });
     let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
@@ -199,7 +226,10 @@ impl Authority {
     fn sign(&self, name: &str) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        (params.signed_by(&key, &self.0).unwrap().pem(), key.serialize_pem())
+        (
+            params.signed_by(&key, &self.0).unwrap().pem(),
+            key.serialize_pem(),
+        )
     }
 
     /// Creates the settings of a server with this name. If `clients` is set, clients need a
@@ -222,8 +252,10 @@ impl Authority {
             Some(authority) => {
                 let mut roots = rustls::RootCertStore::empty();
                 roots.add(authority.0.der().clone()).unwrap();
-                let verifier =
-                    rustls::server::WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+                let verifier = rustls::server::WebPkiClientVerifier::builder_with_provider(
+                    Arc::new(roots),
+                    provider,
+                );
                 builder.with_client_cert_verifier(verifier.build().unwrap())
             }
         };
@@ -240,10 +272,17 @@ async fn get(client: &HttpClient, url: &str) -> Result<StatusCode, String> {
     send(client, Method::GET, url, "").await
 }
 
-async fn send(client: &HttpClient, method: Method, url: &str, body: &str) -> Result<StatusCode, String> {
+async fn send(
+    client: &HttpClient,
+    method: Method,
+    url: &str,
+    body: &str,
+) -> Result<StatusCode, String> {
     let mut request = Request::new(Bytes::from(body.to_owned()));
     (*request.method_mut(), *request.uri_mut()) = (method, url.parse().unwrap());
-    let response = tokio::time::timeout(PATIENCE, client.send(request)).await.expect("it answers");
+    let response = tokio::time::timeout(PATIENCE, client.send(request))
+        .await
+        .expect("it answers");
     match response {
         Ok(response) => {
             let status = response.status();

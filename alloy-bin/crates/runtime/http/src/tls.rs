@@ -41,7 +41,9 @@ impl TlsOptions {
 /// attribute's name.
 pub(super) fn problems(options: &TlsOptions) -> Vec<(&'static str, String)> {
     let problem = |(name, text): (&'static str, Option<&Text>)| {
-        let Some(Text::Given(secret)) = text else { return None };
+        let Some(Text::Given(secret)) = text else {
+            return None;
+        };
         let pem = secret.expose().as_bytes();
         let result = match name {
             "key_pem" => private_key(pem).map(drop),
@@ -59,31 +61,42 @@ pub(super) fn config(options: &TlsOptions, files: &[Vec<u8>]) -> anyhow::Result<
     let mut pem = |text: &Option<Text>| -> anyhow::Result<Option<(Vec<u8>, String)>> {
         Ok(match text {
             None => None,
-            Some(Text::Given(secret)) => {
-                Some((secret.expose().as_bytes().to_vec(), "the configuration".to_owned()))
-            }
-            Some(Text::File(path)) => {
-                Some((files.next().context("a file is missing")?.clone(), path.display().to_string()))
-            }
+            Some(Text::Given(secret)) => Some((
+                secret.expose().as_bytes().to_vec(),
+                "the configuration".to_owned(),
+            )),
+            Some(Text::File(path)) => Some((
+                files.next().context("a file is missing")?.clone(),
+                path.display().to_string(),
+            )),
         })
     };
-    let (ca, certificate, key_text) = (pem(&options.ca)?, pem(&options.certificate)?, pem(&options.key)?);
+    let (ca, certificate, key_text) = (
+        pem(&options.ca)?,
+        pem(&options.certificate)?,
+        pem(&options.key)?,
+    );
     let provider = Arc::new(aws_lc_rs::default_provider());
     let versions: &[_] = match options.min_version {
         MinVersion::Tls12 => &[&version::TLS12, &version::TLS13],
         MinVersion::Tls13 => &[&version::TLS13],
     };
-    let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
+    let builder =
+        ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
     let builder = match ca {
-        _ if options.insecure_skip_verify => {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))
-        }
+        _ if options.insecure_skip_verify => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Unverified(provider))),
         None => builder.with_root_certificates(native_roots()?),
         Some((pem, place)) => {
             let authorities = Authorities::read(&pem).with_context(|| place.clone())?;
             authorities.warn(&place);
-            let verifier = authorities.server_verifier(provider).with_context(|| place)?;
-            builder.dangerous().with_custom_certificate_verifier(verifier)
+            let verifier = authorities
+                .server_verifier(provider)
+                .with_context(|| place)?;
+            builder
+                .dangerous()
+                .with_custom_certificate_verifier(verifier)
         }
     };
     let (Some((certificate, place)), Some((key_pem, key_place))) = (certificate, key_text) else {
@@ -104,7 +117,11 @@ pub fn own_certificate(
 ) -> Result<Arc<SingleCertAndKey>, rustls::Error> {
     let own = CertifiedKey::new(chain, aws_lc_rs::sign::any_supported_type(&key)?);
     match Version1::parse(own.end_entity_cert()?) {
-        Some(old) if own.key.public_key().is_some_and(|key| key.as_ref() == old.key_info) => {}
+        Some(old)
+            if own
+                .key
+                .public_key()
+                .is_some_and(|key| key.as_ref() == old.key_info) => {}
         Some(_) => return Err(rustls::InconsistentKeys::KeyMismatch.into()),
         None => own.keys_match()?,
     }
@@ -113,14 +130,19 @@ pub fn own_certificate(
 
 /// Returns the certificates of the authorities that [`config`] trusts. Those that cannot be read are
 /// left out.
-pub(super) fn authorities(options: &TlsOptions, files: &[Vec<u8>]) -> Arc<[CertificateDer<'static>]> {
+pub(super) fn authorities(
+    options: &TlsOptions,
+    files: &[Vec<u8>],
+) -> Arc<[CertificateDer<'static>]> {
     let pem = match &options.ca {
         None => return native_certificates(),
         Some(Text::Given(secret)) => secret.expose().as_bytes(),
         // The authorities' file is the first one.
         Some(Text::File(_)) => files.first().map(Vec::as_slice).unwrap_or_default(),
     };
-    CertificateDer::pem_slice_iter(decode_text_lossy(pem).as_bytes()).filter_map(Result::ok).collect()
+    CertificateDer::pem_slice_iter(decode_text_lossy(pem).as_bytes())
+        .filter_map(Result::ok)
+        .collect()
 }
 
 /// Returns the certificates of a PEM text, in the same order.
@@ -195,7 +217,10 @@ impl ServerCertVerifier for Unverified {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.0.signature_verification_algorithms.supported_schemes();
         // Old devices support nothing better.
-        schemes.extend([SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy]);
+        schemes.extend([
+            SignatureScheme::RSA_PKCS1_SHA1,
+            SignatureScheme::ECDSA_SHA1_Legacy,
+        ]);
         schemes
     }
 }

@@ -14,7 +14,9 @@ use http::{HeaderMap, Request, Response, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::rt::{Read, Write};
-use hyper_rustls::{DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector, ResolveServerName};
+use hyper_rustls::{
+    DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector, ResolveServerName,
+};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::legacy::connect::{Connection, HttpConnector};
@@ -87,18 +89,35 @@ impl Transport {
         let uri = make().uri().clone();
         let proxy = self.proxy.as_ref().and_then(|proxy| proxy.intercept(&uri));
         let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
-        let is_plain =
-            !is_secure && proxy.as_ref().is_none_or(|proxy| proxy.uri().scheme() != Some(&Scheme::HTTPS));
+        let is_plain = !is_secure
+            && proxy
+                .as_ref()
+                .is_none_or(|proxy| proxy.uri().scheme() != Some(&Scheme::HTTPS));
         let make = || {
             let mut request = make();
-            if let Some(auth) = proxy.as_ref().filter(|_| !is_secure).and_then(Intercept::basic_auth) {
-                request.headers_mut().insert(header::PROXY_AUTHORIZATION, auth.clone());
+            if let Some(auth) = proxy
+                .as_ref()
+                .filter(|_| !is_secure)
+                .and_then(Intercept::basic_auth)
+            {
+                request
+                    .headers_mut()
+                    .insert(header::PROXY_AUTHORIZATION, auth.clone());
             }
             request
         };
-        let ConnectionOptions { only_http2, is_watching, .. } = self.options;
+        let ConnectionOptions {
+            only_http2,
+            is_watching,
+            ..
+        } = self.options;
         if is_plain && repeat == Repeat::Harmless && !only_http2 && !is_watching {
-            return self.sockets.send(uri, make, async |uri| self.connector.clone().connect(uri).await).await;
+            return self
+                .sockets
+                .send(uri, make, async |uri| {
+                    self.connector.clone().connect(uri).await
+                })
+                .await;
         }
         let mut repeats = 0;
         loop {
@@ -108,8 +127,11 @@ impl Transport {
                 sent = Instant::now();
                 self.plain.request(request).await
             } else {
-                let pool =
-                    self.secure.current(|files| self.secure_pool(files)).await.context("tls_config")?;
+                let pool = self
+                    .secure
+                    .current(|files| self.secure_pool(files))
+                    .await
+                    .context("tls_config")?;
                 sent = Instant::now();
                 pool.request(request).await
             };
@@ -133,24 +155,35 @@ impl Transport {
         let names: Arc<dyn ResolveServerName + Send + Sync> = match &self.options.tls.server_name {
             None => Arc::new(DefaultServerNameResolver::default()),
             Some(name) => {
-                let parsed =
-                    ServerName::try_from(name.clone()).with_context(|| format!("server_name {name:?}"))?;
+                let parsed = ServerName::try_from(name.clone())
+                    .with_context(|| format!("server_name {name:?}"))?;
                 Arc::new(FixedServerNameResolver::new(parsed))
             }
         };
-        let tls = Tls { to_server: Arc::new(to_server), to_proxy: Arc::new(to_proxy), names };
+        let tls = Tls {
+            to_server: Arc::new(to_server),
+            to_proxy: Arc::new(to_proxy),
+            names,
+        };
         let connector = Connector::new(&self.options, Some(Arc::new(tls)), self.proxy.clone());
         Ok(pool(connector, &self.options))
     }
 }
 
 fn pool(connector: Connector, options: &ConnectionOptions) -> Pool {
-    let (after, patience) =
-        options.ping.unwrap_or(if options.is_watching { WATCHING_PING } else { HTTP2_PING });
+    let (after, patience) = options.ping.unwrap_or(if options.is_watching {
+        WATCHING_PING
+    } else {
+        HTTP2_PING
+    });
     Client::builder(TokioExecutor::new())
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
-        .pool_max_idle_per_host(if options.keeps_none { 0 } else { IDLE_CONNECTIONS })
+        .pool_max_idle_per_host(if options.keeps_none {
+            0
+        } else {
+            IDLE_CONNECTIONS
+        })
         .http1_max_buf_size(HEAD_BYTES_MAX)
         .http2_max_header_list_size(HEAD_BYTES_MAX as u32)
         .http1_max_headers(HEADERS_MAX)
@@ -187,27 +220,42 @@ pub(super) struct Proxy {
 impl Proxy {
     /// Returns `None` if no request uses a proxy.
     pub(super) fn new(options: &ProxyOptions) -> Option<Self> {
-        let of_environment = || ["NO_PROXY", "no_proxy"].iter().find_map(|name| std::env::var(name).ok());
-        let exceptions =
-            if options.from_environment { of_environment() } else { Some(options.no_proxy.clone()) };
+        let of_environment = || {
+            ["NO_PROXY", "no_proxy"]
+                .iter()
+                .find_map(|name| std::env::var(name).ok())
+        };
+        let exceptions = if options.from_environment {
+            of_environment()
+        } else {
+            Some(options.no_proxy.clone())
+        };
         // The matcher applies a star to all names, but not to IP addresses.
         if exceptions.is_some_and(|hosts| hosts.split(',').any(|host| host.trim() == "*")) {
             return None;
         }
         let matcher = match &options.url {
-            Some(url) => Matcher::builder().all(url.expose()).no(options.no_proxy.as_str()).build(),
+            Some(url) => Matcher::builder()
+                .all(url.expose())
+                .no(options.no_proxy.as_str())
+                .build(),
             None if options.from_environment => Matcher::from_env(),
             None => return None,
         };
         // The behaviour of Go: requests to this machine use the proxy only if there are no
         // exceptions at all.
         let spares_this_machine = options.from_environment || !options.no_proxy.is_empty();
-        Some(Proxy { matcher, connect_headers: options.connect_headers.clone(), spares_this_machine })
+        Some(Proxy {
+            matcher,
+            connect_headers: options.connect_headers.clone(),
+            spares_this_machine,
+        })
     }
 
     pub(super) fn intercept(&self, uri: &Uri) -> Option<Intercept> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let is_this_machine = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_this_machine =
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         if in_memory::is_in_memory(uri) || self.spares_this_machine && is_this_machine {
             return None;
         }
@@ -243,22 +291,34 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 impl Connector {
     fn new(options: &ConnectionOptions, tls: Option<Arc<Tls>>, proxy: Option<Arc<Proxy>>) -> Self {
-        Connector { tcp: tcp(options), tls, proxy, socket: options.socket.as_deref().map(Arc::from) }
+        Connector {
+            tcp: tcp(options),
+            tls,
+            proxy,
+            socket: options.socket.as_deref().map(Arc::from),
+        }
     }
 
     async fn connect(mut self, uri: Uri) -> Result<Stream, BoxError> {
         if let Some(socket) = &self.socket {
-            return Ok(Stream::new(TokioIo::new(UnixStream::connect(socket).await?)));
+            return Ok(Stream::new(TokioIo::new(
+                UnixStream::connect(socket).await?,
+            )));
         }
         if in_memory::is_in_memory(&uri) {
             return Ok(Stream::new(in_memory::connect()?));
         }
         let proxy = self.proxy.clone();
-        let Some((intercept, proxy)) = proxy.and_then(|proxy| Some((proxy.intercept(&uri)?, proxy))) else {
+        let Some((intercept, proxy)) =
+            proxy.and_then(|proxy| Some((proxy.intercept(&uri)?, proxy)))
+        else {
             return self.through(self.tcp.clone(), uri).await;
         };
         let (by, password) = (intercept.uri().clone(), intercept.raw_auth());
-        if by.scheme_str().is_some_and(|scheme| scheme.starts_with("socks5")) {
+        if by
+            .scheme_str()
+            .is_some_and(|scheme| scheme.starts_with("socks5"))
+        {
             let socks = SocksV5::new(by, self.tcp.clone());
             let socks = match password {
                 Some((user, password)) => socks.with_auth(user.to_owned(), password.to_owned()),
@@ -270,9 +330,13 @@ impl Connector {
             let headers = proxy.connect_headers.clone();
             return match self.to_proxy() {
                 Some(to_proxy) if by.scheme() == Some(&Scheme::HTTPS) => {
-                    self.through(tunnel(by, to_proxy, headers, &intercept), uri).await
+                    self.through(tunnel(by, to_proxy, headers, &intercept), uri)
+                        .await
                 }
-                _ => self.through(tunnel(by, self.tcp.clone(), headers, &intercept), uri).await,
+                _ => {
+                    self.through(tunnel(by, self.tcp.clone(), headers, &intercept), uri)
+                        .await
+                }
             };
         }
         Ok(match self.to_proxy() {
@@ -291,7 +355,8 @@ impl Connector {
     {
         match &self.tls {
             Some(tls) if uri.scheme() == Some(&Scheme::HTTPS) => {
-                let mut tls = HttpsConnector::new(way, tls.to_server.clone(), true, tls.names.clone());
+                let mut tls =
+                    HttpsConnector::new(way, tls.to_server.clone(), true, tls.names.clone());
                 Ok(Stream::new(tls.call(uri).await?))
             }
             _ => Ok(Stream::new(way.call(uri).await.map_err(Into::into)?)),

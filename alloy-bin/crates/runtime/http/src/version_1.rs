@@ -45,8 +45,17 @@ impl<'c> Version1<'c> {
         element(&mut fields, SEQUENCE)?;
         let key_info = fields;
         element(&mut fields, SEQUENCE)?;
-        let is_complete = [certificate, outer, validity, fields].iter().all(|rest| rest.is_empty());
-        is_complete.then_some(Version1 { signed, algorithm, signature, issuer, valid_s, key_info })
+        let is_complete = [certificate, outer, validity, fields]
+            .iter()
+            .all(|rest| rest.is_empty());
+        is_complete.then_some(Version1 {
+            signed,
+            algorithm,
+            signature,
+            issuer,
+            valid_s,
+            key_info,
+        })
     }
 
     /// Checks that the certificate is valid at this time.
@@ -66,7 +75,10 @@ impl<'c> Version1<'c> {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), CertificateError> {
         let has_signed = |authority: &TrustAnchor<'_>| {
-            let fitting = algorithms.all.iter().filter(|one| *one.signature_alg_id() == *self.algorithm);
+            let fitting = algorithms
+                .all
+                .iter()
+                .filter(|one| *one.signature_alg_id() == *self.algorithm);
             authority.name_constraints.is_none()
                 && *authority.subject == *self.issuer
                 && is_signed(
@@ -76,7 +88,11 @@ impl<'c> Version1<'c> {
                     self.signature,
                 )
         };
-        if authorities.iter().any(has_signed) { Ok(()) } else { Err(CertificateError::UnknownIssuer) }
+        if authorities.iter().any(has_signed) {
+            Ok(())
+        } else {
+            Err(CertificateError::UnknownIssuer)
+        }
     }
 
     /// Checks that the peer has the certificate's key, in a handshake of TLS 1.2.
@@ -86,7 +102,10 @@ impl<'c> Version1<'c> {
         signed: &DigitallySignedStruct,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let of_scheme = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let of_scheme = algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme);
         let fitting = of_scheme.flat_map(|(_, algorithms)| algorithms.iter().copied());
         let key_info = element(&mut { self.key_info }, SEQUENCE).unwrap_or_default();
         if is_signed(fitting, key_info, message, signed.signature()) {
@@ -117,15 +136,20 @@ fn is_signed(
     let (Some(kind), Some(key)) = (element(&mut key_info, SEQUENCE), bits(&mut key_info)) else {
         return false;
     };
-    algorithms
-        .any(|one| *one.public_key_alg_id() == *kind && one.verify_signature(key, message, signature).is_ok())
+    algorithms.any(|one| {
+        *one.public_key_alg_id() == *kind && one.verify_signature(key, message, signature).is_ok()
+    })
 }
 
 /// Reads the content of a DER element with this tag, of up to 64 KiB.
 fn element<'c>(rest: &mut &'c [u8], tag: u8) -> Option<&'c [u8]> {
     let (length, content) = match rest.strip_prefix(&[tag])? {
-        [length @ 0..=0x7f, content @ ..] | [0x81, length, content @ ..] => (usize::from(*length), content),
-        [0x82, high, low, content @ ..] => (usize::from(u16::from_be_bytes([*high, *low])), content),
+        [length @ 0..=0x7f, content @ ..] | [0x81, length, content @ ..] => {
+            (usize::from(*length), content)
+        }
+        [0x82, high, low, content @ ..] => {
+            (usize::from(u16::from_be_bytes([*high, *low])), content)
+        }
         _ => return None,
     };
     let (content, behind) = content.split_at_checked(length)?;

@@ -39,7 +39,12 @@ impl<T> Watched<T> {
     pub(super) fn new(files: Vec<PathBuf>) -> Self {
         Watched {
             files,
-            state: Mutex::new(State { looked: None, hash: 0, made: None, failing: Condition::default() }),
+            state: Mutex::new(State {
+                looked: None,
+                hash: 0,
+                made: None,
+                failing: Condition::default(),
+            }),
         }
     }
 
@@ -51,7 +56,10 @@ impl<T> Watched<T> {
     ) -> anyhow::Result<Arc<T>> {
         let mut state = self.state.lock().await;
         if let Some(made) = &state.made
-            && (self.files.is_empty() || state.looked.is_some_and(|looked| looked.elapsed() < LOOK_EVERY))
+            && (self.files.is_empty()
+                || state
+                    .looked
+                    .is_some_and(|looked| looked.elapsed() < LOOK_EVERY))
         {
             return Ok(made.clone());
         }

@@ -45,7 +45,11 @@ impl Decode for Access {
         if api_server.is_none() && http != HttpClientOptions::default() {
             body.error("options of the HTTP client need api_server: in a pod, and with kubeconfig_file, they are found there");
         }
-        Access { api_server, kubeconfig_file: (!file.is_empty()).then(|| file.into()), http }
+        Access {
+            api_server,
+            kubeconfig_file: (!file.is_empty()).then(|| file.into()),
+            http,
+        }
     }
 }
 
@@ -57,24 +61,36 @@ impl Access {
 
     /// Returns the access that a kubeconfig file describes.
     pub fn of_kubeconfig(file: PathBuf) -> Self {
-        Access { kubeconfig_file: Some(file), ..Access::default() }
+        Access {
+            kubeconfig_file: Some(file),
+            ..Access::default()
+        }
     }
 
     /// Returns the access to a server that requires no credentials.
     #[cfg(any(test, feature = "testing"))]
     pub fn at(url: &str) -> Self {
-        Access { api_server: Some(parse_url(url).expect("a URL")), ..Access::default() }
+        Access {
+            api_server: Some(parse_url(url).expect("a URL")),
+            ..Access::default()
+        }
     }
 
     pub(super) fn find(&self) -> anyhow::Result<ResolvedAccess> {
         match (&self.api_server, &self.kubeconfig_file) {
-            (Some(server), _) => {
-                Ok(ResolvedAccess { server: server.clone(), http: self.http.clone(), namespace: None })
-            }
+            (Some(server), _) => Ok(ResolvedAccess {
+                server: server.clone(),
+                http: self.http.clone(),
+                namespace: None,
+            }),
             (None, Some(file)) => {
-                let (server, http) =
-                    kubeconfig::read(file).with_context(|| format!("kubeconfig_file {}", file.display()))?;
-                Ok(ResolvedAccess { server, http, namespace: None })
+                let (server, http) = kubeconfig::read(file)
+                    .with_context(|| format!("kubeconfig_file {}", file.display()))?;
+                Ok(ResolvedAccess {
+                    server,
+                    http,
+                    namespace: None,
+                })
             }
             (None, None) => {
                 let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -94,18 +110,36 @@ impl Access {
 /// Uses the service account of the pod. Its token is read again whenever it changes, which happens
 /// every hour.
 fn in_cluster(host: &str, port: &str, account: &Path) -> anyhow::Result<ResolvedAccess> {
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let host = if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
+    };
     let server = parse_url(&format!("https://{host}:{port}")).map_err(anyhow::Error::msg)?;
     let (token, ca) = (account.join("token"), account.join("ca.crt"));
     if !token.exists() {
-        bail!("the pod has no account ({} is not there): see automountServiceAccountToken", token.display());
+        bail!(
+            "the pod has no account ({} is not there): see automountServiceAccountToken",
+            token.display()
+        );
     }
-    let credentials = Credentials::Typed { kind: "Bearer".to_owned(), text: Text::File(token) };
-    let tls = TlsOptions { ca: ca.exists().then_some(Text::File(ca)), ..TlsOptions::default() };
+    let credentials = Credentials::Typed {
+        kind: "Bearer".to_owned(),
+        text: Text::File(token),
+    };
+    let tls = TlsOptions {
+        ca: ca.exists().then_some(Text::File(ca)),
+        ..TlsOptions::default()
+    };
     let namespace = std::fs::read(account.join("namespace")).unwrap_or_default();
-    let namespace =
-        decode_text(&namespace).map(|text| text.trim().to_owned()).filter(|name| !name.is_empty());
-    Ok(ResolvedAccess { server, http: HttpClientOptions::new(credentials, tls, None), namespace })
+    let namespace = decode_text(&namespace)
+        .map(|text| text.trim().to_owned())
+        .filter(|name| !name.is_empty());
+    Ok(ResolvedAccess {
+        server,
+        http: HttpClientOptions::new(credentials, tls, None),
+        namespace,
+    })
 }
 
 #[cfg(test)]
@@ -117,15 +151,25 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let found = in_cluster("10.0.0.1", "443", folder.path());
         assert!(format!("{:#}", found.err().unwrap()).contains("automountServiceAccountToken"));
-        for (name, text) in [("token", "t\n"), ("ca.crt", "c"), ("namespace", "\u{feff}monitoring\r\n")] {
+        for (name, text) in [
+            ("token", "t\n"),
+            ("ca.crt", "c"),
+            ("namespace", "\u{feff}monitoring\r\n"),
+        ] {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
         let found = in_cluster("fd00::1", "6443", folder.path()).unwrap();
         assert_eq!(found.server.to_string(), "https://[fd00::1]:6443/");
         assert_eq!(found.namespace.as_deref(), Some("monitoring"));
         let text = Text::File(folder.path().join("token"));
-        let tls = TlsOptions { ca: Some(Text::File(folder.path().join("ca.crt"))), ..TlsOptions::default() };
-        let credentials = Credentials::Typed { kind: "Bearer".to_owned(), text };
+        let tls = TlsOptions {
+            ca: Some(Text::File(folder.path().join("ca.crt"))),
+            ..TlsOptions::default()
+        };
+        let credentials = Credentials::Typed {
+            kind: "Bearer".to_owned(),
+            text,
+        };
         assert_eq!(found.http, HttpClientOptions::new(credentials, tls, None));
     }
 }

@@ -78,10 +78,18 @@ impl Api {
         static APIS: Mutex<Vec<Weak<Api>>> = Mutex::new(Vec::new());
         let mut apis = APIS.lock().unwrap_or_else(PoisonError::into_inner);
         apis.retain(|api| api.strong_count() > 0);
-        if let Some(api) = apis.iter().filter_map(Weak::upgrade).find(|api| api.access == *access) {
+        if let Some(api) = apis
+            .iter()
+            .filter_map(Weak::upgrade)
+            .find(|api| api.access == *access)
+        {
             return Ok(api);
         }
-        let ResolvedAccess { server, http, namespace } = access.find()?;
+        let ResolvedAccess {
+            server,
+            http,
+            namespace,
+        } = access.find()?;
         let api = Arc::new(Api {
             access: access.clone(),
             server,
@@ -107,12 +115,14 @@ impl Api {
         stores.retain(|_, store| store.strong_count() > 0);
         let key = (TypeId::of::<T>(), selection.clone());
         let known = stores.get(&key).and_then(Weak::upgrade);
-        known.and_then(|store| store.downcast().ok()).unwrap_or_else(|| {
-            let store = Arc::new(Store::<T>::start(self, selection));
-            let weak: Weak<Store<T>> = Arc::downgrade(&store);
-            stores.insert(key, weak);
-            store
-        })
+        known
+            .and_then(|store| store.downcast().ok())
+            .unwrap_or_else(|| {
+                let store = Arc::new(Store::<T>::start(self, selection));
+                let weak: Weak<Store<T>> = Arc::downgrade(&store);
+                stores.insert(key, weak);
+                store
+            })
     }
 
     /// Returns a receiver that is notified when an object in one of the stores changes, or the
@@ -130,10 +140,13 @@ impl Api {
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
         let whole = async {
             let response = self.request(&self.client, path).await?;
-            read(response, PAGE_BYTES_MAX).await.map_err(Problem::NoAnswer)
+            read(response, PAGE_BYTES_MAX)
+                .await
+                .map_err(Problem::NoAnswer)
         };
-        let body =
-            tokio::time::timeout(PATIENCE, whole).await.unwrap_or_else(|_| Err(Problem::too_late()))?;
+        let body = tokio::time::timeout(PATIENCE, whole)
+            .await
+            .unwrap_or_else(|_| Err(Problem::too_late()))?;
         serde_json::from_slice(&body).map_err(|error| Problem::NoAnswer(error.into()))
     }
 
@@ -150,10 +163,19 @@ impl Api {
     async fn lines(&self, client: &HttpClient, path: &str) -> Result<Lines, Problem> {
         let response = tokio::time::timeout(PATIENCE, self.request(client, path)).await;
         let response = response.unwrap_or_else(|_| Err(Problem::too_late()))?;
-        Ok(Lines { body: response.into_body(), buffer: BytesMut::new(), searched: 0, is_over: false })
+        Ok(Lines {
+            body: response.into_body(),
+            buffer: BytesMut::new(),
+            searched: 0,
+            is_over: false,
+        })
     }
 
-    async fn request(&self, client: &HttpClient, path: &str) -> Result<Response<Incoming>, Problem> {
+    async fn request(
+        &self,
+        client: &HttpClient,
+        path: &str,
+    ) -> Result<Response<Incoming>, Problem> {
         let base = self.server.to_string();
         let uri: Uri = format!("{}{path}", base.trim_end_matches('/'))
             .parse()
@@ -162,22 +184,37 @@ impl Api {
         loop {
             let mut request = Request::new(Bytes::new());
             *request.uri_mut() = uri.clone();
-            request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static("application/json, */*"));
+            request.headers_mut().insert(
+                header::ACCEPT,
+                HeaderValue::from_static("application/json, */*"),
+            );
             let response = client.send(request).await.map_err(Problem::NoAnswer)?;
             if response.status().is_success() {
                 return Ok(response);
             }
-            let (code, pause) =
-                (response.status().as_u16(), retry_after(response.status(), response.headers()));
+            let (code, pause) = (
+                response.status().as_u16(),
+                retry_after(response.status(), response.headers()),
+            );
             let body = read(response, STATUS_BYTES_MAX).await.unwrap_or_default();
-            if let Some(pause) = pause.filter(|pause| waited.saturating_add(*pause) <= RETRY_AFTER_MAX) {
+            if let Some(pause) =
+                pause.filter(|pause| waited.saturating_add(*pause) <= RETRY_AFTER_MAX)
+            {
                 tokio::time::sleep(pause).await;
                 waited += pause;
                 continue;
             }
             let status: Status = serde_json::from_slice(&body).unwrap_or_default();
-            let text = || String::from_utf8_lossy(&body[..body.len().min(200)]).trim().to_owned();
-            let message = if status.message.is_empty() { text() } else { status.message };
+            let text = || {
+                String::from_utf8_lossy(&body[..body.len().min(200)])
+                    .trim()
+                    .to_owned()
+            };
+            let message = if status.message.is_empty() {
+                text()
+            } else {
+                status.message
+            };
             return Err(Problem::Status { code, message });
         }
     }
@@ -197,7 +234,9 @@ impl Problem {
     }
 
     fn too_late() -> Self {
-        Problem::NoAnswer(anyhow::anyhow!("the API server has not answered within {PATIENCE:?}"))
+        Problem::NoAnswer(anyhow::anyhow!(
+            "the API server has not answered within {PATIENCE:?}"
+        ))
     }
 }
 
@@ -206,7 +245,13 @@ fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     if status != StatusCode::TOO_MANY_REQUESTS && !status.is_server_error() {
         return None;
     }
-    let seconds: u64 = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
+    let seconds: u64 = headers
+        .get(header::RETRY_AFTER)?
+        .to_str()
+        .ok()?
+        .trim()
+        .parse()
+        .ok()?;
     // A value of zero would mean a retry without a pause.
     Some(Duration::from_secs(seconds.max(1)))
 }
@@ -235,7 +280,9 @@ impl Lines {
             }
             match self.body.frame().await {
                 None => self.is_over = true,
-                Some(Ok(frame)) => self.buffer.extend_from_slice(frame.data_ref().unwrap_or(&Bytes::new())),
+                Some(Ok(frame)) => self
+                    .buffer
+                    .extend_from_slice(frame.data_ref().unwrap_or(&Bytes::new())),
                 Some(Err(error)) => return Err(Problem::NoAnswer(error.into())),
             }
             if self.buffer.len() > LINE_BYTES_MAX {

@@ -40,8 +40,19 @@ impl DataKind {
 
 impl Contents {
     /// Reads an object.
-    pub async fn get(api: &Api, kind: DataKind, namespace: &str, name: &str) -> Result<Self, Problem> {
-        api.get(&format!("/api/v1/namespaces/{}/{}/{}", escape(namespace), kind.plural(), escape(name))).await
+    pub async fn get(
+        api: &Api,
+        kind: DataKind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Self, Problem> {
+        api.get(&format!(
+            "/api/v1/namespaces/{}/{}/{}",
+            escape(namespace),
+            kind.plural(),
+            escape(name)
+        ))
+        .await
     }
 
     /// Decodes the values. Values that are not text, such as keystores, can't be used and are left
@@ -51,6 +62,9 @@ impl Contents {
             DataKind::Secret => String::from_utf8(STANDARD.decode(value).ok()?).ok(),
             DataKind::ConfigMap => Some(value),
         };
-        self.data.into_iter().filter_map(|(key, value)| Some((key, Secret::new(text(value)?)))).collect()
+        self.data
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, Secret::new(text(value)?))))
+            .collect()
     }
 }

@@ -90,10 +90,20 @@ pub(super) fn read(path: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> {
 fn parse(text: &str, folder: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> {
     let file: File = serde_saphyr::from_str(text).context("it is not a kubeconfig file")?;
     let name = &file.current_context;
-    let context = file.contexts.into_iter().find(|context| context.name == *name);
-    let Names { cluster, user } = context.with_context(|| format!("there is no context {name:?}"))?.context;
-    let found = file.clusters.into_iter().find(|named| named.name == cluster);
-    let cluster = found.with_context(|| format!("there is no cluster {cluster:?}"))?.cluster;
+    let context = file
+        .contexts
+        .into_iter()
+        .find(|context| context.name == *name);
+    let Names { cluster, user } = context
+        .with_context(|| format!("there is no context {name:?}"))?
+        .context;
+    let found = file
+        .clusters
+        .into_iter()
+        .find(|named| named.name == cluster);
+    let cluster = found
+        .with_context(|| format!("there is no cluster {cluster:?}"))?
+        .cluster;
     let found = file.users.into_iter().find(|named| named.name == user);
     let user = match found {
         Some(named) => named.user,
@@ -108,20 +118,30 @@ fn parse(text: &str, folder: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> 
     }
     let file_or_data = |file: Option<PathBuf>, data: Option<String>| match (data, file) {
         (Some(data), _) => {
-            let decoded = STANDARD.decode(data.trim()).context("data that is not base64")?;
-            Ok(Some(Text::Given(Secret::new(String::from_utf8(decoded).context("data that is not PEM")?))))
+            let decoded = STANDARD
+                .decode(data.trim())
+                .context("data that is not base64")?;
+            Ok(Some(Text::Given(Secret::new(
+                String::from_utf8(decoded).context("data that is not PEM")?,
+            ))))
         }
         (None, file) => anyhow::Ok(file.map(|file| Text::File(folder.join(file)))),
     };
     let tls = TlsOptions {
-        ca: file_or_data(cluster.certificate_authority, cluster.certificate_authority_data)?,
+        ca: file_or_data(
+            cluster.certificate_authority,
+            cluster.certificate_authority_data,
+        )?,
         certificate: file_or_data(user.client_certificate, user.client_certificate_data)?,
         key: file_or_data(user.client_key, user.client_key_data)?,
         server_name: cluster.tls_server_name,
         insecure_skip_verify: cluster.insecure_skip_tls_verify,
         ..TlsOptions::default()
     };
-    let bearer = |text| Credentials::Typed { kind: "Bearer".to_owned(), text };
+    let bearer = |text| Credentials::Typed {
+        kind: "Bearer".to_owned(),
+        text,
+    };
     let credentials = match (user.token_file, user.token, user.username) {
         (Some(file), ..) => bearer(Text::File(folder.join(file))),
         (None, Some(token), _) => bearer(Text::Given(Secret::new(token))),
@@ -132,7 +152,10 @@ fn parse(text: &str, folder: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> 
         (None, None, None) => Credentials::None,
     };
     let server = parse_url(&cluster.server).map_err(anyhow::Error::msg)?;
-    Ok((server, HttpClientOptions::new(credentials, tls, cluster.proxy_url.map(Secret::new))))
+    Ok((
+        server,
+        HttpClientOptions::new(credentials, tls, cluster.proxy_url.map(Secret::new)),
+    ))
 }
 
 #[cfg(test)]
@@ -153,24 +176,43 @@ users:
 
     #[test]
     fn the_current_context_says_where_and_who() {
-        let check = |user: &str, credentials: Credentials, certificate: Option<Text>, key: Option<Text>| {
-            let parsed = parse(&format!("{HEAD}- {{name: x, user: {user}}}"), Path::new("/etc/kube"));
-            let (server, http) = parsed.unwrap();
-            assert_eq!(server.to_string(), "https://10.0.0.1:6443/");
-            let tls = TlsOptions {
-                ca: Some(Text::File("/etc/kube/pki/ca.crt".into())),
-                certificate,
-                key,
-                server_name: Some("api".to_owned()),
-                ..TlsOptions::default()
+        let check =
+            |user: &str, credentials: Credentials, certificate: Option<Text>, key: Option<Text>| {
+                let parsed = parse(
+                    &format!("{HEAD}- {{name: x, user: {user}}}"),
+                    Path::new("/etc/kube"),
+                );
+                let (server, http) = parsed.unwrap();
+                assert_eq!(server.to_string(), "https://10.0.0.1:6443/");
+                let tls = TlsOptions {
+                    ca: Some(Text::File("/etc/kube/pki/ca.crt".into())),
+                    certificate,
+                    key,
+                    server_name: Some("api".to_owned()),
+                    ..TlsOptions::default()
+                };
+                assert_eq!(
+                    http,
+                    HttpClientOptions::new(credentials, tls, None),
+                    "{user}"
+                );
             };
-            assert_eq!(http, HttpClientOptions::new(credentials, tls, None), "{user}");
-        };
         let secret = |text: &str| Text::Given(Secret::new(text.to_owned()));
-        let bearer = |text| Credentials::Typed { kind: "Bearer".to_owned(), text };
+        let bearer = |text| Credentials::Typed {
+            kind: "Bearer".to_owned(),
+            text,
+        };
         check("{token: abc}", bearer(secret("abc")), None, None);
-        check("{tokenFile: /run/token, token: old}", bearer(Text::File("/run/token".into())), None, None);
-        let basic = Credentials::Basic { username: "u".to_owned(), password: secret("p") };
+        check(
+            "{tokenFile: /run/token, token: old}",
+            bearer(Text::File("/run/token".into())),
+            None,
+            None,
+        );
+        let basic = Credentials::Basic {
+            username: "u".to_owned(),
+            password: secret("p"),
+        };
         check("{username: u, password: p}", basic, None, None);
         check(
             "{client-certificate-data: Y2VydA==, client-key: key.pem}",
@@ -184,11 +226,18 @@ users:
     fn a_file_may_have_a_byte_order_mark_and_be_utf_16() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config");
-        let text = format!("\u{feff}{HEAD}- {{name: x, user: {{token: abc}}}}").replace('\n', "\r\n");
+        let text =
+            format!("\u{feff}{HEAD}- {{name: x, user: {{token: abc}}}}").replace('\n', "\r\n");
         std::fs::write(&path, &text).unwrap();
         let (server, _) = read(&path).unwrap();
         assert_eq!(server.host(), Some("10.0.0.1"));
-        std::fs::write(&path, text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>()).unwrap();
+        std::fs::write(
+            &path,
+            text.encode_utf16()
+                .flat_map(u16::to_be_bytes)
+                .collect::<Vec<_>>(),
+        )
+        .unwrap();
         read(&path).unwrap();
     }
 
@@ -198,10 +247,19 @@ users:
             let error = parse(text, Path::new("")).err().unwrap();
             assert!(format!("{error:#}").contains(reason), "{error:#}");
         };
-        check(&format!("{HEAD}- {{name: x, user: {{exec: {{command: aws}}}}}}"), "programs are not run");
-        check(&format!("{HEAD}- {{name: z, user: {{}}}}"), "there is no user \"x\"");
+        check(
+            &format!("{HEAD}- {{name: x, user: {{exec: {{command: aws}}}}}}"),
+            "programs are not run",
+        );
+        check(
+            &format!("{HEAD}- {{name: z, user: {{}}}}"),
+            "there is no user \"x\"",
+        );
         check("contexts: []", "there is no context \"\"");
         check("- a", "it is not a kubeconfig file");
-        check(&format!("{HEAD}- {{name: x, user: {{client-key-data: '%'}}}}"), "not base64");
+        check(
+            &format!("{HEAD}- {{name: x, user: {{client-key-data: '%'}}}}"),
+            "not base64",
+        );
     }
 }

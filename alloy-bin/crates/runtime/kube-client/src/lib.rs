@@ -32,8 +32,8 @@ pub use contents::{Contents, DataKind};
 pub use object::{Meta, Object, Selection, null_is_empty};
 pub use store::{Store, Tally};
 pub use targets::{
-    Attach, Container, ContainerStatus, Namespace, Namespaces, Node, Pod, PodSpec, PodStatus, Role, Selector,
-    Sources, Stores, Wanted, sanitized,
+    Attach, Container, ContainerStatus, Namespace, Namespaces, Node, Pod, PodSpec, PodStatus, Role,
+    Selector, Sources, Stores, Wanted, sanitized,
 };
 pub use watcher::{Backoff, Change, Watcher};
 pub use zones::{TARGET_ZONE_LABEL, discover_zones, zone_of_node};

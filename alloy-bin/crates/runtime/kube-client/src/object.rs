@@ -78,7 +78,10 @@ impl Selection {
             namespace => format!("/namespaces/{}", escape(namespace)),
         };
         let mut path = format!("{}{namespace}/{}?", T::GROUP, T::PLURAL);
-        for (name, selector) in [("labelSelector", &self.labels), ("fieldSelector", &self.fields)] {
+        for (name, selector) in [
+            ("labelSelector", &self.labels),
+            ("fieldSelector", &self.fields),
+        ] {
             if !selector.is_empty() {
                 path.push_str(&format!("{name}={}&", escape(selector)));
             }

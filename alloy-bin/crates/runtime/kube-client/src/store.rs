@@ -73,7 +73,10 @@ impl<T: Object> Store<T> {
                 }
             }
         }));
-        Store { inner, _watch: stop.drop_guard() }
+        Store {
+            inner,
+            _watch: stop.drop_guard(),
+        }
     }
 
     /// Returns a number that increases with each change of an object.
@@ -98,7 +101,12 @@ impl<T: Object> Store<T> {
 
     /// Returns all objects with their keys.
     pub fn all(&self) -> Vec<(Box<str>, Arc<T>)> {
-        self.inner.lock().objects.iter().map(|(key, object)| (key.clone(), object.clone())).collect()
+        self.inner
+            .lock()
+            .objects
+            .iter()
+            .map(|(key, object)| (key.clone(), object.clone()))
+            .collect()
     }
 
     /// Returns the counters for the changes of objects.
@@ -111,7 +119,11 @@ impl<T: Object> Inner<T> {
     fn handle(&self, change: Change<T>) {
         let mut contents = self.lock();
         let trouble = match change {
-            Change::Page { is_first, items, complete } => {
+            Change::Page {
+                is_first,
+                items,
+                complete,
+            } => {
                 if is_first {
                     contents.listed.clear();
                 }
@@ -197,7 +209,11 @@ impl<T: Object> Contents<T> {
     /// returned.
     fn share(&self, mut object: T) -> (Box<str>, Arc<T>) {
         let key = key(&mut object);
-        let old = self.objects.get(&key).filter(|old| ***old == object).cloned();
+        let old = self
+            .objects
+            .get(&key)
+            .filter(|old| ***old == object)
+            .cloned();
         (key, old.unwrap_or_else(|| Arc::new(object)))
     }
 }

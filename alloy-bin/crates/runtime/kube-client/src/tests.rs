@@ -54,42 +54,82 @@ async fn api(lines: impl IntoIterator<Item = (&'static str, u16, String)>) -> (A
 async fn wait_for(api: &Api, store: &Store<Thing>, expected: &[(&str, u32)]) {
     let mut changes = api.changes();
     let found = || -> Vec<(String, u32)> {
-        store.all().iter().map(|(key, thing)| (key.to_string(), thing.size)).collect()
+        store
+            .all()
+            .iter()
+            .map(|(key, thing)| (key.to_string(), thing.size))
+            .collect()
     };
-    let expected: Vec<(String, u32)> =
-        expected.iter().map(|(name, size)| (format!("n/{name}"), *size)).collect();
+    let expected: Vec<(String, u32)> = expected
+        .iter()
+        .map(|(name, size)| (format!("n/{name}"), *size))
+        .collect();
     let wait = async {
         while !store.is_complete() || found() != expected {
             changes.changed().await.unwrap();
         }
     };
     let is_done = tokio::time::timeout(PATIENCE, wait).await.is_ok();
-    assert!(is_done, "waited in vain for {expected:?}: {:?} {:?}", found(), store.trouble());
+    assert!(
+        is_done,
+        "waited in vain for {expected:?}: {:?} {:?}",
+        found(),
+        store.trouble()
+    );
 }
 
 #[tokio::test]
 async fn a_watch_goes_on_where_it_was_and_lists_anew_when_that_is_forgotten() {
-    let bookmark = r#"{"kind": "Thing", "metadata": {"resourceVersion": "9", "creationTimestamp": null}}"#;
+    let bookmark =
+        r#"{"kind": "Thing", "metadata": {"resourceVersion": "9", "creationTimestamp": null}}"#;
     let gone = r#"{"kind": "Status", "code": 410, "message": "too old"}"#;
     let first = event("MODIFIED", &thing("a", 7, 2)) + &event("BOOKMARK", bookmark);
     let second = event("DELETED", &thing("b", 10, 1)) + &event("ADDED", &thing("c", 11, 1));
     let lines = [
-        ("/api/v1/things?limit=500", 200, list(5, "x&y", &[thing("a", 1, 1)])),
-        ("/api/v1/things?limit=500&continue=x%26y", 200, list(5, "", &[thing("b", 2, 1)])),
-        ("watch=true&allowWatchBookmarks=true&resourceVersion=5&", 200, first),
+        (
+            "/api/v1/things?limit=500",
+            200,
+            list(5, "x&y", &[thing("a", 1, 1)]),
+        ),
+        (
+            "/api/v1/things?limit=500&continue=x%26y",
+            200,
+            list(5, "", &[thing("b", 2, 1)]),
+        ),
+        (
+            "watch=true&allowWatchBookmarks=true&resourceVersion=5&",
+            200,
+            first,
+        ),
         ("&resourceVersion=9&", 200, second),
         // The error comes first as a status code, and then as an event in the stream.
         ("&resourceVersion=11&", 410, gone.to_owned()),
-        ("?limit=500", 200, list(20, "", &[thing("c", 11, 1), thing("d", 15, 1)])),
+        (
+            "?limit=500",
+            200,
+            list(20, "", &[thing("c", 11, 1), thing("d", 15, 1)]),
+        ),
         ("&resourceVersion=20&", 200, event("ERROR", gone)),
-        ("?limit=500", 200, list(30, "", &[thing("d", 15, 1), thing("e", 28, 1)])),
+        (
+            "?limit=500",
+            200,
+            list(30, "", &[thing("d", 15, 1), thing("e", 28, 1)]),
+        ),
         ("&resourceVersion=30&", 500, "trouble".to_owned()),
-        ("&resourceVersion=30&", 200, event("ADDED", &thing("f", 31, 1))),
+        (
+            "&resourceVersion=30&",
+            200,
+            event("ADDED", &thing("f", 31, 1)),
+        ),
     ];
     let (api, server) = api(lines).await;
     let store = api.store::<Thing>(Selection::default());
     wait_for(&api, &store, &[("d", 1), ("e", 1), ("f", 1)]).await;
-    let Tally { added, updated, deleted } = store.tally();
+    let Tally {
+        added,
+        updated,
+        deleted,
+    } = store.tally();
     let tally = [added, updated, deleted].map(|count| count.load(Relaxed));
     assert_eq!(tally, [6, 1, 3], "a b c d e f came, a changed, a b c went");
     assert_eq!(store.trouble(), None);
@@ -101,10 +141,15 @@ async fn a_busy_server_is_asked_again_when_it_says_so() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let server = tokio::spawn(async move {
-        let heads = ["429 Too Many Requests\r\nretry-after: 1", "200 OK", "503 Busy\r\nretry-after: 3600"];
+        let heads = [
+            "429 Too Many Requests\r\nretry-after: 1",
+            "200 OK",
+            "503 Busy\r\nretry-after: 3600",
+        ];
         for head in heads {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let answer = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 1\r\n\r\n7");
+            let answer =
+                format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 1\r\n\r\n7");
             assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
             stream.write_all(answer.as_bytes()).await.unwrap();
         }
@@ -112,7 +157,11 @@ async fn a_busy_server_is_asked_again_when_it_says_so() {
     let api = Api::shared(&Access::at(&url)).unwrap();
     let begun = std::time::Instant::now();
     assert_eq!(api.get::<u32>("/").await.unwrap(), 7);
-    assert!(begun.elapsed() >= Duration::from_secs(1), "{:?}", begun.elapsed());
+    assert!(
+        begun.elapsed() >= Duration::from_secs(1),
+        "{:?}",
+        begun.elapsed()
+    );
     // A pause of an hour is too long, so the caller gets the error.
     assert_eq!(api.get::<u32>("/").await.unwrap_err().code(), Some(503));
     server.await.unwrap();
@@ -120,7 +169,11 @@ async fn a_busy_server_is_asked_again_when_it_says_so() {
 
 #[tokio::test]
 async fn what_nobody_needs_is_no_change() {
-    let selection = Selection { namespace: "n".into(), labels: "a in (b)".into(), fields: "x=y".into() };
+    let selection = Selection {
+        namespace: "n".into(),
+        labels: "a in (b)".into(),
+        fields: "x=y".into(),
+    };
     let changes = event("MODIFIED", &thing("a", 6, 1)) + &event("ADDED", &thing("b", 7, 1));
     let lines = [
         // Lists with a field selector are answered from the server's cache.
@@ -129,7 +182,11 @@ async fn what_nobody_needs_is_no_change() {
             200,
             list(5, "", &[thing("a", 1, 1)]),
         ),
-        ("fieldSelector=x%3Dy&watch=true&allowWatchBookmarks=true&resourceVersion=5&", 200, changes),
+        (
+            "fieldSelector=x%3Dy&watch=true&allowWatchBookmarks=true&resourceVersion=5&",
+            200,
+            changes,
+        ),
     ];
     let (api, server) = api(lines).await;
     let store = api.store::<Thing>(selection.clone());
@@ -141,17 +198,33 @@ async fn what_nobody_needs_is_no_change() {
     assert_eq!(server.mistakes(), [""; 0]);
     // Components with the same selection share the watch.
     assert!(Arc::ptr_eq(&store, &api.store::<Thing>(selection)));
-    assert!(!Arc::ptr_eq(&store, &api.store::<Thing>(Selection::default())));
-    assert!(Arc::ptr_eq(&api, &Api::shared(&Access::at(&server.url())).unwrap()));
+    assert!(!Arc::ptr_eq(
+        &store,
+        &api.store::<Thing>(Selection::default())
+    ));
+    assert!(Arc::ptr_eq(
+        &api,
+        &Api::shared(&Access::at(&server.url())).unwrap()
+    ));
 }
 
 #[tokio::test]
 async fn the_pauses_grow_while_each_watch_ends_with_an_error() {
     for code in [410, 429] {
         let error = event("ERROR", &format!(r#"{{"code": {code}, "message": "no"}}"#));
-        let (list, watch) = (("limit=", 200, list(1, "", &[])), ("watch=true", 200, error));
+        let (list, watch) = (
+            ("limit=", 200, list(1, "", &[])),
+            ("watch=true", 200, error),
+        );
         let script = match code {
-            410 => vec![list.clone(), watch.clone(), list.clone(), watch.clone(), list, watch],
+            410 => vec![
+                list.clone(),
+                watch.clone(),
+                list.clone(),
+                watch.clone(),
+                list,
+                watch,
+            ],
             _ => vec![list, watch.clone(), watch.clone(), watch],
         };
         let (api, _server) = api(script).await;
@@ -162,6 +235,10 @@ async fn the_pauses_grow_while_each_watch_ends_with_an_error() {
         }
         // The shortest pauses are none and 500 ms after 410, and 250 and 500 ms after other errors.
         let least = Duration::from_millis(if code == 410 { 500 } else { 750 });
-        assert!(started.elapsed() >= least, "{code}: {:?}", started.elapsed());
+        assert!(
+            started.elapsed() >= least,
+            "{code}: {:?}",
+            started.elapsed()
+        );
     }
 }

@@ -109,15 +109,25 @@ impl<T: Object> Watcher<T> {
     pub fn new(api: Arc<Api>, selection: Selection, version: Option<Box<str>>) -> Self {
         let has_listed = version.is_some();
         let state = version.map_or(State::List(None), State::Watch);
-        Watcher { api, selection, state, backoff: Backoff::default(), has_listed, kind: PhantomData }
+        Watcher {
+            api,
+            selection,
+            state,
+            backoff: Backoff::default(),
+            has_listed,
+            kind: PhantomData,
+        }
     }
 
     /// Returns the next change. This function is cancel-safe.
     pub async fn next(&mut self) -> Change<T> {
         loop {
             self.backoff.wait().await;
-            let watched_since =
-                if let State::Watching { since, .. } = self.state { Some(since) } else { None };
+            let watched_since = if let State::Watching { since, .. } = self.state {
+                Some(since)
+            } else {
+                None
+            };
             let step = self.step().await;
             // A list or the start of a watch is no success: a server may grant both, and end each watch at once.
             if watched_since.is_some_and(|since| since.elapsed() >= STABLE_WATCH) {
@@ -165,7 +175,11 @@ impl<T: Object> Watcher<T> {
                     Ok(lines) => {
                         let version = std::mem::take(version);
                         let reached = Change::Reached(version.clone());
-                        self.state = State::Watching { lines, version, since: Instant::now() };
+                        self.state = State::Watching {
+                            lines,
+                            version,
+                            since: Instant::now(),
+                        };
                         Ok(Some(reached))
                     }
                     Err(problem) if problem.code() == Some(410) => self.expired(),
@@ -173,7 +187,9 @@ impl<T: Object> Watcher<T> {
                 }
             }
             State::Watching { lines, .. } => {
-                let line = tokio::time::timeout(SILENCE_MAX, lines.next()).await.unwrap_or(Ok(None));
+                let line = tokio::time::timeout(SILENCE_MAX, lines.next())
+                    .await
+                    .unwrap_or(Ok(None));
                 match line {
                     Ok(Some(line)) => match serde_json::from_slice(&line) {
                         Ok(event) => self.handle_event(event),
@@ -218,14 +234,22 @@ impl<T: Object> Watcher<T> {
         match &token {
             // The server answers this request from its cache with an index, without asking etcd: a
             // thousand nodes may send it at the same time.
-            None if self.selection.is_narrow() && !self.has_listed => path.push_str("resourceVersion=0"),
+            None if self.selection.is_narrow() && !self.has_listed => {
+                path.push_str("resourceVersion=0")
+            }
             None => path.push_str(&format!("limit={PAGE}")),
             Some(token) => {
-                path.push_str(&format!("limit={PAGE}&continue={}", alloy_http::escape(token)));
+                path.push_str(&format!(
+                    "limit={PAGE}&continue={}",
+                    alloy_http::escape(token)
+                ));
             }
         }
         let list: List<T> = self.api.get(&path).await?;
-        let ListMeta { resource_version, r#continue } = list.metadata;
+        let ListMeta {
+            resource_version,
+            r#continue,
+        } = list.metadata;
         let complete = r#continue.is_empty().then_some(resource_version);
         self.state = match &complete {
             Some(version) => State::Watch(version.clone()),
@@ -233,7 +257,11 @@ impl<T: Object> Watcher<T> {
         };
         self.has_listed |= complete.is_some();
         let items = list.items.into_iter().map(versioned).collect();
-        Ok(Change::Page { is_first: token.is_none(), items, complete })
+        Ok(Change::Page {
+            is_first: token.is_none(),
+            items,
+            complete,
+        })
     }
 
     fn handle_event(&mut self, event: Event<T>) -> Result<Option<Change<T>>, Problem> {
@@ -248,7 +276,9 @@ impl<T: Object> Watcher<T> {
             }
             Event::Bookmark(bookmark) => Change::Reached(bookmark.metadata.resource_version),
             Event::Error(status) if status.code == 410 => return self.expired(),
-            Event::Error(Status { code, message }) => return Err(Problem::Status { code, message }),
+            Event::Error(Status { code, message }) => {
+                return Err(Problem::Status { code, message });
+            }
         };
         if let (
             State::Watching { version, .. },
@@ -278,7 +308,10 @@ impl Backoff {
 
     /// Starts the next, longer pause.
     pub fn fail(&mut self) {
-        let pause = Self::PAUSES.start.saturating_mul(1 << self.failures.min(10)).min(Self::PAUSES.end);
+        let pause = Self::PAUSES
+            .start
+            .saturating_mul(1 << self.failures.min(10))
+            .min(Self::PAUSES.end);
         self.failures += 1;
         let by_chance = (random() % 1000) as f64 / 1000.0;
         self.until = Some(Instant::now() + pause.mul_f64(0.5 + by_chance));
@@ -286,7 +319,11 @@ impl Backoff {
 
     /// Does the same, but the first failure needs no pause.
     fn fail_after_first(&mut self) {
-        if self.failures == 0 { self.failures = 1 } else { self.fail() }
+        if self.failures == 0 {
+            self.failures = 1
+        } else {
+            self.fail()
+        }
     }
 
     /// Resets the pauses after a success.

@@ -27,7 +27,8 @@ pub async fn zone_of_node(access: &Access, name: &str) -> anyhow::Result<String>
     }
     let path = format!("/api/v1/nodes/{}", alloy_http::escape(name));
     let node: Node = Api::shared(access)?.get(&path).await?;
-    let zone = zone(&node.metadata).with_context(|| format!("the node has no label {NODE_LABEL}"))?;
+    let zone =
+        zone(&node.metadata).with_context(|| format!("the node has no label {NODE_LABEL}"))?;
     Ok(zone.to_owned())
 }
 
@@ -36,5 +37,8 @@ pub(crate) fn discovers_zones() -> bool {
 }
 
 pub(crate) fn zone(node: &Meta) -> Option<&str> {
-    node.labels.get(NODE_LABEL).map(|zone| &**zone).filter(|zone| !zone.is_empty())
+    node.labels
+        .get(NODE_LABEL)
+        .map(|zone| &**zone)
+        .filter(|zone| !zone.is_empty())
 }

@@ -62,7 +62,10 @@ impl Ownership {
     pub fn destination(&self, name: &str, folder: PathBuf) -> Option<Destination> {
         self.network()?;
         let id = format!("{:016x}", XxHash3_64::oneshot(name.as_bytes()));
-        let (channel, file) = (format!("{id}{BACKLOGS}"), folder.join(format!("backlogs-{id}")));
+        let (channel, file) = (
+            format!("{id}{BACKLOGS}"),
+            folder.join(format!("backlogs-{id}")),
+        );
         let saved = std::fs::read(&file).unwrap_or_default();
         let Destinations { wait, by_channel } = self.destinations();
         let mut by_channel = lock(by_channel);
@@ -80,17 +83,25 @@ impl Ownership {
             })
         });
         let opening = core.openings.fetch_add(1, Ordering::Relaxed) + 1;
-        Some(Destination { ownership: self.clone(), core: core.clone(), opening })
+        Some(Destination {
+            ownership: self.clone(),
+            core: core.clone(),
+            opening,
+        })
     }
 
     /// Returns true if this member is behind with any endpoint.
     pub(super) fn has_backlog(&self) -> bool {
-        lock(&self.destinations().by_channel).values().any(|core| lock(&core.backlogs).is_behind())
+        lock(&self.destinations().by_channel)
+            .values()
+            .any(|core| lock(&core.backlogs).is_behind())
     }
 
     /// Handles a message of another member.
     pub(super) fn deliver_backlogs(&self, message: &Incoming) {
-        let core = lock(&self.destinations().by_channel).get(&message.channel).cloned();
+        let core = lock(&self.destinations().by_channel)
+            .get(&message.channel)
+            .cloned();
         if let Some(core) = core {
             self.change_backlogs(&core, |backlogs, now| {
                 backlogs.handle_message(now, &message.from, &message.payload);
@@ -127,18 +138,21 @@ impl Destination {
     /// Follows the view, and does the work that is due. The endpoint calls this several times a second, and tells
     /// whether its last request was taken.
     pub fn tick(&self, is_delivering: bool) {
-        self.ownership
-            .change_backlogs(&self.core, |backlogs, now| backlogs.set_delivering(now, is_delivering));
+        self.ownership.change_backlogs(&self.core, |backlogs, now| {
+            backlogs.set_delivering(now, is_delivering)
+        });
     }
 
     /// Sets this member's backlog.
     pub fn set_backlog(&self, backlog: Backlog) {
-        self.ownership.change_backlogs(&self.core, |backlogs, now| backlogs.set_own(now, backlog));
+        self.ownership
+            .change_backlogs(&self.core, |backlogs, now| backlogs.set_own(now, backlog));
     }
 
     /// Waits until the other members know this member's backlog, for at most a second.
     pub async fn announce(&self) {
-        self.ownership.change_backlogs(&self.core, Backlogs::announce);
+        self.ownership
+            .change_backlogs(&self.core, Backlogs::announce);
         let confirmed = async {
             loop {
                 let received = self.core.received.notified();
@@ -171,8 +185,10 @@ impl Destination {
     pub fn staying_members(&self) -> Vec<String> {
         let (view, me) = (self.ownership.membership().view(), self.ownership.me());
         let backlogs = lock(&self.core.backlogs);
-        let records: BTreeMap<_, _> =
-            backlogs.statuses().map(|status| (status.name, status.records)).collect();
+        let records: BTreeMap<_, _> = backlogs
+            .statuses()
+            .map(|status| (status.name, status.records))
+            .collect();
         let mut staying = Vec::new();
         for member in view.members() {
             let name = &member.node.name;
@@ -201,7 +217,10 @@ impl Destination {
             std::fs::metadata(file.parent().unwrap_or(&file))?;
             storage::replace(&file, |file| std::io::Write::write_all(file, &saved))
         };
-        match tokio::task::spawn_blocking(write).await.unwrap_or_else(|ended| Err(ended.into())) {
+        match tokio::task::spawn_blocking(write)
+            .await
+            .unwrap_or_else(|ended| Err(ended.into()))
+        {
             Ok(()) => self.core.saved.store(changes, Ordering::Relaxed),
             // The log of the endpoint reports the faults of the volume. The next call tries again.
             Err(error) => tracing::debug!(%error, "cannot save the backlogs of other members"),

@@ -65,7 +65,9 @@ impl Ownership {
                 });
                 fault.count += 1;
                 if fault.examples.len() < EXAMPLES_MAX {
-                    fault.examples.extend(inner.names.get(&problem.key).map(ToString::to_string));
+                    fault
+                        .examples
+                        .extend(inner.names.get(&problem.key).map(ToString::to_string));
                 }
             }
         }
@@ -83,13 +85,18 @@ impl Ownership {
             let help = "Keys that this node knows and that no member collects.";
             let count = counts.get(&KeyFaultKind::NoOwner).copied().unwrap_or(0.0);
             page.gauge("alloy_ownership_keys_without_owner", help, &[id], count);
-            for (kind, reason) in
-                [(KeyFaultKind::UnknownToOwner, "unknown"), (KeyFaultKind::OwnerCannotStore, "cannot_store")]
-            {
-                let help =
-                    "Keys on which this node works because their owner does not know them or cannot store.";
+            for (kind, reason) in [
+                (KeyFaultKind::UnknownToOwner, "unknown"),
+                (KeyFaultKind::OwnerCannotStore, "cannot_store"),
+            ] {
+                let help = "Keys on which this node works because their owner does not know them or cannot store.";
                 let count = counts.get(&kind).copied().unwrap_or(0.0);
-                page.gauge("alloy_ownership_keys_taken_over", help, &[id, ("reason", reason)], count);
+                page.gauge(
+                    "alloy_ownership_keys_taken_over",
+                    help,
+                    &[id, ("reason", reason)],
+                    count,
+                );
             }
         }
     }
@@ -102,7 +109,11 @@ impl Ownership {
             self.each(Sharing::Clustered, |core| {
                 if core.lock().handover.is_failing() {
                     let has_room = self.has_storage_room();
-                    core.change(if has_room { Handover::report_success } else { Handover::report_failure });
+                    core.change(if has_room {
+                        Handover::report_success
+                    } else {
+                        Handover::report_failure
+                    });
                 }
             });
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Rendezvous, Solo,
-    bind,
+    Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Rendezvous,
+    Solo, bind,
 };
 use anyhow::Context;
 use tokio::net::TcpStream;
@@ -59,25 +59,52 @@ pub(super) struct Network {
 
 /// Binds the node's sockets. The node sees the other members as soon as its task runs, and owns no
 /// keys before it is activated.
-pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> anyhow::Result<Joined> {
+pub async fn start(
+    flags: &ClusterFlags,
+    hostname: &str,
+    http: SocketAddr,
+) -> anyhow::Result<Joined> {
     flags.check()?;
-    let name = flags.node_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| hostname.to_owned());
+    let name = flags
+        .node_name
+        .clone()
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| hostname.to_owned());
     let listen = flags.gossip_listen.unwrap_or(http);
     let address = flags.advertised(listen)?;
     let node = Node::new(name, address);
     let version = env!("CARGO_PKG_VERSION");
     if !flags.enabled {
-        let me = Member { version: version.into(), ..Member::new(node) };
+        let me = Member {
+            version: version.into(),
+            ..Member::new(node)
+        };
         let ownership = Ownership::new(Arc::new(Solo::new(me)), Arc::new(Rendezvous), None);
-        let member = MemberTask { ownership: ownership.clone(), network: None };
-        return Ok(Joined { ownership, member, links: None });
+        let member = MemberTask {
+            ownership: ownership.clone(),
+            network: None,
+        };
+        return Ok(Joined {
+            ownership,
+            member,
+            links: None,
+        });
     }
     let (keys, ring) = Keys::read(flags.keys_file.as_deref())?;
     let last_view = flags.members_file.clone().map(LastView::new);
-    let cluster_name = if flags.name.is_empty() { "default" } else { &flags.name };
+    let cluster_name = if flags.name.is_empty() {
+        "default"
+    } else {
+        &flags.name
+    };
     let hint = last_view.as_ref().map(LastView::read).unwrap_or_default();
     let config = ClusterConfig {
-        join: flags.join_addresses.iter().filter(|address| !address.is_empty()).cloned().collect(),
+        join: flags
+            .join_addresses
+            .iter()
+            .filter(|address| !address.is_empty())
+            .cloned()
+            .collect(),
         rejoin_interval: flags.rejoin_pause(),
         timing: flags.timing.timing(),
         zone: flags.zone.clone(),
@@ -87,32 +114,62 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
         keys: ring,
         ..ClusterConfig::new(cluster_name, node)
     };
-    let links = if flags.gossip_listen.is_some() { LinkListen::Own } else { LinkListen::Shared };
-    let (cluster, driver) = bind(config, listen, links).await.context("cannot start the cluster")?;
+    let links = if flags.gossip_listen.is_some() {
+        LinkListen::Own
+    } else {
+        LinkListen::Shared
+    };
+    let (cluster, driver) = bind(config, listen, links)
+        .await
+        .context("cannot start the cluster")?;
     let peers = Peers {
         cluster: cluster.clone(),
         hint,
         started: Instant::now(),
         wanted: flags.wait_for_size,
-        patience: if flags.wait_timeout.is_zero() { Duration::MAX } else { flags.wait_timeout },
+        patience: if flags.wait_timeout.is_zero() {
+            Duration::MAX
+        } else {
+            flags.wait_timeout
+        },
     };
     let ownership = Ownership::new(Arc::new(cluster.clone()), Arc::new(Rendezvous), Some(peers));
-    let network = Network { driver, cluster: cluster.clone(), keys, last_view };
-    let member = MemberTask { ownership: ownership.clone(), network: Some(network) };
+    let network = Network {
+        driver,
+        cluster: cluster.clone(),
+        keys,
+        last_view,
+    };
+    let member = MemberTask {
+        ownership: ownership.clone(),
+        network: Some(network),
+    };
     let links = (links == LinkListen::Shared).then_some(Links { cluster });
-    Ok(Joined { ownership, member, links })
+    Ok(Joined {
+        ownership,
+        member,
+        links,
+    })
 }
 
 impl MemberTask {
     /// Runs until `stop` is cancelled, or until the node has left the cluster.
     pub async fn run(self, stop: CancellationToken) {
         let MemberTask { ownership, network } = self;
-        let Some(Network { driver, cluster, keys, last_view }) = network else {
+        let Some(Network {
+            driver,
+            cluster,
+            keys,
+            last_view,
+        }) = network
+        else {
             return ownership.run(None, stop).await;
         };
         let incoming = cluster.incoming();
         let events = async {
-            let Some(mut events) = cluster.events() else { return };
+            let Some(mut events) = cluster.events() else {
+                return;
+            };
             while let Some(event) = events.recv().await {
                 ownership.history().note(&event);
                 if let ClusterEvent::NameTaken(node) = &event {

@@ -80,19 +80,28 @@ impl Ownership {
     /// Asks the other members for their reports. `None` stands for an active member that does not answer. Members
     /// that leave are left out, because they stop their work on purpose.
     pub async fn reports(&self) -> Vec<(String, Option<Bytes>)> {
-        let Some(peers) = self.network() else { return Vec::new() };
+        let Some(peers) = self.network() else {
+            return Vec::new();
+        };
         let (view, me) = (self.membership().view(), self.membership().me());
-        let others =
-            view.members().iter().filter(|member| member.node.name != *me && member.phase != Phase::Leaving);
+        let others = view
+            .members()
+            .iter()
+            .filter(|member| member.node.name != *me && member.phase != Phase::Leaving);
         let others: Vec<_> = others.collect();
         let (answer, mut answers) = mpsc::channel(others.len().max(1));
         let question = Question::new(self.diagnosis(), answer);
         for member in &others {
-            peers.cluster.send(&member.node.name, PROBLEMS, question.id.to_le_bytes().to_vec().into());
+            peers.cluster.send(
+                &member.node.name,
+                PROBLEMS,
+                question.id.to_le_bytes().to_vec().into(),
+            );
         }
         let (mut reports, deadline) = (HashMap::new(), tokio::time::Instant::now() + PATIENCE);
         while reports.len() < others.len()
-            && let Ok(Some((from, report))) = tokio::time::timeout_at(deadline, answers.recv()).await
+            && let Ok(Some((from, report))) =
+                tokio::time::timeout_at(deadline, answers.recv()).await
         {
             reports.insert(from, report);
         }
@@ -100,7 +109,9 @@ impl Ownership {
         let report = |asked: &&alloy_cluster::Member| {
             let report = reports.remove(&asked.node.name);
             let stays = now.member(&asked.node.name).is_some_and(|member| {
-                member.node == asked.node && member.phase == Phase::Active && asked.phase == Phase::Active
+                member.node == asked.node
+                    && member.phase == Phase::Active
+                    && asked.phase == Phase::Active
             });
             (report.is_some() || stays).then(|| (asked.node.name.to_string(), report))
         };
@@ -109,15 +120,19 @@ impl Ownership {
 
     /// Handles a question or a report of another member.
     pub(super) fn deliver_problems(&self, message: &Incoming) {
-        let Some((id, report)) = message.payload.split_first_chunk::<8>() else { return };
+        let Some((id, report)) = message.payload.split_first_chunk::<8>() else {
+            return;
+        };
         if !report.is_empty() {
             if let Some(asker) = lock(&self.diagnosis().waiting).get(&u64::from_le_bytes(*id)) {
                 // The channel has room for one report of each member.
                 let _ = asker.try_send((message.from.clone(), message.payload.slice_ref(report)));
             }
-        } else if let (Some(reporter), Some(peers), Ok(permit)) =
-            (self.diagnosis().reporter.get().cloned(), self.network(), ANSWERING.try_acquire())
-        {
+        } else if let (Some(reporter), Some(peers), Ok(permit)) = (
+            self.diagnosis().reporter.get().cloned(),
+            self.network(),
+            ANSWERING.try_acquire(),
+        ) {
             let (id, to, cluster) = (*id, message.from.clone(), peers.cluster.clone());
             // The task that delivers messages also hands keys over, so it must not wait for the report.
             alloy_system::spawn(async move {
@@ -129,14 +144,18 @@ impl Ownership {
 
     /// True during the first seconds of a member, in which it is normal to wait for discovery and for other members.
     pub fn is_starting(&self) -> bool {
-        self.network().is_some_and(|peers| peers.started.elapsed() < START_TIME)
+        self.network()
+            .is_some_and(|peers| peers.started.elapsed() < START_TIME)
     }
 
     /// Returns the reason why this member does not work as a part of its cluster, if there is one.
     pub fn standing(&self) -> Option<Standing> {
         let Some(peers) = self.network() else {
-            let clustered: Vec<String> =
-                self.clustered_components().iter().map(ToString::to_string).collect();
+            let clustered: Vec<String> = self
+                .clustered_components()
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             return (!clustered.is_empty()).then_some(Standing::NoCluster(clustered));
         };
         let members = self.membership().view().members().len();
@@ -147,16 +166,27 @@ impl Ownership {
             return None;
         }
         let changes = self.changes();
-        let departure =
-            changes.iter().rfind(|change| [Change::MEMBER_LEFT, Change::MEMBER_DOWN].contains(&change.what));
-        if departure.and_then(Change::age).unwrap_or(peers.started.elapsed()) < ALONE_TIME {
+        let departure = changes
+            .iter()
+            .rfind(|change| [Change::MEMBER_LEFT, Change::MEMBER_DOWN].contains(&change.what));
+        if departure
+            .and_then(Change::age)
+            .unwrap_or(peers.started.elapsed())
+            < ALONE_TIME
+        {
             return None;
         }
         if departure.is_some_and(|change| change.what == Change::MEMBER_LEFT) {
             return Some(Standing::LeftAlone);
         }
-        let failure = changes.iter().rfind(|change| change.what == Change::JOIN_FAILED);
-        Some(Standing::CannotJoin(failure.map_or("no address answers", |change| &change.detail).to_owned()))
+        let failure = changes
+            .iter()
+            .rfind(|change| change.what == Change::JOIN_FAILED);
+        Some(Standing::CannotJoin(
+            failure
+                .map_or("no address answers", |change| &change.detail)
+                .to_owned(),
+        ))
     }
 
     /// Counts the targets that this member has scraped. Unlike [`Ownership::targets`], this copies nothing.
@@ -176,7 +206,10 @@ impl Ownership {
             }
             drop(notes);
             if let Some((key, error)) = first.filter(|_| counts.example.is_empty()) {
-                counts.example = format!("{}: {error}", core.lock().names.get(&key).map_or("", |name| name));
+                counts.example = format!(
+                    "{}: {error}",
+                    core.lock().names.get(&key).map_or("", |name| name)
+                );
             }
         }
         counts
@@ -185,13 +218,18 @@ impl Ownership {
     /// Returns the components that scrape targets and have none.
     pub fn components_without_targets(&self) -> Vec<String> {
         let shards = self.shards().clone();
-        let idle = shards.values().filter(|core| core.labels.get().is_some() && core.lock().names.is_empty());
+        let idle = shards
+            .values()
+            .filter(|core| core.labels.get().is_some() && core.lock().names.is_empty());
         idle.map(|core| core.component.to_string()).collect()
     }
 
     /// Returns the components with keys that their owners have not claimed in time, each with the number of these.
     pub fn unclaimed(&self) -> Vec<(Arc<str>, usize)> {
-        let counts = self.shard_figures().into_iter().map(|(component, stats)| (component, stats.unclaimed));
+        let counts = self
+            .shard_figures()
+            .into_iter()
+            .map(|(component, stats)| (component, stats.unclaimed));
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
@@ -199,13 +237,26 @@ impl Ownership {
     /// keys have changed, and otherwise once a minute.
     pub fn distribution(&self) -> Option<Arc<Simulation>> {
         let shards = self.shards().clone();
-        let shared = shards.values().filter(|core| core.sharing == Sharing::Clustered);
-        let basis = (self.view(), shared.map(|core| core.lock().names.len()).sum());
+        let shared = shards
+            .values()
+            .filter(|core| core.sharing == Sharing::Clustered);
+        let basis = (
+            self.view(),
+            shared.map(|core| core.lock().names.len()).sum(),
+        );
         let mut known = lock(&self.diagnosis().distribution);
-        if known.as_ref().is_none_or(|(old, at, _)| *old != basis || at.elapsed() > DISTRIBUTION_AGE) {
-            *known = self.simulate(&Plan::default()).ok().map(|now| (basis, Instant::now(), Arc::new(now)));
+        if known
+            .as_ref()
+            .is_none_or(|(old, at, _)| *old != basis || at.elapsed() > DISTRIBUTION_AGE)
+        {
+            *known = self
+                .simulate(&Plan::default())
+                .ok()
+                .map(|now| (basis, Instant::now(), Arc::new(now)));
         }
-        known.as_ref().map(|(.., distribution)| distribution.clone())
+        known
+            .as_ref()
+            .map(|(.., distribution)| distribution.clone())
     }
 }
 

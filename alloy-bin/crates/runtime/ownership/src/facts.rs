@@ -66,7 +66,10 @@ pub(super) enum Note {
 impl Note {
     fn fact(&self) -> Fact {
         match self {
-            Note::Time { last_ms } => Fact { last_ms: *last_ms, ..Fact::default() },
+            Note::Time { last_ms } => Fact {
+                last_ms: *last_ms,
+                ..Fact::default()
+            },
             Note::Fact(fact) => Fact::clone(fact),
         }
     }
@@ -84,13 +87,19 @@ enum Message {
     /// Asks for the facts about these keys.
     Question { id: u64, keys: Vec<String> },
     /// Returns the facts by key.
-    Answer { id: u64, facts: HashMap<String, Fact> },
+    Answer {
+        id: u64,
+        facts: HashMap<String, Fact>,
+    },
 }
 
 impl Core {
     /// Removes the facts about a key that no longer runs here.
     pub(super) fn forget_notes(&self, key: u64) {
-        self.notes.lock().expect("no code panics while holding it").remove(&key);
+        self.notes
+            .lock()
+            .expect("no code panics while holding it")
+            .remove(&key);
     }
 }
 
@@ -99,7 +108,14 @@ impl Keeper {
     pub fn note(&self, key: u64, last_ms: i64, error: Option<String>) {
         match error {
             None => self.put_note(key, Note::Time { last_ms }),
-            error => self.note_fact(key, Fact { last_ms, error, ..Fact::default() }),
+            error => self.note_fact(
+                key,
+                Fact {
+                    last_ms,
+                    error,
+                    ..Fact::default()
+                },
+            ),
         }
     }
 
@@ -110,17 +126,31 @@ impl Keeper {
 
     /// Records the errors of all keys that fail. The errors of the other keys are over.
     pub(super) fn replace_errors(&self, errors: Vec<(u64, String)>) {
-        for note in self.core.notes.lock().expect("no code panics while holding it").values_mut() {
+        for note in self
+            .core
+            .notes
+            .lock()
+            .expect("no code panics while holding it")
+            .values_mut()
+        {
             if let Note::Fact(fact) = note {
-                *note = Note::Time { last_ms: fact.last_ms };
+                *note = Note::Time {
+                    last_ms: fact.last_ms,
+                };
             }
         }
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        errors.into_iter().for_each(|(key, error)| self.note(key, now_ms, Some(error)));
+        errors
+            .into_iter()
+            .for_each(|(key, error)| self.note(key, now_ms, Some(error)));
     }
 
     fn put_note(&self, key: u64, note: Note) {
-        self.core.notes.lock().expect("no code panics while holding it").insert(key, note);
+        self.core
+            .notes
+            .lock()
+            .expect("no code panics while holding it")
+            .insert(key, note);
     }
 }
 
@@ -130,9 +160,16 @@ impl Ownership {
         let mut by_member: HashMap<(String, String), Vec<String>> = HashMap::new();
         for owned in &list {
             // The member that works on the key has the facts, and that is not always the owner.
-            let who = if owned.here == "acting" { Some(self.me()) } else { owned.owner.clone() };
+            let who = if owned.here == "acting" {
+                Some(self.me())
+            } else {
+                owned.owner.clone()
+            };
             if let Some(who) = who {
-                by_member.entry((who, owned.component.clone())).or_default().push(owned.key.clone());
+                by_member
+                    .entry((who, owned.component.clone()))
+                    .or_default()
+                    .push(owned.key.clone());
             }
         }
         let mut asking = JoinSet::new();
@@ -148,8 +185,14 @@ impl Ownership {
         }
         let mut facts: HashMap<(String, String), Fact> = HashMap::new();
         while let Some(found) = asking.join_next().await {
-            let Ok((component, found)) = found else { continue };
-            facts.extend(found.into_iter().map(|(key, fact)| ((component.clone(), key), fact)));
+            let Ok((component, found)) = found else {
+                continue;
+            };
+            facts.extend(
+                found
+                    .into_iter()
+                    .map(|(key, fact)| ((component.clone(), key), fact)),
+            );
         }
         let known = |owned: Owned| {
             let fact = facts.remove(&(owned.component.clone(), owned.key.clone()));
@@ -160,25 +203,40 @@ impl Ownership {
 
     /// Returns the facts that this node has recorded.
     fn facts(&self, component: &str, keys: &[String]) -> HashMap<String, Fact> {
-        let Some(core) = self.shards().get(component).cloned() else { return HashMap::new() };
-        let (inner, notes) = (core.lock(), core.notes.lock().expect("no code panics while holding it"));
+        let Some(core) = self.shards().get(component).cloned() else {
+            return HashMap::new();
+        };
+        let (inner, notes) = (
+            core.lock(),
+            core.notes.lock().expect("no code panics while holding it"),
+        );
         let fact = |key: &String| {
             let number = u64::from_str_radix(key, 16).ok()?;
             let seconds = inner.handover.status(number)?.since.elapsed().as_secs();
-            Some((key.clone(), Fact { seconds, ..notes.get(&number)?.fact() }))
+            Some((
+                key.clone(),
+                Fact {
+                    seconds,
+                    ..notes.get(&number)?.fact()
+                },
+            ))
         };
         keys.iter().filter_map(fact).collect()
     }
 
     /// Asks another member for its facts. Returns none if it does not answer.
     async fn ask(&self, who: &str, component: &str, keys: Vec<String>) -> HashMap<String, Fact> {
-        let Some(peers) = self.network() else { return HashMap::new() };
+        let Some(peers) = self.network() else {
+            return HashMap::new();
+        };
         let questions = self.questions();
         let id = questions.asked.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         questions.lock().insert(id, answer);
         let question = encode(&Message::Question { id, keys });
-        peers.cluster.send(&who.into(), &format!("{component}{FACTS}"), question);
+        peers
+            .cluster
+            .send(&who.into(), &format!("{component}{FACTS}"), question);
         let facts = tokio::time::timeout(PATIENCE, answered).await;
         questions.lock().remove(&id);
         facts.ok().and_then(Result::ok).unwrap_or_default()
@@ -189,7 +247,10 @@ impl Ownership {
     pub(super) fn deliver_facts(&self, component: &str, message: &Incoming) {
         match serde_json::from_slice(&message.payload) {
             Ok(Message::Question { id, keys }) => {
-                let answer = encode(&Message::Answer { id, facts: self.facts(component, &keys) });
+                let answer = encode(&Message::Answer {
+                    id,
+                    facts: self.facts(component, &keys),
+                });
                 if let Some(peers) = self.network() {
                     peers.cluster.send(&message.from, &message.channel, answer);
                 }
@@ -209,10 +270,14 @@ impl Ownership {
 
 impl Questions {
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<HashMap<String, Fact>>>> {
-        self.waiting.lock().expect("no code panics while holding it")
+        self.waiting
+            .lock()
+            .expect("no code panics while holding it")
     }
 }
 
 fn encode(message: &Message) -> Bytes {
-    serde_json::to_vec(message).expect("it has nothing but names and numbers").into()
+    serde_json::to_vec(message)
+        .expect("it has nothing but names and numbers")
+        .into()
 }

@@ -20,7 +20,11 @@ pub struct ClusterFlags {
     #[arg(long = "cluster.enabled", env = "ALLOY_CLUSTER_ENABLED", num_args = 0..=1, default_value_t = false, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub enabled: bool,
     /// This node's name, unique in the cluster and the same after a restart [default: the host's name].
-    #[arg(long = "cluster.node-name", env = "ALLOY_CLUSTER_NODE_NAME", value_name = "NAME")]
+    #[arg(
+        long = "cluster.node-name",
+        env = "ALLOY_CLUSTER_NODE_NAME",
+        value_name = "NAME"
+    )]
     pub node_name: Option<String>,
     /// The cluster's name. Nodes with another name are refused.
     #[arg(
@@ -92,10 +96,18 @@ pub struct ClusterFlags {
     pub weight: u16,
     /// A file with keys that encrypt the traffic between members. Each line has an ID from 1 to 255 and 64 hexadecimal digits. The
     /// first key encrypts, all decrypt. The file is read again when it changes. ALLOY_CLUSTER_KEYS can have its content instead.
-    #[arg(long = "cluster.keys-file", env = "ALLOY_CLUSTER_KEYS_FILE", value_name = "FILE")]
+    #[arg(
+        long = "cluster.keys-file",
+        env = "ALLOY_CLUSTER_KEYS_FILE",
+        value_name = "FILE"
+    )]
     pub keys_file: Option<PathBuf>,
     /// The file that keeps the known members for the next start [default: cluster-members in --storage.path].
-    #[arg(long = "cluster.members-file", env = "ALLOY_CLUSTER_MEMBERS_FILE", value_name = "FILE")]
+    #[arg(
+        long = "cluster.members-file",
+        env = "ALLOY_CLUSTER_MEMBERS_FILE",
+        value_name = "FILE"
+    )]
     pub members_file: Option<PathBuf>,
 }
 
@@ -149,13 +161,18 @@ impl Profile {
 impl ClusterFlags {
     /// Sets the folder for files that the cluster writes, unless a flag names another place.
     pub fn with_storage(mut self, storage: &Path) -> Self {
-        self.members_file.get_or_insert_with(|| storage.join("cluster-members"));
+        self.members_file
+            .get_or_insert_with(|| storage.join("cluster-members"));
         self
     }
 
     /// Returns an error if a flag is not supported.
     pub(super) fn check(&self) -> anyhow::Result<()> {
-        if self.discover_peers.as_ref().is_some_and(|tuples| !tuples.is_empty()) {
+        if self
+            .discover_peers
+            .as_ref()
+            .is_some_and(|tuples| !tuples.is_empty())
+        {
             bail!(
                 "--cluster.discover-peers is not supported: no cloud's API is asked here. Give --cluster.join-addresses the name of a headless service (NAME, or dnssrv+NAME for the ports of its SRV records) or file+PATH"
             );
@@ -165,7 +182,11 @@ impl ClusterFlags {
 
     /// Returns the time between two lookups of the addresses to join.
     pub(super) fn rejoin_pause(&self) -> Duration {
-        if self.rejoin_interval.is_zero() { NEVER } else { self.rejoin_interval }
+        if self.rejoin_interval.is_zero() {
+            NEVER
+        } else {
+            self.rejoin_interval
+        }
     }
 
     /// Returns the address that other members use to reach this node.
@@ -175,8 +196,12 @@ impl ClusterFlags {
             return Ok(listen);
         }
         let with_port = text.parse::<SocketAddr>().ok();
-        let alone =
-            || text.trim_matches(['[', ']']).parse().ok().map(|ip| SocketAddr::new(ip, listen.port()));
+        let alone = || {
+            text.trim_matches(['[', ']'])
+                .parse()
+                .ok()
+                .map(|ip| SocketAddr::new(ip, listen.port()))
+        };
         with_port.or_else(alone).with_context(|| {
             format!(
                 "--cluster.advertise-address={text} is not an IP address such as 10.0.0.7 or 10.0.0.7:12345"
@@ -186,19 +211,33 @@ impl ClusterFlags {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let found = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text) };
+    let found = if text == "0" {
+        Some(Duration::ZERO)
+    } else {
+        parse_duration(text)
+    };
     found.ok_or_else(|| "expected a duration such as 15s or 1m".to_owned())
 }
 
 /// Parses an address whose host may be missing.
 fn listen_address(text: &str) -> Result<SocketAddr, AddrParseError> {
-    text.parse()
-        .or_else(|error| if text.starts_with(':') { format!("0.0.0.0{text}").parse() } else { Err(error) })
+    text.parse().or_else(|error| {
+        if text.starts_with(':') {
+            format!("0.0.0.0{text}").parse()
+        } else {
+            Err(error)
+        }
+    })
 }
 
 /// Parses a number of shares as hundredths, the unit of `alloy_cluster`.
 fn hundredths(text: &str) -> Result<u16, String> {
-    let shares = text.parse::<f64>().ok().map(|shares| (shares * 100.0).round());
+    let shares = text
+        .parse::<f64>()
+        .ok()
+        .map(|shares| (shares * 100.0).round());
     let shares = shares.filter(|shares| (1.0..=65_500.0).contains(shares));
-    shares.map(|shares| shares as u16).ok_or_else(|| "expected a number from 0.01 to 655".to_owned())
+    shares
+        .map(|shares| shares as u16)
+        .ok_or_else(|| "expected a number from 0.01 to 655".to_owned())
 }

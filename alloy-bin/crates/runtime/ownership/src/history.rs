@@ -33,7 +33,10 @@ impl Change {
 
     /// Returns the time since the change.
     pub(super) fn age(&self) -> Option<std::time::Duration> {
-        jiff::Timestamp::now().duration_since(self.time.parse().ok()?).try_into().ok()
+        jiff::Timestamp::now()
+            .duration_since(self.time.parse().ok()?)
+            .try_into()
+            .ok()
     }
 }
 
@@ -68,7 +71,13 @@ impl History {
     /// Logs a change and keeps it.
     pub(super) fn note(&self, event: &ClusterEvent) {
         let change = change(event);
-        let Change { level, what, member, detail, .. } = &change;
+        let Change {
+            level,
+            what,
+            member,
+            detail,
+            ..
+        } = &change;
         // The list of problems has the other warnings as long as their state lasts.
         let is_single_event = matches!(
             event,
@@ -122,37 +131,68 @@ fn change(event: &ClusterEvent) -> Change {
     };
     let of_this = |level, what, detail: String| new_change(level, what, &"", detail);
     match event {
-        ClusterEvent::MemberUp(node) => {
-            new_change("info", "a member is up", &node.name, node.address.to_string())
+        ClusterEvent::MemberUp(node) => new_change(
+            "info",
+            "a member is up",
+            &node.name,
+            node.address.to_string(),
+        ),
+        ClusterEvent::MemberReplaced(node) => new_change(
+            "info",
+            "a member has restarted",
+            &node.name,
+            node.address.to_string(),
+        ),
+        ClusterEvent::MemberPhase { name, phase } => new_change(
+            "info",
+            "a member's phase has changed",
+            name,
+            phase.as_str().to_owned(),
+        ),
+        ClusterEvent::MemberLeft(node) => {
+            new_change("info", Change::MEMBER_LEFT, &node.name, String::new())
         }
-        ClusterEvent::MemberReplaced(node) => {
-            new_change("info", "a member has restarted", &node.name, node.address.to_string())
-        }
-        ClusterEvent::MemberPhase { name, phase } => {
-            new_change("info", "a member's phase has changed", name, phase.as_str().to_owned())
-        }
-        ClusterEvent::MemberLeft(node) => new_change("info", Change::MEMBER_LEFT, &node.name, String::new()),
-        ClusterEvent::MemberDown(node) => {
-            new_change("warn", Change::MEMBER_DOWN, &node.name, node.address.to_string())
-        }
-        ClusterEvent::Rejoined => {
-            of_this("warn", "the others took this node for dead; it is back", String::new())
-        }
+        ClusterEvent::MemberDown(node) => new_change(
+            "warn",
+            Change::MEMBER_DOWN,
+            &node.name,
+            node.address.to_string(),
+        ),
+        ClusterEvent::Rejoined => of_this(
+            "warn",
+            "the others took this node for dead; it is back",
+            String::new(),
+        ),
         ClusterEvent::NameTaken(node) => new_change(
             "error",
             "another node runs under this node's name; this one has withdrawn",
             &node.name,
             node.address.to_string(),
         ),
-        ClusterEvent::ForeignCluster(address) => {
-            of_this("warn", "packets of another cluster are refused (--cluster.name)", address.to_string())
-        }
+        ClusterEvent::ForeignCluster(address) => of_this(
+            "warn",
+            "packets of another cluster are refused (--cluster.name)",
+            address.to_string(),
+        ),
         ClusterEvent::Problem(problem) => {
-            let member = problem.name.as_ref().map(ToString::to_string).unwrap_or_default();
-            new_change("warn", problem_name(&problem.kind), &member, problem.to_string())
+            let member = problem
+                .name
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            new_change(
+                "warn",
+                problem_name(&problem.kind),
+                &member,
+                problem.to_string(),
+            )
         }
         ClusterEvent::Solved(problem) => {
-            let member = problem.name.as_ref().map(ToString::to_string).unwrap_or_default();
+            let member = problem
+                .name
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             new_change(
                 "info",
                 "a problem with another node has ended",
@@ -175,9 +215,11 @@ fn change(event: &ClusterEvent) -> Change {
             with,
             String::new(),
         ),
-        ClusterEvent::InTheClear => {
-            of_this("info", "the cluster has no key; its packets travel in the clear", String::new())
-        }
+        ClusterEvent::InTheClear => of_this(
+            "info",
+            "the cluster has no key; its packets travel in the clear",
+            String::new(),
+        ),
         ClusterEvent::StartedAlone { known } => of_this(
             "warn",
             "none of the members of the last start is found; this node goes ahead without them",

@@ -91,11 +91,17 @@ pub struct Filter {
 
 impl Filter {
     fn takes(&self, component: &str, name: &str, status: &KeyStatus) -> bool {
-        let is_owner =
-            |owner: &String| status.owner.as_ref().is_some_and(|known| known.as_str() == owner.as_str());
+        let is_owner = |owner: &String| {
+            status
+                .owner
+                .as_ref()
+                .is_some_and(|known| known.as_str() == owner.as_str())
+        };
         let is_key = |key: &String| key == name || *key == hexadecimal(status.key);
         let has = |search: &String| name.to_lowercase().contains(&search.to_lowercase());
-        self.component.as_ref().is_none_or(|wanted| wanted == component)
+        self.component
+            .as_ref()
+            .is_none_or(|wanted| wanted == component)
             && self.owner.as_ref().is_none_or(is_owner)
             && self.key.as_ref().is_none_or(is_key)
             && self.search.as_ref().is_none_or(has)
@@ -131,7 +137,10 @@ impl Ownership {
     pub fn peers(&self) -> Vec<Peer> {
         let me = self.membership().me();
         let view = self.membership().view();
-        let mine = view.member(me).map(|me| me.metadata.clone()).unwrap_or_default();
+        let mine = view
+            .member(me)
+            .map(|me| me.metadata.clone())
+            .unwrap_or_default();
         let peers = view.members().iter().map(|member| Peer {
             name: member.node.name.to_string(),
             address: member.node.address.to_string(),
@@ -142,25 +151,40 @@ impl Ownership {
             weight: shares(member),
             version: member.version.to_string(),
             configuration: String::from_utf8_lossy(&member.metadata).into_owned(),
-            configuration_differs: !mine.is_empty() && !member.metadata.is_empty() && member.metadata != mine,
+            configuration_differs: !mine.is_empty()
+                && !member.metadata.is_empty()
+                && member.metadata != mine,
         });
         peers.collect()
     }
 
     /// Returns the faults between this node and others.
     pub fn problems(&self) -> Vec<Problem> {
-        let Some(peers) = self.network() else { return Vec::new() };
+        let Some(peers) = self.network() else {
+            return Vec::new();
+        };
         let shards: Vec<_> = self.shards().values().cloned().collect();
-        let of_shards = shards.iter().flat_map(|core| core.lock().handover.problems());
+        let of_shards = shards
+            .iter()
+            .flat_map(|core| core.lock().handover.problems());
         let problem = |problem: PeerProblem| Problem {
             kind: problem.kind.as_str(),
-            member: problem.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+            member: problem
+                .name
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
             address: problem.address.to_string(),
             detail: problem.to_string(),
         };
         // Several components may have the same problem with a member.
-        let problems: BTreeSet<_> =
-            peers.cluster.problems().into_iter().chain(of_shards).map(problem).collect();
+        let problems: BTreeSet<_> = peers
+            .cluster
+            .problems()
+            .into_iter()
+            .chain(of_shards)
+            .map(problem)
+            .collect();
         problems.into_iter().collect()
     }
 
@@ -182,7 +206,9 @@ impl Ownership {
     /// Returns the keys that this node knows, with their owners, sorted by component and name.
     pub fn list(&self, filter: &Filter) -> Vec<Owned> {
         let mut list = Vec::new();
-        self.each_key(filter, |core, _, name, status| list.push(owned(core, name, status)));
+        self.each_key(filter, |core, _, name, status| {
+            list.push(owned(core, name, status))
+        });
         list.sort_by(|a, b| a.place().cmp(&b.place()));
         list
     }
@@ -193,13 +219,20 @@ impl Ownership {
         let mut targets = Vec::new();
         self.each_key(&Filter::default(), |core, _, name, status| {
             if core.labels.get().is_some() {
-                targets.push((core.component.clone(), status.key, owned(core, name, status)));
+                targets.push((
+                    core.component.clone(),
+                    status.key,
+                    owned(core, name, status),
+                ));
             }
         });
         // The labels are read when no lock is held: the component locks its own data for them.
         let shards = self.shards().clone();
         let with_labels = |(component, key, owned): (_, u64, Owned)| {
-            let labels = shards.get(&component).and_then(|core| core.labels.get()?(key)).unwrap_or_default();
+            let labels = shards
+                .get(&component)
+                .and_then(|core| core.labels.get()?(key))
+                .unwrap_or_default();
             (owned, labels)
         };
         let mut targets: Vec<_> = targets.into_iter().map(with_labels).collect();
@@ -219,7 +252,10 @@ impl Ownership {
         let mut explained = Vec::new();
         self.each_key(filter, |core, handover, name, status| {
             let placement = handover.placement(status.key);
-            let ranking = placement.ranking.iter().filter(|_| core.sharing == Sharing::Clustered);
+            let ranking = placement
+                .ranking
+                .iter()
+                .filter(|_| core.sharing == Sharing::Clustered);
             let ranking: Vec<&Member> = ranking.filter_map(|name| view.member(name)).collect();
             explained.push(Explanation {
                 owned: owned(core, name, status),
@@ -253,13 +289,15 @@ impl Ownership {
         }
         let [first, rest @ ..] = ranking else {
             return vec![
-                "nobody is active: a member takes its share when its configuration is loaded".to_owned(),
+                "nobody is active: a member takes its share when its configuration is loaded"
+                    .to_owned(),
             ];
         };
         let owner = &first.node.name;
         let mut because = rank_reasons(placement, first, ranking);
         if let [second, ..] = rest {
-            let elsewhere = !first.zone.is_empty() && !second.zone.is_empty() && first.zone != second.zone;
+            let elsewhere =
+                !first.zone.is_empty() && !second.zone.is_empty() && first.zone != second.zone;
             // The next owner is the best of the other members, in any zone. It gets the copy from
             // the second member.
             because.push(if elsewhere {
@@ -279,12 +317,25 @@ impl Ownership {
             because.push(format!("this node works on it until {owner} claims it"));
         }
         if !status.waiting_for.is_empty() {
-            let asked: Vec<&str> = status.waiting_for.iter().map(|name| name.as_str()).collect();
-            because.push(format!("this node asks {} for it and waits for the answer", asked.join(", ")));
+            let asked: Vec<&str> = status
+                .waiting_for
+                .iter()
+                .map(|name| name.as_str())
+                .collect();
+            because.push(format!(
+                "this node asks {} for it and waits for the answer",
+                asked.join(", ")
+            ));
         }
-        let waiting = view.members().iter().filter(|member| member.phase != Phase::Active).count();
+        let waiting = view
+            .members()
+            .iter()
+            .filter(|member| member.phase != Phase::Active)
+            .count();
         if waiting > 0 {
-            because.push(format!("{waiting} more members are joining or leaving and own nothing"));
+            because.push(format!(
+                "{waiting} more members are joining or leaving and own nothing"
+            ));
         }
         because
     }

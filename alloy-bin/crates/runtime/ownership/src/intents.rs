@@ -94,7 +94,10 @@ impl Inherited {
                 batches: state.batches.into_iter().map(|(_, batch)| batch).collect(),
             },
             // The state is of an agent that announced only one batch: the one that its position names.
-            None => Inherited { custody: Some(state.clone()), batches: Vec::new() },
+            None => Inherited {
+                custody: Some(state.clone()),
+                batches: Vec::new(),
+            },
         }
     }
 }
@@ -109,21 +112,37 @@ impl Intents {
         from_ns: i64,
         now_ns: i64,
     ) -> u64 {
-        let state = state.and_then(|state| State::decode(state.clone())).unwrap_or_default();
+        let state = state
+            .and_then(|state| State::decode(state.clone()))
+            .unwrap_or_default();
         let key = lineage.key;
         lineage.inherit(&state);
-        self.relabelled.extend(lineage.former_keys.iter().map(|former| (*former, key)));
+        self.relabelled
+            .extend(lineage.former_keys.iter().map(|former| (*former, key)));
         let first_ns = state.batches.first().map(|(base_ns, _)| *base_ns);
-        let last = state.periods.last().map_or(OwnershipPeriod { id: 0, from_ns: i64::MIN }, |last| *last);
+        let last = state.periods.last().map_or(
+            OwnershipPeriod {
+                id: 0,
+                from_ns: i64::MIN,
+            },
+            |last| *last,
+        );
         let known_ns = first_ns.map_or(state.accepted_ns.max(from_ns), |first_ns| first_ns - 1);
         let id = u64::try_from(now_ns).unwrap_or(0).max(last.id + 1);
         let mut periods = state.periods;
-        periods.push(OwnershipPeriod { id, from_ns: known_ns.max(last.from_ns) });
+        periods.push(OwnershipPeriod {
+            id,
+            from_ns: known_ns.max(last.from_ns),
+        });
         if periods.len() > PERIODS_MAX {
             periods.remove(0);
         }
         let repeats_to = state.batches.last().map(|(base_ns, _)| *base_ns);
-        let batch = |(base_ns, bytes)| Batch { base_ns, bytes, since: None };
+        let batch = |(base_ns, bytes)| Batch {
+            base_ns,
+            bytes,
+            since: None,
+        };
         let batches = (0..).zip(state.batches.into_iter().map(batch));
         let acting = Acting {
             periods,
@@ -149,7 +168,9 @@ impl Intents {
         last_ns: i64,
         offered: Option<(u64, i64)>,
     ) {
-        let Some(acting) = self.acting.get_mut(&key) else { return };
+        let Some(acting) = self.acting.get_mut(&key) else {
+            return;
+        };
         if let Some((sequence, base_ns)) = offered {
             acting.announce(sequence, base_ns, &position);
         }
@@ -175,13 +196,22 @@ impl Intents {
     /// Returns the labels of inherited batches that differ from the file's present ones, each with the time of its last
     /// batch.
     pub(super) fn earlier_labels(&self, key: u64) -> Vec<(i64, Labels)> {
-        let labels = self.acting.get(&key).into_iter().flat_map(|acting| &acting.lineage.labels);
-        labels.filter(|(until_ns, _)| *until_ns < i64::MAX).cloned().collect()
+        let labels = self
+            .acting
+            .get(&key)
+            .into_iter()
+            .flat_map(|acting| &acting.lineage.labels);
+        labels
+            .filter(|(until_ns, _)| *until_ns < i64::MAX)
+            .cloned()
+            .collect()
     }
 
     /// Returns true if the record belongs to a period that is in progress here.
     pub(super) fn is_current(&self, lines: &Lines) -> bool {
-        self.acting.get(&lines.key).is_some_and(|acting| acting.id() == lines.tenure)
+        self.acting
+            .get(&lines.key)
+            .is_some_and(|acting| acting.id() == lines.tenure)
     }
 
     /// Notes that this version of a key's state is in this node's file.
@@ -198,27 +228,38 @@ impl Intents {
 
     /// Notes the version of the current state.
     pub(super) fn handle_version(&mut self, key: u64, version: Version) {
-        let Some(acting) = self.acting.get_mut(&key) else { return };
-        acting.batches.values_mut().for_each(|batch| _ = batch.since.get_or_insert(version));
+        let Some(acting) = self.acting.get_mut(&key) else {
+            return;
+        };
+        acting
+            .batches
+            .values_mut()
+            .for_each(|batch| _ = batch.since.get_or_insert(version));
     }
 
     /// Handles a record that is about to be written to an endpoint's log.
     pub(super) fn handle_accepted(&mut self, endpoint: usize, lines: &Lines) {
-        let Some(acting) = self.current(lines) else { return };
+        let Some(acting) = self.current(lines) else {
+            return;
+        };
         acting.endpoints.entry(endpoint).or_default().outstanding += 1;
         acting.announce(lines.sequence, lines.base_ns, &lines.batch);
     }
 
     /// Handles a record that was accepted, but not written to the log.
     pub(super) fn handle_withdrawn(&mut self, endpoint: usize, lines: &Lines) {
-        let Some(acting) = self.current(lines) else { return };
+        let Some(acting) = self.current(lines) else {
+            return;
+        };
         let endpoint = acting.endpoints.entry(endpoint).or_default();
         endpoint.outstanding = endpoint.outstanding.saturating_sub(1);
     }
 
     /// Handles a record that is finished: nothing more will be sent for it.
     pub(super) fn handle_delivered(&mut self, endpoint: usize, lines: &Lines) {
-        let Some(acting) = self.current(lines) else { return };
+        let Some(acting) = self.current(lines) else {
+            return;
+        };
         let endpoint = acting.endpoints.entry(endpoint).or_default();
         endpoint.outstanding = endpoint.outstanding.saturating_sub(1);
         endpoint.reached_ns = endpoint.reached_ns.max(Some(lines.base_ns));
@@ -227,7 +268,12 @@ impl Intents {
 
     /// Handles a record that will be sent soon. `first` is the endpoint if the record is the next of its file there.
     /// Returns true if the state may have changed.
-    pub(super) fn handle_waits(&mut self, now: Instant, lines: &Lines, first: Option<usize>) -> bool {
+    pub(super) fn handle_waits(
+        &mut self,
+        now: Instant,
+        lines: &Lines,
+        first: Option<usize>,
+    ) -> bool {
         if let Some(acting) = self.current(lines) {
             if let Some(endpoint) = first {
                 let endpoint = acting.endpoints.entry(endpoint).or_default();
@@ -258,20 +304,33 @@ impl Intents {
         let are_states_saved = self.are_states_saved;
         let may_restart = self.closed_at.is_some_and(|at| now < at + ORPHAN_PATIENCE);
         if let Some(acting) = self.current(lines) {
-            let batch = acting.batches.get(&lines.sequence).filter(|batch| batch.base_ns == lines.base_ns);
+            let batch = acting
+                .batches
+                .get(&lines.sequence)
+                .filter(|batch| batch.base_ns == lines.base_ns);
             if may_restart {
                 // The next start reads all batches that are not in the saved state with new times.
-                let is_saved = batch.and_then(|batch| batch.since).is_some_and(|since| since <= acting.saved);
-                return if is_saved { Verdict::Send } else { Verdict::Wait };
+                let is_saved = batch
+                    .and_then(|batch| batch.since)
+                    .is_some_and(|since| since <= acting.saved);
+                return if is_saved {
+                    Verdict::Send
+                } else {
+                    Verdict::Wait
+                };
             }
             let is_stuck = batch.is_none() && acting.batches.len() >= BATCHES_MAX;
             let is_known = match batch.and_then(|batch| batch.since) {
                 Some(version) => {
                     let is_saved = !are_states_saved || acting.saved >= version;
-                    handover.is_replicated(lines.key, version).unwrap_or(is_saved)
+                    handover
+                        .is_replicated(lines.key, version)
+                        .unwrap_or(is_saved)
                 }
                 // Without a successor, there is no node to inform.
-                None => handover.is_replicated(lines.key, Version::default()).is_none(),
+                None => handover
+                    .is_replicated(lines.key, Version::default())
+                    .is_none(),
             };
             return match waited {
                 _ if is_known => Verdict::Send,
@@ -312,10 +371,14 @@ impl Intents {
             return None;
         }
         self.ask_at = Some(now + ASK_INTERVAL);
-        self.wanted.retain(|_, since| now.saturating_duration_since(*since) < ASKING_MAX);
+        self.wanted
+            .retain(|_, since| now.saturating_duration_since(*since) < ASKING_MAX);
         let mut message = BytesMut::new();
         message.put_u8(0);
-        self.wanted.keys().take(REPORTED_MAX).for_each(|key| message.put_u64_le(*key));
+        self.wanted
+            .keys()
+            .take(REPORTED_MAX)
+            .for_each(|key| message.put_u64_le(*key));
         Some(message.freeze())
     }
 
@@ -357,13 +420,18 @@ impl Intents {
     }
 
     fn current(&mut self, lines: &Lines) -> Option<&mut Acting> {
-        self.acting.get_mut(&lines.key).filter(|acting| acting.id() == lines.tenure)
+        self.acting
+            .get_mut(&lines.key)
+            .filter(|acting| acting.id() == lines.tenure)
     }
 
     /// Returns the periods of a file that this node reads under this key or a later one, once it has repeated the
     /// inherited batches.
     fn settled_periods(&self, key: u64) -> Option<&[OwnershipPeriod]> {
-        let acting = self.acting.get(&key).or_else(|| self.acting.get(self.relabelled.get(&key)?))?;
+        let acting = self
+            .acting
+            .get(&key)
+            .or_else(|| self.acting.get(self.relabelled.get(&key)?))?;
         acting.repeats_to.is_none().then_some(&acting.periods)
     }
 
@@ -375,7 +443,14 @@ impl Intents {
             let at = periods.iter().position(|period| period.id > lines.tenure)?;
             // A list that skips the record's period has continued from an earlier one, and has read all its lines.
             let is_skipped = at > 0 && periods[at - 1].id != lines.tenure;
-            Some((periods[at].id, if is_skipped { i64::MIN } else { periods[at].from_ns }))
+            Some((
+                periods[at].id,
+                if is_skipped {
+                    i64::MIN
+                } else {
+                    periods[at].from_ns
+                },
+            ))
         });
         later.min_by_key(|(id, _)| *id).map(|(_, from_ns)| from_ns)
     }

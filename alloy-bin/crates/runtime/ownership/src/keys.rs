@@ -52,13 +52,25 @@ impl Keys {
         if path.is_some() && ring.is_none() {
             bail!("{from} (--cluster.keys-file) has no key");
         }
-        Ok((Keys { path: path.map(Path::to_owned), text, look_interval: LOOK_INTERVAL }, ring))
+        Ok((
+            Keys {
+                path: path.map(Path::to_owned),
+                text,
+                look_interval: LOOK_INTERVAL,
+            },
+            ring,
+        ))
     }
 
     /// Passes new keys to the cluster whenever the file has changed. If the file is invalid, the
     /// old keys remain in use.
     pub(super) async fn follow(self, cluster: &Cluster) {
-        let Keys { path: Some(path), mut text, look_interval } = self else {
+        let Keys {
+            path: Some(path),
+            mut text,
+            look_interval,
+        } = self
+        else {
             return std::future::pending().await;
         };
         let unusable = Condition::default();
@@ -83,7 +95,9 @@ impl Keys {
                     unusable.clear();
                     tracing::info!(file = %path.display(), "the cluster's keys have changed");
                 }
-                Err(error) => unusable.raise(&UNUSABLE, format_args!("{}: {error:#}", path.display())),
+                Err(error) => {
+                    unusable.raise(&UNUSABLE, format_args!("{}: {error:#}", path.display()))
+                }
             }
         }
     }
@@ -92,15 +106,20 @@ impl Keys {
 fn read(path: &Path) -> anyhow::Result<String> {
     let file = || format!("cannot read {} (--cluster.keys-file)", path.display());
     let bytes = std::fs::read(path).with_context(file)?;
-    Ok(decode_text(&bytes).context("it is not UTF-8").with_context(file)?.into_owned())
+    Ok(decode_text(&bytes)
+        .context("it is not UTF-8")
+        .with_context(file)?
+        .into_owned())
 }
 
 /// Parses the keys. Errors never contain a key.
 fn parse(text: &str) -> anyhow::Result<Option<KeyRing>> {
     let mut ring: Option<KeyRing> = None;
     let (mut plain_first, mut plain_last) = (false, false);
-    let lines =
-        text.lines().enumerate().map(|(at, line)| (at + 1, line.split('#').next().unwrap_or("").trim()));
+    let lines = text
+        .lines()
+        .enumerate()
+        .map(|(at, line)| (at + 1, line.split('#').next().unwrap_or("").trim()));
     for (at, line) in lines.filter(|(_, line)| !line.is_empty()) {
         if line == "plain" {
             plain_first |= ring.is_none();
@@ -108,7 +127,10 @@ fn parse(text: &str) -> anyhow::Result<Option<KeyRing>> {
             continue;
         }
         let (id, key) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-        let id = id.parse::<NonZeroU8>().ok().with_context(|| format!("line {at}: no id from 1 to 255"))?;
+        let id = id
+            .parse::<NonZeroU8>()
+            .ok()
+            .with_context(|| format!("line {at}: no id from 1 to 255"))?;
         let key = key_of(key.trim())
             .with_context(|| format!("line {at}: the key has not 64 hexadecimal digits"))?;
         ring = Some(match ring {
@@ -161,10 +183,17 @@ mod tests {
     #[test]
     fn a_file_has_keys_or_says_which_line_is_wrong() {
         let check = |text: &str, expected: &str| match parse(text) {
-            Ok(ring) => assert_eq!(if ring.is_some() { "keys" } else { "none" }, expected, "{text}"),
+            Ok(ring) => assert_eq!(
+                if ring.is_some() { "keys" } else { "none" },
+                expected,
+                "{text}"
+            ),
             Err(error) => {
                 assert_eq!(error.to_string(), expected, "{text}");
-                assert!(!format!("{error:#}").contains("9f86d0"), "a key is a secret: {error:#}");
+                assert!(
+                    !format!("{error:#}").contains("9f86d0"),
+                    "a key is a secret: {error:#}"
+                );
             }
         };
         check("", "none");
@@ -176,7 +205,13 @@ mod tests {
         check(&format!("256 {KEY}"), "line 1: no id from 1 to 255");
         check(KEY, "line 1: no id from 1 to 255");
         check("1", "line 1: the key has not 64 hexadecimal digits");
-        check(&format!("1 {}", &KEY[1..]), "line 1: the key has not 64 hexadecimal digits");
-        check(&format!("1 +{}", &KEY[1..]), "line 1: the key has not 64 hexadecimal digits");
+        check(
+            &format!("1 {}", &KEY[1..]),
+            "line 1: the key has not 64 hexadecimal digits",
+        );
+        check(
+            &format!("1 +{}", &KEY[1..]),
+            "line 1: the key has not 64 hexadecimal digits",
+        );
     }
 }

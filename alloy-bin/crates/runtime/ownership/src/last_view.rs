@@ -24,13 +24,16 @@ impl LastView {
     /// Writes the file whenever the members have changed.
     pub(super) async fn follow(self, membership: &dyn Membership) {
         let is_failing = AtomicBool::new(false);
-        self.read().follow(membership, |hint| self.write(hint, &is_failing)).await;
+        self.read()
+            .follow(membership, |hint| self.write(hint, &is_failing))
+            .await;
     }
 
     /// Writes the file, and logs the first of a series of failures. Returns true on success.
     async fn write(&self, hint: Hint, is_failing: &AtomicBool) -> bool {
         let path = self.path.clone();
-        let Ok(wrote) = tokio::task::spawn_blocking(move || replace(&path, &hint.encode())).await else {
+        let Ok(wrote) = tokio::task::spawn_blocking(move || replace(&path, &hint.encode())).await
+        else {
             return false;
         };
         let was_failing = is_failing.swap(wrote.is_err(), Ordering::Relaxed);
@@ -44,8 +47,10 @@ impl LastView {
 /// Replaces the file without syncing it: losing it in a power loss is harmless.
 fn replace(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let next = path.with_extension("next");
-    std::fs::write(&next, bytes).and_then(|()| std::fs::rename(&next, path)).inspect_err(|_| {
-        // The incomplete file is removed, because the disk may be full.
-        let _ = std::fs::remove_file(&next);
-    })
+    std::fs::write(&next, bytes)
+        .and_then(|()| std::fs::rename(&next, path))
+        .inspect_err(|_| {
+            // The incomplete file is removed, because the disk may be full.
+            let _ = std::fs::remove_file(&next);
+        })
 }

@@ -31,14 +31,23 @@ impl Ownership {
     /// of records that stay on the volume.
     pub fn finish_logs(&self, work: impl Future<Output = u64> + Send + 'static) {
         let ownership = self.clone();
-        self.leaving().tasks.spawn(alloy_system::inherit(async move {
-            ownership.leaving().undelivered_records.fetch_add(work.await, Ordering::Relaxed);
-        }));
+        self.leaving()
+            .tasks
+            .spawn(alloy_system::inherit(async move {
+                ownership
+                    .leaving()
+                    .undelivered_records
+                    .fetch_add(work.await, Ordering::Relaxed);
+            }));
     }
 
     /// Waits for all work of [`Ownership::finish_logs`]. Returns the number of records that stay on the volume.
     pub async fn logs_finished(&self) -> u64 {
-        let Leaving { tasks, undelivered_records, .. } = self.leaving();
+        let Leaving {
+            tasks,
+            undelivered_records,
+            ..
+        } = self.leaving();
         tasks.close();
         tasks.wait().await;
         undelivered_records.load(Ordering::Relaxed)

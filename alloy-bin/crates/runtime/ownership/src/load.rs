@@ -44,19 +44,29 @@ impl Keeper {
     /// Reports the samples of one scrape of a target that runs here.
     pub fn note_samples(&self, key: u64, samples: usize, interval: Duration) {
         if self.core.cluster.get().is_some() {
-            self.core.lock().handover.set_cost(key, samples as f64, interval);
+            self.core
+                .lock()
+                .handover
+                .set_cost(key, samples as f64, interval);
         }
     }
 
     /// Reports the bytes of the profiles of one interval of a target that runs here.
     pub fn note_bytes(&self, key: u64, bytes: usize, interval: Duration) {
-        self.note_samples(key, (bytes as f64 / BYTES_PER_SAMPLE).ceil() as usize, interval);
+        self.note_samples(
+            key,
+            (bytes as f64 / BYTES_PER_SAMPLE).ceil() as usize,
+            interval,
+        );
     }
 
     /// Counts bytes that were read from a log that runs here.
     pub fn count_bytes(&self, key: u64, bytes: u64) {
         if self.core.cluster.get().is_some() {
-            self.core.lock().handover.add_cost(key, bytes as f64 / BYTES_PER_SAMPLE);
+            self.core
+                .lock()
+                .handover
+                .add_cost(key, bytes as f64 / BYTES_PER_SAMPLE);
         }
     }
 }
@@ -75,15 +85,31 @@ impl Ownership {
     /// Does the same as [`Ownership::explain`], and adds the costs of the keys, which their owners are asked for.
     pub async fn explain_with_costs(&self, filter: &Filter) -> Vec<Explanation> {
         let mut explained = self.explain(filter);
-        let key_of = |explained: &Explanation| u64::from_str_radix(&explained.owned.key, 16).unwrap_or(0);
-        let owners: BTreeSet<NodeName> =
-            explained.iter().filter_map(|one| Some(one.owned.owner.as_deref()?.into())).collect();
-        let costs = self.ask_for_costs(owners, explained.iter().map(key_of).collect()).await;
+        let key_of =
+            |explained: &Explanation| u64::from_str_radix(&explained.owned.key, 16).unwrap_or(0);
+        let owners: BTreeSet<NodeName> = explained
+            .iter()
+            .filter_map(|one| Some(one.owned.owner.as_deref()?.into()))
+            .collect();
+        let costs = self
+            .ask_for_costs(owners, explained.iter().map(key_of).collect())
+            .await;
         let loads = self.member_loads();
         for one in &mut explained {
             let cost = costs.get(&(Key::of(&one.owned.component), key_of(one)));
-            let load = loads.iter().find(|load| Some(load.name.as_str()) == one.owned.owner.as_deref());
-            if let (Some(cost), Some(MemberLoad { name, per_second, relative, .. })) = (cost, load) {
+            let load = loads
+                .iter()
+                .find(|load| Some(load.name.as_str()) == one.owned.owner.as_deref());
+            if let (
+                Some(cost),
+                Some(MemberLoad {
+                    name,
+                    per_second,
+                    relative,
+                    ..
+                }),
+            ) = (cost, load)
+            {
                 one.because.push(format!(
                     "it costs {cost:.1} samples per second; {name} has {per_second:.0}, which is {relative:.2} times its even share"
                 ));
@@ -104,12 +130,20 @@ impl Ownership {
 
     /// Returns the costs of these keys on these members, or of all their keys if `keys` is empty. The costs on members that
     /// do not answer are missing.
-    pub(super) async fn ask_for_costs(&self, members: BTreeSet<NodeName>, keys: BTreeSet<u64>) -> Costs {
+    pub(super) async fn ask_for_costs(
+        &self,
+        members: BTreeSet<NodeName>,
+        keys: BTreeSet<u64>,
+    ) -> Costs {
         let mut costs = self.own_costs(&keys);
-        let Some(peers) = self.network() else { return costs };
+        let Some(peers) = self.network() else {
+            return costs;
+        };
         let (view, me) = (self.membership().view(), self.membership().me());
-        let others: Vec<&NodeName> =
-            members.iter().filter(|name| *name != me && view.understands(name, COSTS_VERSION)).collect();
+        let others: Vec<&NodeName> = members
+            .iter()
+            .filter(|name| *name != me && view.understands(name, COSTS_VERSION))
+            .collect();
         let (sender, mut answers) = mpsc::channel(others.len().max(1));
         let id = self.loads().asked.fetch_add(1, Ordering::Relaxed);
         {
@@ -119,8 +153,12 @@ impl Ownership {
             waiting.insert(id, sender);
         }
         let mut question = vec![0];
-        [id].iter().chain(&keys).for_each(|number| question.put_u64_le(*number));
-        others.iter().for_each(|name| peers.cluster.send(name, COSTS, question.clone().into()));
+        [id].iter()
+            .chain(&keys)
+            .for_each(|number| question.put_u64_le(*number));
+        others
+            .iter()
+            .for_each(|name| peers.cluster.send(name, COSTS, question.clone().into()));
         let collect = async {
             for _ in &others {
                 costs.extend(answers.recv().await.unwrap_or_default());
@@ -133,20 +171,27 @@ impl Ownership {
     /// Handles a question or an answer of another member.
     pub(super) fn deliver_costs(&self, message: &Incoming) {
         let mut bytes = &message.payload[..];
-        let (Ok(kind), Ok(id), Some(peers)) = (bytes.try_get_u8(), bytes.try_get_u64_le(), self.network())
+        let (Ok(kind), Ok(id), Some(peers)) =
+            (bytes.try_get_u8(), bytes.try_get_u64_le(), self.network())
         else {
             return;
         };
         if kind == 0 {
-            let keys = bytes.chunks_exact(8).map(|mut key| key.get_u64_le()).collect();
+            let keys = bytes
+                .chunks_exact(8)
+                .map(|mut key| key.get_u64_le())
+                .collect();
             let mut answer = vec![1];
             answer.put_u64_le(id);
             for ((component, key), cost) in self.own_costs(&keys) {
-                [component, key, cost.to_bits()].into_iter().for_each(|number| answer.put_u64_le(number));
+                [component, key, cost.to_bits()]
+                    .into_iter()
+                    .for_each(|number| answer.put_u64_le(number));
             }
             peers.cluster.send(&message.from, COSTS, answer.into());
         } else if let Some(asker) = lock(&self.loads().waiting).get(&id).filter(|_| kind == 1) {
-            let read = |mut entry: &[u8]| ((entry.get_u64_le(), entry.get_u64_le()), entry.get_f64_le());
+            let read =
+                |mut entry: &[u8]| ((entry.get_u64_le(), entry.get_u64_le()), entry.get_f64_le());
             // The caller may no longer be waiting.
             let _ = asker.try_send(bytes.chunks_exact(24).map(read).collect());
         }
@@ -155,9 +200,15 @@ impl Ownership {
     fn own_costs(&self, keys: &BTreeSet<u64>) -> Costs {
         let mut costs = Costs::new();
         let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards.iter().filter(|core| core.sharing == Sharing::Clustered) {
+        for core in shards
+            .iter()
+            .filter(|core| core.sharing == Sharing::Clustered)
+        {
             let (component, inner) = (Key::of(&*core.component), core.lock());
-            let wanted = inner.handover.costs().filter(|(key, _)| keys.is_empty() || keys.contains(key));
+            let wanted = inner
+                .handover
+                .costs()
+                .filter(|(key, _)| keys.is_empty() || keys.contains(key));
             costs.extend(wanted.map(|(key, cost)| ((component, key), cost)));
         }
         costs

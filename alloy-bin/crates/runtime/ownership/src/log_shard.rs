@@ -103,11 +103,24 @@ impl OwnPositions {
 
     fn push(&mut self, lineage: Lineage, custody: &[u8], accepted_ns: i64) {
         let batches = std::iter::empty();
-        let state =
-            StateRef { is_settled: true, periods: &[], custody, accepted_ns, batches, lineage: &lineage };
+        let state = StateRef {
+            is_settled: true,
+            periods: &[],
+            custody,
+            accepted_ns,
+            batches,
+            lineage: &lineage,
+        };
         // Any state of a running member has a higher term. Among the members' own positions, the latest one wins.
-        let version = Version { term: 0, sequence: u64::try_from(accepted_ns).unwrap_or(0) };
-        self.records.push(Record { key: lineage.key, version, state: state.encode() });
+        let version = Version {
+            term: 0,
+            sequence: u64::try_from(accepted_ns).unwrap_or(0),
+        };
+        self.records.push(Record {
+            key: lineage.key,
+            version,
+            state: state.encode(),
+        });
     }
 }
 
@@ -115,7 +128,10 @@ impl Ownership {
     /// Passes a question or an answer of a lookup to its shard.
     pub(super) fn deliver_lookup(&self, component: &str, message: &Incoming) {
         let core = self.last_shards().get(component).cloned();
-        if let Some(task) = core.as_ref().and_then(|core| core.lookups.get()).filter(|task| !task.is_closed())
+        if let Some(task) = core
+            .as_ref()
+            .and_then(|core| core.lookups.get())
+            .filter(|task| !task.is_closed())
         {
             // The other member asks again if the task has no room.
             let _ = task.try_send(message.clone());
@@ -126,14 +142,21 @@ impl Ownership {
             peers.cluster.send(
                 &message.from,
                 &message.channel,
-                Message::Answer { round, findings: Vec::new() }.encode(),
+                Message::Answer {
+                    round,
+                    findings: Vec::new(),
+                }
+                .encode(),
             );
         }
     }
 
     /// Returns true if components may exist that have not created their shards yet.
     fn may_be_starting(&self) -> bool {
-        self.is_joining() || self.network().is_some_and(|peers| peers.started.elapsed() < START_MAX)
+        self.is_joining()
+            || self
+                .network()
+                .is_some_and(|peers| peers.started.elapsed() < START_MAX)
     }
 
     /// Does the same as [`Ownership::shard_of_files`], and keeps the states of the keys in the component's `folder`.
@@ -146,7 +169,8 @@ impl Ownership {
             let (targets, stop) = (Targets::default(), CancellationToken::new());
             let (sender, turns) = mpsc::unbounded_channel();
             let (own_sender, own) = oneshot::channel();
-            let task = task::Task::new(self.clone(), shard.clone(), targets.clone(), sender, folder);
+            let task =
+                task::Task::new(self.clone(), shard.clone(), targets.clone(), sender, folder);
             Clustered {
                 targets,
                 turns,
@@ -155,7 +179,11 @@ impl Ownership {
                 stop: stop.drop_guard(),
             }
         });
-        LogShard { shard, clustered, unreadable: Unreadable::default() }
+        LogShard {
+            shard,
+            clustered,
+            unreadable: Unreadable::default(),
+        }
     }
 }
 
@@ -172,40 +200,86 @@ impl LogShard {
 
     /// Loads the saved states. `own` is called only if the [positions are shared](LogShard::shares_positions).
     pub fn restore(&mut self, own: impl FnOnce() -> OwnPositions) {
-        if let Some(task) = self.clustered.as_mut().and_then(|clustered| clustered.own.take()) {
+        if let Some(task) = self
+            .clustered
+            .as_mut()
+            .and_then(|clustered| clustered.own.take())
+        {
             // The task waits for this message.
             let _ = task.send(own());
         }
     }
 
     /// Sets all files of the component: their keys, paths and labels. A file keeps its position if its key changes.
-    pub fn set_files<'a>(&self, files: impl Iterator<Item = (u64, &'a Arc<str>, &'a Labels)> + Clone) {
-        let target =
-            |path: &str, labels: &Labels| Target { source: source_of(path), labels: Some(labels.clone()) };
-        self.set_targets(files.clone().map(|(key, path, labels)| (key, target(path, labels))));
-        self.shard.set_keys(files.map(|(key, path, _)| (key, path.clone())).collect());
+    pub fn set_files<'a>(
+        &self,
+        files: impl Iterator<Item = (u64, &'a Arc<str>, &'a Labels)> + Clone,
+    ) {
+        let target = |path: &str, labels: &Labels| Target {
+            source: source_of(path),
+            labels: Some(labels.clone()),
+        };
+        self.set_targets(
+            files
+                .clone()
+                .map(|(key, path, labels)| (key, target(path, labels))),
+        );
+        self.shard
+            .set_keys(files.map(|(key, path, _)| (key, path.clone())).collect());
     }
 
     /// Does the same as [`Shard::set_keys`], for logs whose keys do not depend on labels.
     pub fn set_keys(&self, keys: Vec<(u64, String)>) {
-        self.set_targets(keys.iter().map(|(key, _)| (*key, Target { source: *key, labels: None })));
+        self.set_targets(keys.iter().map(|(key, _)| {
+            (
+                *key,
+                Target {
+                    source: *key,
+                    labels: None,
+                },
+            )
+        }));
         self.shard.set_keys(keys);
     }
 
     /// Waits for the next task. Cancelling this is safe.
     pub async fn next(&mut self) -> Turn {
-        let Some(clustered) = &mut self.clustered else { return self.shard.next().await };
-        clustered.turns.recv().await.expect("the task runs until the shard is closed")
+        let Some(clustered) = &mut self.clustered else {
+            return self.shard.next().await;
+        };
+        clustered
+            .turns
+            .recv()
+            .await
+            .expect("the task runs until the shard is closed")
     }
 
     /// Begins an ownership period of a key with the state of its turn, or without a state, with lines later than `from_ns`.
     /// Returns `None` if the log is not shared.
-    pub fn begin_period(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunPeriod> {
-        let target =
-            self.clustered.as_ref().and_then(|clustered| lock(&clustered.targets).get(&key).cloned());
-        let Target { source, labels } = target.unwrap_or(Target { source: key, labels: None });
-        let id = self.shard.begin_lineage(Lineage::new(key, source, labels), state, from_ns, now_ns())?;
-        Some(BegunPeriod { id, earlier_labels: self.shard.core.lock().intents.earlier_labels(key) })
+    pub fn begin_period(
+        &self,
+        key: u64,
+        state: Option<&Bytes>,
+        from_ns: i64,
+    ) -> Option<BegunPeriod> {
+        let target = self
+            .clustered
+            .as_ref()
+            .and_then(|clustered| lock(&clustered.targets).get(&key).cloned());
+        let Target { source, labels } = target.unwrap_or(Target {
+            source: key,
+            labels: None,
+        });
+        let id = self.shard.begin_lineage(
+            Lineage::new(key, source, labels),
+            state,
+            from_ns,
+            now_ns(),
+        )?;
+        Some(BegunPeriod {
+            id,
+            earlier_labels: self.shard.core.lock().intents.earlier_labels(key),
+        })
     }
 
     /// Reports the logs that cannot be read here, with their errors. Call it once a second. Other members are asked to read
@@ -224,7 +298,10 @@ impl LogShard {
 
     /// Saves the states for the last time. Call it when all keys have stopped.
     pub async fn close(self) {
-        if let Some(Clustered { task, own, stop, .. }) = self.clustered {
+        if let Some(Clustered {
+            task, own, stop, ..
+        }) = self.clustered
+        {
             drop((own, stop));
             finished(task.await);
         }

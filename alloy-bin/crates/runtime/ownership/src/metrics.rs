@@ -39,8 +39,15 @@ impl Collect for Ownership {
             refused(page, &peers.cluster.refused());
             traffic(page, &peers.cluster.traffic());
             self.faults(page, peers.cluster.clock_offset_ms());
-            let load = self.member_loads().into_iter().find(|load| load.name == *membership.me());
-            let taken: usize = self.shards().values().map(|core| core.lock().handover.pinned()).sum();
+            let load = self
+                .member_loads()
+                .into_iter()
+                .find(|load| load.name == *membership.me());
+            let taken: usize = self
+                .shards()
+                .values()
+                .map(|core| core.lock().handover.pinned())
+                .sum();
             write_metrics! { page,
                 /// The smoothed cost of this node's targets and files, in samples per second.
                 gauge("alloy_cluster_load") = load.as_ref().map(|load| load.per_second),
@@ -60,7 +67,9 @@ impl Collect for Ownership {
         }
         self.collect_key_faults(page);
         for (component, stats) in self.intent_figures() {
-            page.labelled(&[("component_id", &component)], |page| intents(page, &stats));
+            page.labelled(&[("component_id", &component)], |page| {
+                intents(page, &stats)
+            });
         }
     }
 }
@@ -154,7 +163,12 @@ fn traffic(page: &mut Page, traffic: &Traffic) {
 
 fn refused(page: &mut Page, refused: &Refused) {
     const REASONS: [&str; 4] = ["damaged", "other_cluster", "other_version", "other_key"];
-    let counts = [refused.damaged, refused.other_cluster, refused.other_version, refused.other_key];
+    let counts = [
+        refused.damaged,
+        refused.other_cluster,
+        refused.other_version,
+        refused.other_key,
+    ];
     write_metrics! { page,
         /// Packets received and refused.
         counter("cluster_transport_rx_packets_failed_total") = counts.iter().sum::<u64>(),

@@ -39,14 +39,24 @@ impl Ownership {
     pub fn owner_fence(&self) -> OwnerFence {
         static ENDPOINTS: AtomicUsize = AtomicUsize::new(0);
         let endpoint = ENDPOINTS.fetch_add(1, Ordering::Relaxed);
-        OwnerFence { ownership: self.clone(), endpoint, since: Instant::now() }
+        OwnerFence {
+            ownership: self.clone(),
+            endpoint,
+            since: Instant::now(),
+        }
     }
 }
 
 impl Shard {
     /// Begins an ownership period of a key with the state of its turn, or without a state, with lines later
     /// than `from_ns`. Returns the period's id, or `None` if the file is not shared.
-    pub fn begin_period(&self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> Option<u64> {
+    pub fn begin_period(
+        &self,
+        key: u64,
+        state: Option<&Bytes>,
+        from_ns: i64,
+        now_ns: i64,
+    ) -> Option<u64> {
         self.begin_lineage(Lineage::new(key, key, None), state, from_ns, now_ns)
     }
 
@@ -70,8 +80,15 @@ impl Shard {
 
     /// Reports that all lines before this position are accepted, and the time of the last one.
     /// `offered` is the sequence number and the time of the batch that is being offered now.
-    pub fn note_custody(&self, key: u64, position: Bytes, last_ns: i64, offered: Option<(u64, i64)>) {
-        self.keeper().note(key, jiff::Timestamp::now().as_millisecond(), None);
+    pub fn note_custody(
+        &self,
+        key: u64,
+        position: Bytes,
+        last_ns: i64,
+        offered: Option<(u64, i64)>,
+    ) {
+        self.keeper()
+            .note(key, jiff::Timestamp::now().as_millisecond(), None);
         if self.core.sharing == Sharing::Alone {
             // There is no successor. The last position comes when the key is stopped.
             return;
@@ -113,14 +130,18 @@ impl Keeper {
     /// Returns true if this node has recently lost the contact with several members at once. A single member that is
     /// silent has more likely died.
     pub(super) fn waits_for_contact(&self) -> bool {
-        let is_recent = self.cut_off_since().is_some_and(|since| since.elapsed() < CUT_OFF_PATIENCE);
+        let is_recent = self
+            .cut_off_since()
+            .is_some_and(|since| since.elapsed() < CUT_OFF_PATIENCE);
         is_recent && self.is_cut_off_from_several()
     }
 }
 
 /// Updates the state of a key for its replication to the successor.
 pub(super) fn put(handover: &mut Handover, intents: &mut Intents, now: Instant, key: u64) {
-    let Some(state) = intents.state(key) else { return };
+    let Some(state) = intents.state(key) else {
+        return;
+    };
     handover.update_state(now, key, state);
     if let Some((version, _)) = handover.state(key) {
         intents.handle_version(key, version);
@@ -149,24 +170,32 @@ pub struct OwnerFence {
 
 impl std::fmt::Debug for OwnerFence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tenures").field("endpoint", &self.endpoint).finish_non_exhaustive()
+        f.debug_struct("Tenures")
+            .field("endpoint", &self.endpoint)
+            .finish_non_exhaustive()
     }
 }
 
 impl OwnerFence {
     /// Reports that a record is about to be written to the log.
     pub fn accepted(&self, lines: &Lines) {
-        self.change(lines, |intents, _| intents.handle_accepted(self.endpoint, lines));
+        self.change(lines, |intents, _| {
+            intents.handle_accepted(self.endpoint, lines)
+        });
     }
 
     /// Reports that an accepted record was not written to the log after all.
     pub fn withdrawn(&self, lines: &Lines) {
-        self.change(lines, |intents, _| intents.handle_withdrawn(self.endpoint, lines));
+        self.change(lines, |intents, _| {
+            intents.handle_withdrawn(self.endpoint, lines)
+        });
     }
 
     /// Reports that a record is finished: nothing more will be sent for it.
     pub fn delivered(&self, lines: &Lines) {
-        self.change(lines, |intents, _| intents.handle_delivered(self.endpoint, lines));
+        self.change(lines, |intents, _| {
+            intents.handle_delivered(self.endpoint, lines)
+        });
     }
 
     /// Reports that a record will be sent soon.
@@ -210,7 +239,8 @@ impl OwnerFence {
             return Some(true);
         }
         // A component that has ended does not claim its keys again, so its records must not wait for that.
-        let is_current = !core.is_gone.load(Ordering::Relaxed) && core.lock().intents.is_current(lines);
+        let is_current =
+            !core.is_gone.load(Ordering::Relaxed) && core.lock().intents.is_current(lines);
         let keeper = Keeper { core: core.clone() };
         let is_cut_off = keeper.waits_for_contact();
         if is_current && (is_cut_off || !keeper.may_act(lines.key)) {

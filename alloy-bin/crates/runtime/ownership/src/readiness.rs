@@ -21,10 +21,16 @@ impl Ownership {
     pub async fn wait_for_discovery(&self, patience: Duration) {
         let (begin, mut is_logged) = (Instant::now(), false);
         while self.network().is_some()
-            && self.discovering().as_ref().is_none_or(|awaited| !awaited.is_empty())
+            && self
+                .discovering()
+                .as_ref()
+                .is_none_or(|awaited| !awaited.is_empty())
         {
             let (waited, view) = (begin.elapsed(), self.membership().view());
-            let is_alone = view.members().iter().all(|member| member.phase != Phase::Active);
+            let is_alone = view
+                .members()
+                .iter()
+                .all(|member| member.phase != Phase::Active);
             if waited >= patience || is_alone && waited >= ALONE_PATIENCE {
                 let components = self.awaited_discovery().join(", ");
                 tracing::warn!(
@@ -59,14 +65,23 @@ impl Ownership {
 
     /// Returns the discovery components for which this member waits.
     pub fn awaited_discovery(&self) -> Vec<String> {
-        self.discovering().iter().flatten().map(|id| id.to_string()).collect()
+        self.discovering()
+            .iter()
+            .flatten()
+            .map(|id| id.to_string())
+            .collect()
     }
 
     /// Returns the components that wait for the saved states of members, each with these members.
     pub fn awaited_members(&self) -> Vec<(String, Vec<String>)> {
         let mut all = Vec::new();
         for (component, core) in self.shards().iter() {
-            let members: Vec<String> = core.lock().handover.awaited().map(ToString::to_string).collect();
+            let members: Vec<String> = core
+                .lock()
+                .handover
+                .awaited()
+                .map(ToString::to_string)
+                .collect();
             if !members.is_empty() {
                 all.push((component.to_string(), members));
             }
@@ -77,7 +92,9 @@ impl Ownership {
     /// Returns the ids of the components whose keys the members share.
     pub fn clustered_components(&self) -> BTreeSet<Arc<str>> {
         let shards = self.shards();
-        let clustered = shards.values().filter(|core| core.sharing == Sharing::Clustered);
+        let clustered = shards
+            .values()
+            .filter(|core| core.sharing == Sharing::Clustered);
         clustered.map(|core| core.component.clone()).collect()
     }
 

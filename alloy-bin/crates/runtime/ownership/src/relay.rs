@@ -36,7 +36,8 @@ pub const REQUEST_BYTES_MAX: usize = 30 << 20;
 pub(super) const SENT_KIB_MAX: usize = 32 << 10;
 /// The time after which a member is asked again for an answer. It doubles from the first value to the last. A member
 /// cannot answer until the sender is in its view.
-const REPEAT_INTERVAL: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_secs(2);
+const REPEAT_INTERVAL: std::ops::Range<Duration> =
+    Duration::from_millis(250)..Duration::from_secs(2);
 /// The largest number of bytes in requests that a recipient works on at the same time. More are refused, and come
 /// again.
 const WORKING_BYTES_MAX: usize = 128 << 20;
@@ -158,37 +159,57 @@ impl Ownership {
             next: AtomicU64::new(random()),
             waiting: Mutex::default(),
             // The clock starts at a random time, so deadlines for an earlier process mean nothing here.
-            clock: Clock { reading_ms: random() >> 2, read_at: Instant::now() },
+            clock: Clock {
+                reading_ms: random() >> 2,
+                read_at: Instant::now(),
+            },
             clocks: Mutex::default(),
             left_out: Mutex::default(),
             seen: Mutex::default(),
             working_bytes: AtomicUsize::new(0),
         });
         self.relays().insert(component.into(), core.clone());
-        Relay { ownership: self.clone(), core }
+        Relay {
+            ownership: self.clone(),
+            core,
+        }
     }
 
     /// Handles a request or an answer of another member.
     pub(super) fn deliver_relayed(&self, component: &str, message: &Incoming) {
         let mut content = message.payload.clone();
-        let (Ok(kind), Ok(id)) = (content.try_get_u8(), content.try_get_u64_le()) else { return };
+        let (Ok(kind), Ok(id)) = (content.try_get_u8(), content.try_get_u64_le()) else {
+            return;
+        };
         let core = self.relays().get(component).cloned();
         let answer = match kind {
             REQUEST_WITHOUT_DEADLINE => return self.take(core, message, id, None, content),
             REQUEST => {
-                let Ok(deadline_ms) = content.try_get_u64_le() else { return };
+                let Ok(deadline_ms) = content.try_get_u64_le() else {
+                    return;
+                };
                 return self.take(core, message, id, Some(deadline_ms), content);
             }
             EXPIRED => {
-                let (Some(core), Ok(reading_ms)) = (&core, content.try_get_u64_le()) else { return };
+                let (Some(core), Ok(reading_ms)) = (&core, content.try_get_u64_le()) else {
+                    return;
+                };
                 let mut clocks = lock(&core.clocks);
                 clocks.retain(|_, clock| clock.read_at.elapsed() < CLOCK_AGE_MAX);
-                clocks.insert(message.from.clone(), Clock { reading_ms, read_at: Instant::now() });
+                clocks.insert(
+                    message.from.clone(),
+                    Clock {
+                        reading_ms,
+                        read_at: Instant::now(),
+                    },
+                );
                 Answer::Expired
             }
             TAKEN => Answer::Final(Ok(content)),
             UNKNOWN => Answer::Final(Err(Undelivered::Unknown)),
-            _ => Answer::Final(Err(Undelivered::Refused(String::from_utf8_lossy(&content).into_owned()))),
+            _ => Answer::Final(Err(Undelivered::Refused(
+                String::from_utf8_lossy(&content).into_owned(),
+            ))),
         };
         if let Some(waiting) = core.and_then(|core| lock(&core.waiting).get(&id).cloned()) {
             // The sender may no longer be waiting.
@@ -205,7 +226,8 @@ impl Ownership {
         content: Bytes,
     ) {
         let (to, channel) = (message.from.clone(), message.channel.clone());
-        let Some((core, recipient)) = core.and_then(|core| Some((core.clone(), core.recipient.upgrade()?)))
+        let Some((core, recipient)) =
+            core.and_then(|core| Some((core.clone(), core.recipient.upgrade()?)))
         else {
             return self.answer(&to, &channel, encode(UNKNOWN, id, &[]));
         };
@@ -223,7 +245,8 @@ impl Ownership {
         }
         lock(&core.seen).begin(request.clone());
         let bytes = content.len();
-        let has_room = core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORKING_BYTES_MAX;
+        let has_room =
+            core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORKING_BYTES_MAX;
         let ownership = self.clone();
         let account = core.account.clone();
         alloy_system::spawn(account.scope(async move {
@@ -254,7 +277,8 @@ impl Ownership {
 impl Clock {
     /// Returns what the clock will show after this time.
     fn after(&self, time: Duration) -> u64 {
-        self.reading_ms.saturating_add((self.read_at.elapsed() + time).as_millis() as u64)
+        self.reading_ms
+            .saturating_add((self.read_at.elapsed() + time).as_millis() as u64)
     }
 }
 
@@ -278,9 +302,17 @@ impl Relay {
         let now = Instant::now();
         let mut left_out = lock(&self.core.left_out);
         left_out.retain(|_, until| *until > now);
-        let left_out = left_out.keys().filter_map(|name| view.index_of(name)).collect();
+        let left_out = left_out
+            .keys()
+            .filter_map(|name| view.index_of(name))
+            .collect();
         let me = view.index_of(membership.me());
-        Route { ownership: self.ownership.clone(), view, left_out, me }
+        Route {
+            ownership: self.ownership.clone(),
+            view,
+            left_out,
+            me,
+        }
     }
 
     /// Sends data to a member, and waits until it has taken it. The content has at most
@@ -291,18 +323,33 @@ impl Relay {
 
     /// Does the same as [`Relay::send`], and returns the result of [`Recipient::receive_and_reply`].
     pub async fn ask(&self, to: &str, content: &[u8]) -> Result<Bytes, Undelivered> {
-        let Some(peers) = self.ownership.network() else { return Err(Undelivered::Gone) };
+        let Some(peers) = self.ownership.network() else {
+            return Err(Undelivered::Gone);
+        };
         let to = NodeName::from(to);
         let kib = content.len().div_ceil(1 << 10).min(SENT_KIB_MAX) as u32;
-        let _room = self.ownership.relayed().acquire_many(kib).await.expect("never closed");
+        let _room = self
+            .ownership
+            .relayed()
+            .acquire_many(kib)
+            .await
+            .expect("never closed");
         let id = self.core.next.fetch_add(1, Ordering::Relaxed);
         let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
         lock(&self.core.waiting).insert(id, answer);
         let _forget = Forget(&self.core, id);
         let mut validity = VALIDITY.start;
         // Older members get the whole request each time.
-        let is_older = !self.ownership.membership().view().understands(&to, DEADLINES_SINCE_VERSION);
-        let mut interval = if is_older { REPEAT_INTERVAL.end } else { REPEAT_INTERVAL.start };
+        let is_older = !self
+            .ownership
+            .membership()
+            .view()
+            .understands(&to, DEADLINES_SINCE_VERSION);
+        let mut interval = if is_older {
+            REPEAT_INTERVAL.end
+        } else {
+            REPEAT_INTERVAL.start
+        };
         // The time until which the member may take a copy that was sent.
         let mut expiry = None;
         // A silent member gets no new copy, because its deadline would delay the data for the next owner.
@@ -329,7 +376,9 @@ impl Relay {
                     () = self.is_gone(&to) => None,
                 }
             } else if let Some(expiry) = expiry.filter(|expiry| *expiry > Instant::now()) {
-                tokio::time::timeout_at(expiry.into(), answers.recv()).await.unwrap_or_default()
+                tokio::time::timeout_at(expiry.into(), answers.recv())
+                    .await
+                    .unwrap_or_default()
             } else {
                 return Err(Undelivered::Gone);
             };
@@ -357,7 +406,10 @@ impl Relay {
     }
 
     fn clock_of(&self, member: &NodeName) -> Option<Clock> {
-        lock(&self.core.clocks).get(member).copied().filter(|clock| clock.read_at.elapsed() < CLOCK_AGE_MAX)
+        lock(&self.core.clocks)
+            .get(member)
+            .copied()
+            .filter(|clock| clock.read_at.elapsed() < CLOCK_AGE_MAX)
     }
 
     /// Waits until the member is no longer in the view.
@@ -394,7 +446,8 @@ impl Route {
         } else {
             let mut rank = Vec::new();
             sharder.rank(key, &self.view, self.view.members().len(), &mut rank);
-            rank.into_iter().find(|index| !self.left_out.contains(index))
+            rank.into_iter()
+                .find(|index| !self.left_out.contains(index))
         };
         owner.filter(|index| Some(*index) != self.me)
     }
@@ -406,7 +459,12 @@ impl Route {
 
     /// Returns the names and incarnations of the other members.
     pub fn others(&self) -> impl Iterator<Item = (&str, u64)> {
-        let others = self.view.members().iter().enumerate().filter(|(index, _)| Some(*index) != self.me);
+        let others = self
+            .view
+            .members()
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| Some(*index) != self.me);
         others.map(|(_, member)| (member.node.name.as_str(), member.node.incarnation))
     }
 
@@ -417,7 +475,9 @@ impl Route {
 
     /// Returns the route in which exactly those active members own keys whose names are accepted.
     pub fn among(mut self, accepts: impl Fn(&str) -> bool) -> Route {
-        self.left_out = (0..self.view.members().len()).filter(|index| !accepts(self.name(*index))).collect();
+        self.left_out = (0..self.view.members().len())
+            .filter(|index| !accepts(self.name(*index)))
+            .collect();
         self
     }
 }
@@ -427,7 +487,14 @@ fn encode(kind: u8, id: u64, content: &[u8]) -> Bytes {
 }
 
 fn encode_request(id: u64, deadline_ms: u64, content: &[u8]) -> Bytes {
-    [&[REQUEST][..], &id.to_le_bytes(), &deadline_ms.to_le_bytes(), content].concat().into()
+    [
+        &[REQUEST][..],
+        &id.to_le_bytes(),
+        &deadline_ms.to_le_bytes(),
+        content,
+    ]
+    .concat()
+    .into()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

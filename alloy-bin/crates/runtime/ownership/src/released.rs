@@ -13,7 +13,13 @@ impl Ownership {
 
 impl Shard {
     /// The released name of [`Shard::begin_period`].
-    pub fn begin_tenure(&self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> Option<u64> {
+    pub fn begin_tenure(
+        &self,
+        key: u64,
+        state: Option<&Bytes>,
+        from_ns: i64,
+        now_ns: i64,
+    ) -> Option<u64> {
         self.begin_period(key, state, from_ns, now_ns)
     }
 
@@ -25,7 +31,12 @@ impl Shard {
 
 impl LogShard {
     /// The released name of [`LogShard::begin_period`].
-    pub fn begin_tenure(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunPeriod> {
+    pub fn begin_tenure(
+        &self,
+        key: u64,
+        state: Option<&Bytes>,
+        from_ns: i64,
+    ) -> Option<BegunPeriod> {
         self.begin_period(key, state, from_ns)
     }
 }

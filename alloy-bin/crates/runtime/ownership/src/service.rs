@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint, Incoming,
-    Member, MemberLoad, Membership, Phase, Sharder, View,
+    Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint,
+    Incoming, Member, MemberLoad, Membership, Phase, Sharder, View,
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -41,7 +41,11 @@ pub enum Sharing {
 /// Decodes the `clustering` block.
 impl Decode for Sharing {
     fn decode(body: &mut Body<'_>) -> Self {
-        if body.required("enabled") { Sharing::Clustered } else { Sharing::Alone }
+        if body.required("enabled") {
+            Sharing::Clustered
+        } else {
+            Sharing::Alone
+        }
     }
 }
 
@@ -132,7 +136,9 @@ impl Ownership {
             discovering: Mutex::default(),
             storage_probe: OnceLock::new(),
         };
-        Ownership { inner: Arc::new(inner) }
+        Ownership {
+            inner: Arc::new(inner),
+        }
     }
 
     /// Returns the shard for the keys of one component. If a component calls this again, it gets a
@@ -144,13 +150,27 @@ impl Ownership {
         shard
     }
 
-    pub(super) fn shard_with(&self, component: &str, sharing: Sharing, options: HandoverOptions) -> Shard {
+    pub(super) fn shard_with(
+        &self,
+        component: &str,
+        sharing: Sharing,
+        options: HandoverOptions,
+    ) -> Shard {
         let me = self.inner.membership.me().clone();
         let handover = Handover::new(me, options, self.inner.sharder.clone());
-        let core = Arc::new(Core::new(component, sharing, handover, self.inner.work.clone()));
+        let core = Arc::new(Core::new(
+            component,
+            sharing,
+            handover,
+            self.inner.work.clone(),
+        ));
         if let Some(peers) = self.network().filter(|_| sharing == Sharing::Clustered) {
             // A component that is added later has not taken part in the cluster before the start.
-            let hint = if self.is_joining() { peers.hint.clone() } else { Hint::default() };
+            let hint = if self.is_joining() {
+                peers.hint.clone()
+            } else {
+                Hint::default()
+            };
             let _ = core.cluster.set((peers.cluster.clone(), hint));
         }
         self.shards().insert(component.into(), core.clone());
@@ -161,11 +181,18 @@ impl Ownership {
     }
 
     /// Passes views, messages and timeouts to the shards until `stop` is cancelled.
-    pub async fn run(&self, mut incoming: Option<mpsc::Receiver<Incoming>>, stop: CancellationToken) {
+    pub async fn run(
+        &self,
+        mut incoming: Option<mpsc::Receiver<Incoming>>,
+        stop: CancellationToken,
+    ) {
         let cluster = self.network().map(|peers| &peers.cluster);
         let shards = Driven(self);
         let mut driver = HandoverDriver::new(self.membership(), cluster, &shards);
-        while let Some(message) = stop.run_until_cancelled(driver.turn(receive(&mut incoming))).await {
+        while let Some(message) = stop
+            .run_until_cancelled(driver.turn(receive(&mut incoming)))
+            .await
+        {
             if let Some(message) = message {
                 self.deliver(&message);
             }
@@ -186,20 +213,32 @@ impl Ownership {
 
     /// Returns the labels that name the zones of a component's targets.
     pub fn zone_labels(&self, sharing: Sharing) -> ZoneLabels {
-        self.inner.zone_labels.get().filter(|_| sharing == Sharing::Clustered).cloned().unwrap_or_default()
+        self.inner
+            .zone_labels
+            .get()
+            .filter(|_| sharing == Sharing::Clustered)
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub(super) fn has_storage_room(&self) -> bool {
-        self.inner.storage_probe.get().is_none_or(|has_room| has_room())
+        self.inner
+            .storage_probe
+            .get()
+            .is_none_or(|has_room| has_room())
     }
 
     pub(super) fn discovering(&self) -> std::sync::MutexGuard<'_, Option<Vec<Arc<str>>>> {
-        self.inner.discovering.lock().expect("no code panics while holding it")
+        self.inner
+            .discovering
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     pub(super) fn is_joining(&self) -> bool {
         let view = self.inner.membership.view();
-        view.member(self.inner.membership.me()).is_some_and(|me| me.phase == Phase::Joining)
+        view.member(self.inner.membership.me())
+            .is_some_and(|me| me.phase == Phase::Joining)
     }
 
     /// Reports that this node's configuration and discovery are ready, so that it takes its share
@@ -215,10 +254,22 @@ impl Ownership {
     /// Takes this node's share once it is activated and there are enough members, or the time to
     /// wait for them is over.
     pub(super) async fn admit(&self) {
-        let Some(Peers { cluster, wanted, patience, .. }) = &self.inner.peers else { return };
+        let Some(Peers {
+            cluster,
+            wanted,
+            patience,
+            ..
+        }) = &self.inner.peers
+        else {
+            return;
+        };
         self.inner.waits.notified().await;
         let members = self.inner.membership.view().members().len();
-        tracing::info!(members, wanted, "waiting for members (--cluster.wait-for-size)");
+        tracing::info!(
+            members,
+            wanted,
+            "waiting for members (--cluster.wait-for-size)"
+        );
         // If too few members come, the cluster has reported this, and the node continues.
         let _enough_or_logged = cluster.wait_for_size(*wanted, *patience).await;
         if !self.inner.is_leaving.load(Ordering::SeqCst) {
@@ -242,9 +293,16 @@ impl Ownership {
     /// have not reported their configuration do not count.
     pub(super) fn configuration_drift(&self) -> usize {
         let view = self.inner.membership.view();
-        let Some(me) = view.member(self.inner.membership.me()) else { return 0 };
-        let drifts = |member: &&Member| !member.metadata.is_empty() && member.metadata != me.metadata;
-        if me.metadata.is_empty() { 0 } else { view.members().iter().filter(drifts).count() }
+        let Some(me) = view.member(self.inner.membership.me()) else {
+            return 0;
+        };
+        let drifts =
+            |member: &&Member| !member.metadata.is_empty() && member.metadata != me.metadata;
+        if me.metadata.is_empty() {
+            0
+        } else {
+            view.members().iter().filter(drifts).count()
+        }
     }
 
     /// Hands over all shared keys to other members, and waits for this at most for `patience`. Returns
@@ -253,7 +311,11 @@ impl Ownership {
         self.inner.is_leaving.store(true, Ordering::SeqCst);
         let view = self.inner.membership.view();
         let me = self.inner.membership.me();
-        if !view.members().iter().any(|member| member.node.name != *me && member.phase == Phase::Active) {
+        if !view
+            .members()
+            .iter()
+            .any(|member| member.node.name != *me && member.phase == Phase::Active)
+        {
             return true;
         }
         let mut work = Work::begin("hand over");
@@ -283,8 +345,10 @@ impl Ownership {
 
     /// Withdraws this node, because a newer node runs under the same name.
     pub(super) fn withdraw(&self, other: SocketAddr) {
-        let reason =
-            format!("another node runs under the name {} at {other} (--cluster.node-name)", self.me());
+        let reason = format!(
+            "another node runs under the name {} at {other} (--cluster.node-name)",
+            self.me()
+        );
         let _ = self.inner.withdrawn.set(reason);
     }
 
@@ -302,15 +366,22 @@ impl Ownership {
     /// Returns the counters for each component that reads shared files.
     pub(super) fn intent_figures(&self) -> Vec<(Arc<str>, IntentStats)> {
         let shards = self.shards();
-        let shared = shards.values().filter(|core| core.sharing == Sharing::Clustered);
-        shared.map(|core| (core.component.clone(), core.lock().intents.stats)).collect()
+        let shared = shards
+            .values()
+            .filter(|core| core.sharing == Sharing::Clustered);
+        shared
+            .map(|core| (core.component.clone(), core.lock().intents.stats))
+            .collect()
     }
 
     /// Returns the handover's counters for each component.
     pub(super) fn shard_figures(&self) -> Vec<(Arc<str>, HandoverStats)> {
         let now = Instant::now();
         let shards = self.shards();
-        shards.values().map(|core| (core.component.clone(), core.lock().handover.stats(now))).collect()
+        shards
+            .values()
+            .map(|core| (core.component.clone(), core.lock().handover.stats(now)))
+            .collect()
     }
 
     /// Returns the name of a phase in Alloy's terms.
@@ -360,7 +431,11 @@ impl Ownership {
 
     /// Returns the shards of the existing components.
     pub(super) fn shards(&self) -> std::sync::MutexGuard<'_, Shards> {
-        let mut shards = self.inner.shards.lock().expect("no code panics while holding it");
+        let mut shards = self
+            .inner
+            .shards
+            .lock()
+            .expect("no code panics while holding it");
         shards.retain(|_, core| !core.is_gone.load(Ordering::Relaxed));
         shards
     }
@@ -370,11 +445,17 @@ impl Ownership {
     }
 
     pub(super) fn relays(&self) -> std::sync::MutexGuard<'_, Relays> {
-        self.inner.relays.lock().expect("no code panics while holding it")
+        self.inner
+            .relays
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     pub(super) fn last_shards(&self) -> std::sync::MutexGuard<'_, Shards> {
-        self.inner.last_shards.lock().expect("no code panics while holding it")
+        self.inner
+            .last_shards
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     /// Returns the cluster's view, or for keys that are not shared, a view with only this node.
@@ -384,13 +465,19 @@ impl Ownership {
             return view;
         }
         let me = view.member(self.inner.membership.me());
-        let me = me.into_iter().map(|me| Member { phase: Phase::Active, ..me.clone() });
+        let me = me.into_iter().map(|me| Member {
+            phase: Phase::Active,
+            ..me.clone()
+        });
         Arc::new(View::new(view.epoch(), me.collect()))
     }
 
     pub(super) fn each(&self, sharing: Sharing, work: impl Fn(&Core)) {
         let shards: Vec<_> = self.shards().values().cloned().collect();
-        shards.iter().filter(|core| core.sharing == sharing).for_each(|core| work(core));
+        shards
+            .iter()
+            .filter(|core| core.sharing == sharing)
+            .for_each(|core| work(core));
     }
 
     /// Handles a message that is not for a handover.
@@ -414,14 +501,20 @@ impl Ownership {
 
     /// Sends the questions about periods that are due to all other members.
     fn ask_about_periods(&self) {
-        let Some(peers) = &self.inner.peers else { return };
+        let Some(peers) = &self.inner.peers else {
+            return;
+        };
         self.each(Sharing::Clustered, |core| {
             let question = core.lock().intents.poll_ask(Instant::now());
             if let Some(question) = question {
                 let view = self.inner.membership.view();
                 let others = view.members().iter().map(|member| &member.node.name);
                 for name in others.filter(|name| *name != self.inner.membership.me()) {
-                    peers.cluster.send(name, &format!("{}{PERIODS}", core.component), question.clone());
+                    peers.cluster.send(
+                        name,
+                        &format!("{}{PERIODS}", core.component),
+                        question.clone(),
+                    );
                 }
             }
         });
@@ -430,15 +523,18 @@ impl Ownership {
     /// Handles a question or an answer about periods.
     fn deliver_periods(&self, component: &str, message: &Incoming) {
         let shard = self.shards().get(component).cloned();
-        let answer =
-            shard.and_then(|core| core.change_both(|_, intents, _| intents.handle_message(&message.payload)));
+        let answer = shard.and_then(|core| {
+            core.change_both(|_, intents, _| intents.handle_message(&message.payload))
+        });
         if let (Some(answer), Some(peers)) = (answer, &self.inner.peers) {
             peers.cluster.send(&message.from, &message.channel, answer);
         }
     }
 
     fn is_drained(&self) -> bool {
-        self.shards().values().all(|core| core.sharing == Sharing::Alone || core.lock().handover.is_drained())
+        self.shards()
+            .values()
+            .all(|core| core.sharing == Sharing::Alone || core.lock().handover.is_drained())
     }
 }
 

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Cluster, Event, Group, Handover, Hint, Incoming, Lease, NodeName, Version, View};
+use alloy_cluster::{
+    Cluster, Event, Group, Handover, Hint, Incoming, Lease, NodeName, Version, View,
+};
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
@@ -100,7 +102,12 @@ pub(super) struct Inner {
 }
 
 impl Core {
-    pub(super) fn new(component: &str, sharing: Sharing, handover: Handover, work: Arc<Notify>) -> Self {
+    pub(super) fn new(
+        component: &str,
+        sharing: Sharing,
+        handover: Handover,
+        work: Arc<Notify>,
+    ) -> Self {
         let inner = Inner {
             handover,
             intents: Intents::default(),
@@ -133,7 +140,10 @@ impl Core {
     }
 
     /// Does the same as [`Core::change`], with access to the batches in transit.
-    pub(super) fn change_both<T>(&self, change: impl FnOnce(&mut Handover, &mut Intents, Instant) -> T) -> T {
+    pub(super) fn change_both<T>(
+        &self,
+        change: impl FnOnce(&mut Handover, &mut Intents, Instant) -> T,
+    ) -> T {
         let result = self.look(change);
         self.changed.notify_waiters();
         result
@@ -141,9 +151,14 @@ impl Core {
 
     /// Does the same as [`Core::change_both`] without waking waiting records. Callers that wait
     /// themselves use this, because they would otherwise wake themselves.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&mut Handover, &mut Intents, Instant) -> T) -> T {
+    pub(super) fn look<T>(
+        &self,
+        look: impl FnOnce(&mut Handover, &mut Intents, Instant) -> T,
+    ) -> T {
         let mut inner = self.lock();
-        let Inner { handover, intents, .. } = &mut *inner;
+        let Inner {
+            handover, intents, ..
+        } = &mut *inner;
         let result = look(handover, intents, Instant::now());
         inner.drain(&self.component);
         if !inner.turns.is_empty() {
@@ -159,7 +174,8 @@ impl Core {
 
     /// Does the same as [`Keeper::may_act`], for a caller that has locked the handover.
     pub(super) fn may_act(&self, handover: &Handover, key: u64, now: Instant) -> bool {
-        self.lease().is_none_or(|lease| handover.may_act(now, key, &lease))
+        self.lease()
+            .is_none_or(|lease| handover.may_act(now, key, &lease))
     }
 
     /// Returns the node's lease, or `None` if no other member shares the keys.
@@ -187,7 +203,13 @@ impl Group for Core {
 
     fn poll_deadline(&self) -> Option<Instant> {
         let inner = self.lock();
-        [inner.handover.poll_deadline(), inner.intents.poll_deadline()].into_iter().flatten().min()
+        [
+            inner.handover.poll_deadline(),
+            inner.intents.poll_deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     fn take_messages(&self) -> Vec<Outgoing> {
@@ -222,7 +244,11 @@ impl Inner {
                         ?version,
                         "a key starts"
                     );
-                    Turn::Start { key, state, origin: origin.into() }
+                    Turn::Start {
+                        key,
+                        state,
+                        origin: origin.into(),
+                    }
                 }
                 Event::Stop { key } => {
                     tracing::debug!(component_id, key, name = self.name(key), "a key stops");
@@ -267,24 +293,36 @@ impl Shard {
     }
 
     /// Does the same as [`Shard::set_keys`], with the zones of those keys that have one.
-    pub fn set_keys_and_zones<N: Into<Arc<str>>>(&self, keys: Vec<(u64, N)>, zones: Vec<(u64, Arc<str>)>) {
+    pub fn set_keys_and_zones<N: Into<Arc<str>>>(
+        &self,
+        keys: Vec<(u64, N)>,
+        zones: Vec<(u64, Arc<str>)>,
+    ) {
         let names = keys.into_iter().map(|(key, name)| (key, name.into()));
         let names: BTreeMap<u64, Arc<str>> = names.collect();
         let keys: Vec<u64> = names.keys().copied().collect();
         self.core.lock().names = names;
-        self.core.change(|handover, now| handover.set_keys_and_zones(now, keys, zones));
+        self.core
+            .change(|handover, now| handover.set_keys_and_zones(now, keys, zones));
     }
 
     /// Announces that the component keeps states on disk. Call it right after the shard is created. No key starts until
     /// [`Shard::restore`] is called and the members from before a restart are back, or a minute has passed.
     pub fn expect_saved_states(&self) {
-        let hint = self.core.cluster.get().map(|(_, hint)| hint.clone()).unwrap_or_default();
-        self.core.change(|handover, now| handover.expect_saved_states(now, &hint));
+        let hint = self
+            .core
+            .cluster
+            .get()
+            .map(|(_, hint)| hint.clone())
+            .unwrap_or_default();
+        self.core
+            .change(|handover, now| handover.expect_saved_states(now, &hint));
     }
 
     /// Passes all states from the disk, whoever owns their keys. Each key starts with the newest state of any member.
     pub fn restore(&self, states: Vec<(u64, Version, Bytes)>) {
-        self.core.change(|handover, now| handover.restore(now, states));
+        self.core
+            .change(|handover, now| handover.restore(now, states));
     }
 
     /// Sets how the labels of a key are found. They are shown to users; only the first call counts.
@@ -305,15 +343,17 @@ impl Shard {
     /// Reports that the key is stopped and flushed, with its last state.
     pub fn stopped(&self, key: u64, state: Option<Bytes>) {
         self.core.forget_notes(key);
-        self.core.change(|handover, now| handover.handle_stopped(now, key, state));
+        self.core
+            .change(|handover, now| handover.handle_stopped(now, key, state));
     }
 
     /// Does the same as [`Shard::stopped`], with a continuation of the state that is too long for it. The next owner gets
     /// both in one piece, unless it is of an older version.
     pub fn stopped_with_attachment(&self, key: u64, state: Bytes, attachment: Bytes) {
         self.core.forget_notes(key);
-        self.core
-            .change(|handover, now| handover.handle_stopped_with_attachment(now, key, state, attachment));
+        self.core.change(|handover, now| {
+            handover.handle_stopped_with_attachment(now, key, state, attachment)
+        });
     }
 
     /// Updates the state of a key that runs here, for its successor.
@@ -334,7 +374,9 @@ impl Shard {
 
     /// Returns a handle for the task of a key.
     pub fn keeper(&self) -> Keeper {
-        Keeper { core: self.core.clone() }
+        Keeper {
+            core: self.core.clone(),
+        }
     }
 }
 
@@ -346,19 +388,26 @@ pub struct Keeper {
 
 impl std::fmt::Debug for Keeper {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Keeper").field("component", &self.core.component).finish_non_exhaustive()
+        f.debug_struct("Keeper")
+            .field("component", &self.core.component)
+            .finish_non_exhaustive()
     }
 }
 
 impl Keeper {
     /// Updates the state of a key that runs here, for its successor.
     pub fn update_state(&self, key: u64, state: Bytes) {
-        self.core.change(|handover, now| handover.update_state(now, key, state));
+        self.core
+            .change(|handover, now| handover.update_state(now, key, state));
     }
 
     /// Returns the version of the key's newest state, to be saved with it for [`Shard::restore`].
     pub fn version(&self, key: u64) -> Option<Version> {
-        self.core.lock().handover.state(key).map(|(version, _)| version)
+        self.core
+            .lock()
+            .handover
+            .state(key)
+            .map(|(version, _)| version)
     }
 
     /// Returns false if another member may have taken over the key, because this one was stalled or cut off. Check it
@@ -366,7 +415,9 @@ impl Keeper {
     /// again when the other members have answered.
     pub fn may_act(&self, key: u64) -> bool {
         self.core.cluster.get().is_none()
-            || self.core.may_act(&self.core.lock().handover, key, Instant::now())
+            || self
+                .core
+                .may_act(&self.core.lock().handover, key, Instant::now())
     }
 
     /// Returns the time since which this member hears none of the others, which may be alive and work on its keys.
@@ -376,12 +427,16 @@ impl Keeper {
 
     /// Returns true if this member hears none of two or more others, which have probably taken over its keys.
     pub fn is_cut_off_from_several(&self) -> bool {
-        self.core.lease().is_some_and(|lease| lease.is_cut_off_from_several(Instant::now()))
+        self.core
+            .lease()
+            .is_some_and(|lease| lease.is_cut_off_from_several(Instant::now()))
     }
 
     /// Returns true if this member was stalled after `since`, so that a timeout in that time proves nothing.
     pub fn was_stalled(&self, since: Instant) -> bool {
-        self.core.lease().is_some_and(|lease| lease.was_stalled(since, Instant::now()))
+        self.core
+            .lease()
+            .is_some_and(|lease| lease.was_stalled(since, Instant::now()))
     }
 
     /// Waits until this member has heard another one or knows that it is [cut off](Keeper::cut_off_since). With the
@@ -409,7 +464,9 @@ impl Keeper {
     /// member, which is selected by the number of the `attempt`; a key of another member is given
     /// back. Returns the member that was asked.
     pub fn cannot(&self, key: u64, attempt: usize) -> Option<String> {
-        let asked = self.core.change(|handover, now| handover.cannot(now, key, attempt));
+        let asked = self
+            .core
+            .change(|handover, now| handover.cannot(now, key, attempt));
         asked.map(|name| name.to_string())
     }
 }

@@ -39,7 +39,10 @@ pub struct Newcomer {
 /// The syntax `NAME[:ZONE[:SHARES]]`, as in docs/openapi.yaml.
 static NEWCOMER: LazyLock<Regex> = LazyLock::new(|| {
     const SHARES: &str = r"0\.0[1-9]|0\.[1-9][0-9]?|[1-9][0-9]?(?:\.[0-9]{1,2})?";
-    Regex::new(&format!("^([A-Za-z0-9._-]+)(?::([A-Za-z0-9._-]*)(?::({SHARES}))?)?$")).expect("it is valid")
+    Regex::new(&format!(
+        "^([A-Za-z0-9._-]+)(?::([A-Za-z0-9._-]*)(?::({SHARES}))?)?$"
+    ))
+    .expect("it is valid")
 });
 
 impl Newcomer {
@@ -142,7 +145,10 @@ impl Ownership {
         }
         let (mut all, mut moved) = (0, 0);
         let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards.iter().filter(|core| core.sharing == Sharing::Clustered) {
+        for core in shards
+            .iter()
+            .filter(|core| core.sharing == Sharing::Clustered)
+        {
             for (_, from, to) in owners(core, &now, &after) {
                 let (old, new) = (name(&now, from), name(&after, to));
                 all += 1;
@@ -154,7 +160,9 @@ impl Ownership {
                 }
                 if old != new {
                     moved += 1;
-                    *flows.entry((core.component.to_string(), from, to)).or_default() += 1;
+                    *flows
+                        .entry((core.component.to_string(), from, to))
+                        .or_default() += 1;
                 }
             }
         }
@@ -162,13 +170,28 @@ impl Ownership {
             let from = name(&now, from).map(str::to_owned);
             let is_dead = from.as_ref().is_some_and(|from| plan.kill.contains(from));
             let how = if is_dead { "taken over" } else { "handed over" };
-            Flow { component, from, to: name(&after, to).map(str::to_owned), keys, how }
+            Flow {
+                component,
+                from,
+                to: name(&after, to).map(str::to_owned),
+                keys,
+                how,
+            }
         });
         let mut flows: Vec<Flow> = flows.collect();
         flows.sort_by_key(|flow| std::cmp::Reverse(flow.keys));
         let shares = shares.into_iter();
-        let members = shares.map(|(name, (before, after))| Share { name: name.to_owned(), before, after });
-        Ok(Simulation { keys: all, moved, members: members.collect(), flows })
+        let members = shares.map(|(name, (before, after))| Share {
+            name: name.to_owned(),
+            before,
+            after,
+        });
+        Ok(Simulation {
+            keys: all,
+            moved,
+            members: members.collect(),
+            flows,
+        })
     }
 
     /// Computes the loads of the members from the costs of the keys, which their owners are asked for.
@@ -178,18 +201,40 @@ impl Ownership {
     pub async fn simulate_loads(&self, plan: &Plan) -> Result<Vec<SimulatedLoad>, PlanError> {
         let now = self.membership().view();
         let after = after(&now, plan)?;
-        let members = now.members().iter().map(|member| member.node.name.clone()).collect();
+        let members = now
+            .members()
+            .iter()
+            .map(|member| member.node.name.clone())
+            .collect();
         let costs = self.ask_for_costs(members, BTreeSet::new()).await;
         let mut loads: BTreeMap<&str, SimulatedLoad> = BTreeMap::new();
-        for name in now.members().iter().chain(after.members()).map(|member| member.node.name.as_str()) {
-            loads.insert(name, SimulatedLoad { name: name.to_owned(), before: 0.0, after: 0.0, even: 0.0 });
+        for name in now
+            .members()
+            .iter()
+            .chain(after.members())
+            .map(|member| member.node.name.as_str())
+        {
+            loads.insert(
+                name,
+                SimulatedLoad {
+                    name: name.to_owned(),
+                    before: 0.0,
+                    after: 0.0,
+                    even: 0.0,
+                },
+            );
         }
         let mut total = 0.0;
         let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards.iter().filter(|core| core.sharing == Sharing::Clustered) {
+        for core in shards
+            .iter()
+            .filter(|core| core.sharing == Sharing::Clustered)
+        {
             let component = Key::of(&*core.component);
             for (key, from, to) in owners(core, &now, &after) {
-                let Some(cost) = costs.get(&(component, key)) else { continue };
+                let Some(cost) = costs.get(&(component, key)) else {
+                    continue;
+                };
                 total += cost;
                 if let Some(load) = name(&now, from).and_then(|name| loads.get_mut(name)) {
                     load.before += cost;
@@ -199,7 +244,12 @@ impl Ownership {
                 }
             }
         }
-        let active = || after.members().iter().filter(|member| member.phase == Phase::Active);
+        let active = || {
+            after
+                .members()
+                .iter()
+                .filter(|member| member.phase == Phase::Active)
+        };
         let all_shares: f64 = active().map(shares).sum();
         for member in active() {
             loads
@@ -215,29 +265,54 @@ fn owners(core: &Core, now: &View, after: &View) -> impl Iterator<Item = (u64, u
     let inner = core.lock();
     let keys: Vec<u64> = inner.names.keys().copied().collect();
     let [before, later] = [now, after].map(|view| inner.handover.owners_under(view, &keys));
-    keys.into_iter().zip(before).zip(later).map(|((key, from), to)| (key, from, to))
+    keys.into_iter()
+        .zip(before)
+        .zip(later)
+        .map(|((key, from), to)| (key, from, to))
 }
 
 fn name(view: &View, index: u32) -> Option<&str> {
-    view.members().get(index as usize).map(|member| member.node.name.as_str())
+    view.members()
+        .get(index as usize)
+        .map(|member| member.node.name.as_str())
 }
 
 /// Returns the view after the change.
 fn after(now: &View, plan: &Plan) -> Result<View, PlanError> {
-    let is_there = |name: &String| now.members().iter().any(|member| member.node.name.as_str() == name);
-    if let Some(unknown) = plan.leave.iter().chain(&plan.kill).find(|name| !is_there(name)) {
-        let names: Vec<&str> = now.members().iter().map(|member| member.node.name.as_str()).collect();
+    let is_there = |name: &String| {
+        now.members()
+            .iter()
+            .any(|member| member.node.name.as_str() == name)
+    };
+    if let Some(unknown) = plan
+        .leave
+        .iter()
+        .chain(&plan.kill)
+        .find(|name| !is_there(name))
+    {
+        let names: Vec<&str> = now
+            .members()
+            .iter()
+            .map(|member| member.node.name.as_str())
+            .collect();
         return Err(PlanError::Unknown(unknown.clone(), names.join(", ")));
     }
     if let Some(known) = plan.join.iter().find(|newcomer| is_there(&newcomer.name)) {
         return Err(PlanError::Known(known.name.clone()));
     }
-    let goes =
-        |member: &&Member| plan.leave.iter().chain(&plan.kill).all(|name| name != member.node.name.as_str());
+    let goes = |member: &&Member| {
+        plan.leave
+            .iter()
+            .chain(&plan.kill)
+            .all(|name| name != member.node.name.as_str())
+    };
     let mut members: Vec<Member> = now.members().iter().filter(goes).cloned().collect();
     for Newcomer { name, zone, weight } in &plan.join {
-        let node =
-            Node { name: name.as_str().into(), address: SocketAddr::from(([0, 0, 0, 0], 0)), incarnation: 1 };
+        let node = Node {
+            name: name.as_str().into(),
+            address: SocketAddr::from(([0, 0, 0, 0], 0)),
+            incarnation: 1,
+        };
         members.push(Member {
             phase: Phase::Active,
             zone: zone.as_str().into(),

@@ -14,6 +14,9 @@ impl ZoneLabels {
 
     /// Returns the zone of a target. `label` returns the value of one of its labels.
     pub fn zone<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> Option<Arc<str>> {
-        self.0.iter().find_map(|name| label(name).filter(|zone| !zone.is_empty())).map(Arc::from)
+        self.0
+            .iter()
+            .find_map(|name| label(name).filter(|zone| !zone.is_empty()))
+            .map(Arc::from)
     }
 }

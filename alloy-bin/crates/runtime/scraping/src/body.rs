@@ -36,12 +36,20 @@ pub(super) struct Costs {
 impl<'a> Body<'a> {
     /// Wraps a page that is not compressed.
     pub(super) fn plain(bytes: &'a [u8]) -> Self {
-        Body { bytes, gzip_limit: None, memory: None, page_bytes: 0 }
+        Body {
+            bytes,
+            gzip_limit: None,
+            memory: None,
+            page_bytes: 0,
+        }
     }
 
     /// Wraps a compressed page, which must have less than `limit` bytes.
     pub(super) fn gzip(bytes: &'a [u8], limit: usize) -> Self {
-        Body { gzip_limit: Some(limit), ..Body::plain(bytes) }
+        Body {
+            gzip_limit: Some(limit),
+            ..Body::plain(bytes)
+        }
     }
 
     /// Returns true if the page probably is heavy work. If that turns out while it is read, it is read again.
@@ -52,9 +60,16 @@ impl<'a> Body<'a> {
 
     /// Lets the page take its memory from this empty reservation. A large page that may exceed a limit is first decompressed
     /// without parsing, which refuses it much sooner.
-    pub(super) fn within(mut self, memory: &'a mut Reservation, costs: Costs) -> anyhow::Result<Self> {
+    pub(super) fn within(
+        mut self,
+        memory: &'a mut Reservation,
+        costs: Costs,
+    ) -> anyhow::Result<Self> {
         let mut skip = |part: PagePart<'_>| Ok(part.bytes.len());
-        if self.gzip_limit.is_some_and(|limit| self.stated_bytes() >= limit) {
+        if self
+            .gzip_limit
+            .is_some_and(|limit| self.stated_bytes() >= limit)
+        {
             self.read(&mut skip)?;
         }
         self.memory = Some((memory, costs));
@@ -73,8 +88,16 @@ impl<'a> Body<'a> {
             page_bytes += new.len();
             if let Some((memory, costs)) = &mut memory {
                 samples += costs.samples_max(new);
-                let buffer = if self.gzip_limit.is_some() { part.bytes.len() } else { 0 };
-                reserve(memory, costs.bytes(page_bytes, samples).saturating_add(buffer), samples)?;
+                let buffer = if self.gzip_limit.is_some() {
+                    part.bytes.len()
+                } else {
+                    0
+                };
+                reserve(
+                    memory,
+                    costs.bytes(page_bytes, samples).saturating_add(buffer),
+                    samples,
+                )?;
             }
             let read = if failure.is_none() {
                 parse(part).map_err(|error| failure = Some(error)).ok()
@@ -86,14 +109,22 @@ impl<'a> Body<'a> {
         };
         match self.gzip_limit {
             Some(limit) => inflate(self.bytes, limit, &mut take)?,
-            None => take(PagePart { bytes: self.bytes, is_last: true }).map(drop)?,
+            None => take(PagePart {
+                bytes: self.bytes,
+                is_last: true,
+            })
+            .map(drop)?,
         }
         self.page_bytes = page_bytes;
         failure.map_or(Ok(()), Err)
     }
 
     fn stated_bytes(&self) -> usize {
-        if self.gzip_limit.is_some() { stated_length(self.bytes) } else { self.bytes.len() }
+        if self.gzip_limit.is_some() {
+            stated_length(self.bytes)
+        } else {
+            self.bytes.len()
+        }
     }
 }
 
@@ -135,13 +166,19 @@ mod tests {
     use alloy_system::memory::Budget;
 
     const LINES: usize = 1000;
-    const COSTS: Costs = Costs { is_protobuf: false, label_bytes: 14, last_samples: 0 };
+    const COSTS: Costs = Costs {
+        is_protobuf: false,
+        label_bytes: 14,
+        last_samples: 0,
+    };
     /// The memory for the samples of the page.
     const SAMPLES_BYTES: usize = LINES * (SAMPLE_BYTES + 14 + "a 1\n".len()) * COPIES;
 
     fn packed() -> Vec<u8> {
         let (page, mut packed) = (b"a 1\n".repeat(LINES), Vec::new());
-        GzEncoder::new(page.as_slice(), flate2::Compression::fast()).read_to_end(&mut packed).unwrap();
+        GzEncoder::new(page.as_slice(), flate2::Compression::fast())
+            .read_to_end(&mut packed)
+            .unwrap();
         packed
     }
 
@@ -150,8 +187,15 @@ mod tests {
         let (budget, packed) = (Budget::new(1 << 20), packed());
         for last_samples in [0, LINES] {
             let mut memory = budget.reservation();
-            let mut body =
-                Body::gzip(&packed, usize::MAX).within(&mut memory, Costs { last_samples, ..COSTS }).unwrap();
+            let mut body = Body::gzip(&packed, usize::MAX)
+                .within(
+                    &mut memory,
+                    Costs {
+                        last_samples,
+                        ..COSTS
+                    },
+                )
+                .unwrap();
             for _ in 0..2 {
                 let mut parsed = 0;
                 let mut parse = |part: PagePart<'_>| {
@@ -171,19 +215,31 @@ mod tests {
     fn a_page_above_a_limit_is_refused_before_it_is_parsed() {
         let refusal = |limit: usize| {
             let (mut memory, packed) = (Budget::new(SAMPLES_BYTES).reservation(), packed());
-            Body::gzip(&packed, limit).within(&mut memory, COSTS).err().expect("it is refused")
+            Body::gzip(&packed, limit)
+                .within(&mut memory, COSTS)
+                .err()
+                .expect("it is refused")
         };
         assert!(refusal(4 * LINES).is::<TooLarge>());
-        assert!(matches!(refusal(4 * LINES + 1).downcast_ref(), Some(Shortage::TooLarge(_))));
+        assert!(matches!(
+            refusal(4 * LINES + 1).downcast_ref(),
+            Some(Shortage::TooLarge(_))
+        ));
     }
 
     #[test]
     fn damage_behind_the_part_that_a_parser_refuses_is_the_cause() {
         let cause = |packed: &[u8]| {
-            Body::gzip(packed, usize::MAX).read(&mut |_| anyhow::bail!("syntax")).unwrap_err().to_string()
+            Body::gzip(packed, usize::MAX)
+                .read(&mut |_| anyhow::bail!("syntax"))
+                .unwrap_err()
+                .to_string()
         };
         let packed = packed();
         assert_eq!(cause(&packed), "syntax");
-        assert_eq!(cause(&packed[..packed.len() - 1]), "the page is not valid gzip");
+        assert_eq!(
+            cause(&packed[..packed.len() - 1]),
+            "the page is not valid gzip"
+        );
     }
 }

@@ -77,10 +77,24 @@ impl Fetched {
         last_samples: usize,
         mut read: impl FnMut(&mut Body<'_>) -> anyhow::Result<R>,
     ) -> anyhow::Result<(R, Reservation)> {
-        let is_protobuf = self.content_type.as_ref().is_some_and(|kind| kind.contains("protobuf"));
-        let costs = Costs { is_protobuf, label_bytes, last_samples };
-        let body = || if self.is_gzip { Body::gzip(&self.body, self.limit) } else { Body::plain(&self.body) };
-        let mut memory = reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
+        let is_protobuf = self
+            .content_type
+            .as_ref()
+            .is_some_and(|kind| kind.contains("protobuf"));
+        let costs = Costs {
+            is_protobuf,
+            label_bytes,
+            last_samples,
+        };
+        let body = || {
+            if self.is_gzip {
+                Body::gzip(&self.body, self.limit)
+            } else {
+                Body::plain(&self.body)
+            }
+        };
+        let mut memory =
+            reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
         if body().seems_heavy(costs) {
             memory.make_heavy();
         }
@@ -92,14 +106,19 @@ impl Fetched {
 
 fn reservation(patience: Duration) -> Reservation {
     // A change of threads for each page would take a quarter more memory.
-    memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES)
+    memory::Budget::shared()
+        .reservation()
+        .with_patience(patience)
+        .light_up_to(LIGHT_BYTES)
 }
 
 /// Rewords the error of a page that can never fit, which is written for senders.
 fn as_page_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(memory::Shortage::TooLarge(bytes)) => {
-            anyhow!("the page and its samples need more than {bytes} bytes of memory (--memory.budget)")
+            anyhow!(
+                "the page and its samples need more than {bytes} bytes of memory (--memory.budget)"
+            )
         }
         _ => error,
     }
@@ -130,9 +149,13 @@ impl Fetcher {
         limits: &Limits,
         last_bytes: usize,
     ) -> anyhow::Result<Fetched> {
-        match tokio::time::timeout(limits.timeout, self.get(url, accept, limits, last_bytes)).await {
+        match tokio::time::timeout(limits.timeout, self.get(url, accept, limits, last_bytes)).await
+        {
             Ok(result) => result,
-            Err(_) => bail!("no complete answer within {:?} (scrape_timeout)", limits.timeout),
+            Err(_) => bail!(
+                "no complete answer within {:?} (scrape_timeout)",
+                limits.timeout
+            ),
         }
     }
 
@@ -154,18 +177,28 @@ impl Fetcher {
         headers.insert(header::ACCEPT, HeaderValue::from_str(accept)?);
         headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         headers.insert("x-prometheus-scrape-timeout-seconds", timeout);
-        let response = self.http.send(request).await.context("cannot ask the target")?;
+        let response = self
+            .http
+            .send(request)
+            .await
+            .context("cannot ask the target")?;
         if response.status() != StatusCode::OK {
             bail!("the target answered with status {}", response.status());
         }
         let content_type = text(response.headers(), header::CONTENT_TYPE);
-        let is_gzip = text(response.headers(), header::CONTENT_ENCODING).is_some_and(|name| name == "gzip");
+        let is_gzip =
+            text(response.headers(), header::CONTENT_ENCODING).is_some_and(|name| name == "gzip");
         let mut stream = response.into_body();
         let mut body = Vec::new();
         let mut in_flight = InFlight::new(self.budget.clone());
         let mut memory = reservation(limits.timeout);
         while let Some(frame) = in_flight.in_time(stream.frame()).await? {
-            let Ok(data) = frame.context("the target broke off its answer")?.into_data() else { continue };
+            let Ok(data) = frame
+                .context("the target broke off its answer")?
+                .into_data()
+            else {
+                continue;
+            };
             let length = body.len() + data.len();
             if length > limits.body_bytes {
                 return Err(TooLarge(limits.body_bytes).into());
@@ -173,19 +206,34 @@ impl Fetcher {
             if length > body.capacity() {
                 // Each step copies the body. A target that hangs holds at most so many times what it has sent.
                 let usual = (last_bytes + last_bytes / 16).min(GROWTH_MAX * length);
-                let capacity = if usual >= length { usual } else { length.max(2 * body.capacity()) };
+                let capacity = if usual >= length {
+                    usual
+                } else {
+                    length.max(2 * body.capacity())
+                };
                 let capacity = capacity.min(limits.body_bytes);
                 in_flight.grow(capacity - body.capacity()).await;
                 body.reserve_exact(capacity - body.len());
             }
-            memory.resize_soon(length).await.map_err(|shortage| as_page_error(shortage.into()))?;
+            memory
+                .resize_soon(length)
+                .await
+                .map_err(|shortage| as_page_error(shortage.into()))?;
             body.extend_from_slice(&data);
         }
         if !is_gzip && body.len() >= limits.body_bytes {
             return Err(TooLarge(limits.body_bytes).into());
         }
         let (limit, patience) = (limits.body_bytes, limits.timeout);
-        Ok(Fetched { content_type, body, is_gzip, limit, patience, memory, _in_flight: in_flight })
+        Ok(Fetched {
+            content_type,
+            body,
+            is_gzip,
+            limit,
+            patience,
+            memory,
+            _in_flight: in_flight,
+        })
     }
 }
 

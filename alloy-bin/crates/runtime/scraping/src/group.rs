@@ -35,7 +35,11 @@ pub(super) struct Lines {
 
 impl Group {
     /// Creates a group. `own` are the names of the agent's own series in it.
-    pub(super) fn new(lines: Arc<Lines>, own: &'static [&'static str], reading: Reading<'_>) -> Self {
+    pub(super) fn new(
+        lines: Arc<Lines>,
+        own: &'static [&'static str],
+        reading: Reading<'_>,
+    ) -> Self {
         Group {
             id: SeriesId::new(),
             lines,
@@ -60,11 +64,19 @@ impl Group {
     /// Returns samples with these points, whose labels are read from the text if somebody needs them.
     pub(super) fn samples(&self, points: Vec<(i64, f64)>) -> KnownSamples {
         let (lines, labels_of, own) = (self.lines.clone(), self.labels_of.clone(), self.own);
-        let read_parts = move |visit: &mut dyn FnMut(&SampleBatch)| lines.read(&labels_of, own, visit);
-        let parts = self.lines.text.is_long().then(|| Arc::new(read_parts.clone()));
+        let read_parts =
+            move |visit: &mut dyn FnMut(&SampleBatch)| lines.read(&labels_of, own, visit);
+        let parts = self
+            .lines
+            .text
+            .is_long()
+            .then(|| Arc::new(read_parts.clone()));
         let read = move || {
             let mut all = SampleBatch::default();
-            read_parts(&mut |part| part.iter().for_each(|series| all.push_as(series.labels, &series)));
+            read_parts(&mut |part| {
+                part.iter()
+                    .for_each(|series| all.push_as(series.labels, &series))
+            });
             all
         };
         let samples = KnownSamples::new(self.id, points, Arc::new(read));
@@ -78,8 +90,9 @@ impl Group {
     pub(super) fn fingerprints(&self) -> &[u64] {
         self.fingerprints.get_or_init(|| {
             let mut all = Vec::with_capacity(self.len());
-            let mut add =
-                |part: &SampleBatch| all.extend(part.iter().map(|sample| sample.labels.fingerprint()));
+            let mut add = |part: &SampleBatch| {
+                all.extend(part.iter().map(|sample| sample.labels.fingerprint()))
+            };
             self.lines.read(&self.labels_of, self.own, &mut add);
             all.into()
         })
@@ -88,11 +101,17 @@ impl Group {
     /// Appends a line for each series of the page that goes on.
     pub(super) fn write_lines(&self, page: &mut Vec<u8>) {
         let mut has_ended = vec![false; self.len()];
-        self.ended.iter().for_each(|place| has_ended[*place as usize] = true);
+        self.ended
+            .iter()
+            .for_each(|place| has_ended[*place as usize] = true);
         let mut has_ended = has_ended.into_iter();
         self.lines.text.for_each_part(|text| {
-            let lines = text.split_inclusive(|byte| *byte == b'\n').zip(&mut has_ended);
-            lines.filter(|(_, has_ended)| !has_ended).for_each(|(line, _)| page.extend_from_slice(line));
+            let lines = text
+                .split_inclusive(|byte| *byte == b'\n')
+                .zip(&mut has_ended);
+            lines
+                .filter(|(_, has_ended)| !has_ended)
+                .for_each(|(line, _)| page.extend_from_slice(line));
         });
     }
 }
@@ -104,7 +123,11 @@ impl Lines {
         if let Some(known) = known.filter(|known| *known.all == all && known.series == series) {
             return known;
         }
-        let lines = Arc::new(Lines { all: all.into(), series, text: text.finish() });
+        let lines = Arc::new(Lines {
+            all: all.into(),
+            series,
+            text: text.finish(),
+        });
         all_lines().insert(&(&lines.all, series), &lines);
         lines
     }

@@ -34,9 +34,9 @@ impl TextWriter {
     pub(crate) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.lines);
         if self.lines.len() > WHOLE_BYTES_MAX {
-            let encoder = self
-                .earlier
-                .get_or_insert_with(|| Box::new(zstd::Encoder::new(Vec::new(), LEVEL).expect(ANY_TEXT)));
+            let encoder = self.earlier.get_or_insert_with(|| {
+                Box::new(zstd::Encoder::new(Vec::new(), LEVEL).expect(ANY_TEXT))
+            });
             encoder.write_all(&self.lines).expect(ANY_TEXT);
             self.earlier_bytes += self.lines.len();
             self.lines.clear();
@@ -50,7 +50,9 @@ impl TextWriter {
 
     pub(super) fn finish(self) -> GroupText {
         let frame = match self.earlier {
-            Some(mut encoder) => encoder.write_all(&self.lines).and_then(|()| encoder.finish()),
+            Some(mut encoder) => encoder
+                .write_all(&self.lines)
+                .and_then(|()| encoder.finish()),
             None => zstd::bulk::compress(&self.lines, LEVEL),
         };
         // The vector has more room than the frame needs.
@@ -74,7 +76,13 @@ impl GroupText {
         }
         let mut text = BufReader::new(zstd::Decoder::with_buffer(&*self.frame).expect(OWN_TEXT));
         let mut part = Vec::new();
-        while text.by_ref().take(PART_BYTES).read_to_end(&mut part).expect(OWN_TEXT) > 0 {
+        while text
+            .by_ref()
+            .take(PART_BYTES)
+            .read_to_end(&mut part)
+            .expect(OWN_TEXT)
+            > 0
+        {
             if !part.ends_with(b"\n") {
                 text.read_until(b'\n', &mut part).expect(OWN_TEXT);
             }

@@ -9,8 +9,11 @@ use flate2::read::GzEncoder;
 use super::body::Body;
 use alloy_formats::{Format, TextFormat, compress, decompress};
 
-const FORMATS: [Format; 3] =
-    [Format::Text(TextFormat::Prometheus), Format::Text(TextFormat::OpenMetrics), Format::Protobuf];
+const FORMATS: [Format; 3] = [
+    Format::Text(TextFormat::Prometheus),
+    Format::Text(TextFormat::OpenMetrics),
+    Format::Protobuf,
+];
 const GZIP: u8 = 0;
 const SNAPPY: u8 = 1;
 
@@ -27,8 +30,13 @@ pub(super) fn pack(page: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
 }
 
 /// Passes the page and its format to `read`. `None`: the data is damaged.
-pub(super) fn unpack<R>(handed: &[u8], read: impl FnOnce(&mut Body<'_>, Format) -> Option<R>) -> Option<R> {
-    let [packing, format, bytes @ ..] = handed else { return None };
+pub(super) fn unpack<R>(
+    handed: &[u8],
+    read: impl FnOnce(&mut Body<'_>, Format) -> Option<R>,
+) -> Option<R> {
+    let [packing, format, bytes @ ..] = handed else {
+        return None;
+    };
     let format = *FORMATS.get(usize::from(*format))?;
     match *packing {
         // No limit is needed: the page was within the limit when it was received.

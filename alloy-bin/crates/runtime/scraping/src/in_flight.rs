@@ -34,7 +34,11 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn new(bytes: usize) -> Arc<Budget> {
-        Arc::new(Budget { free: Mutex::new(bytes), freed: Notify::new(), turn: Arc::default() })
+        Arc::new(Budget {
+            free: Mutex::new(bytes),
+            freed: Notify::new(),
+            turn: Arc::default(),
+        })
     }
 
     /// The budget that all targets of the agent share.
@@ -83,12 +87,18 @@ pub(super) struct TooSlow;
 
 impl InFlight {
     pub(super) fn new(budget: Arc<Budget>) -> Self {
-        InFlight { budget, bytes: 0, taken: 0, beyond: None }
+        InFlight {
+            budget,
+            bytes: 0,
+            taken: 0,
+            beyond: None,
+        }
     }
 
     /// Waits until the page may grow by this number of bytes.
     pub(super) async fn grow(&mut self, bytes: usize) {
-        let counted = (self.bytes + bytes).saturating_sub(FREE_BYTES) - self.bytes.saturating_sub(FREE_BYTES);
+        let counted =
+            (self.bytes + bytes).saturating_sub(FREE_BYTES) - self.bytes.saturating_sub(FREE_BYTES);
         self.bytes += bytes;
         if self.beyond.is_none() {
             self.beyond = self.budget.clone().wait(counted).await;
@@ -158,7 +168,9 @@ mod tests {
     }
 
     fn is_ready(growing: Pin<&mut impl Future>) -> bool {
-        growing.poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        growing
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_ready()
     }
 
     fn free(budget: &Budget) -> usize {
@@ -169,7 +181,10 @@ mod tests {
     async fn a_page_takes_what_it_has_and_gives_it_back() {
         let budget = Budget::new(100);
         let mut page = InFlight::new(budget.clone());
-        assert!(grows(&mut page, FREE_BYTES) && free(&budget) == 100, "small pages are free");
+        assert!(
+            grows(&mut page, FREE_BYTES) && free(&budget) == 100,
+            "small pages are free"
+        );
         assert!(grows(&mut page, 60) && free(&budget) == 40);
         let mut other = InFlight::new(budget.clone());
         assert!(grows(&mut other, FREE_BYTES + 40) && free(&budget) == 0);
@@ -183,7 +198,10 @@ mod tests {
     async fn one_page_goes_beyond_the_budget_and_the_others_wait_for_it() {
         let budget = Budget::new(100);
         let [mut first, mut second, mut third] = [0; 3].map(|_| InFlight::new(budget.clone()));
-        assert!(grows(&mut first, FREE_BYTES + 100) && grows(&mut first, 1000), "nobody is before it");
+        assert!(
+            grows(&mut first, FREE_BYTES + 100) && grows(&mut first, 1000),
+            "nobody is before it"
+        );
         assert!(grows(&mut second, FREE_BYTES) && grows(&mut third, FREE_BYTES));
         {
             let mut growing = pin!(second.grow(50));
@@ -192,7 +210,11 @@ mod tests {
             drop(first);
             growing.await;
         }
-        assert_eq!(free(&budget), 50, "it was within the budget again, and took no turn");
+        assert_eq!(
+            free(&budget),
+            50,
+            "it was within the budget again, and took no turn"
+        );
         drop((second, third));
         assert_eq!(free(&budget), 100);
     }
@@ -216,10 +238,20 @@ mod tests {
         page.grow(FREE_BYTES + 10).await;
         let started = Instant::now();
         let slow = || tokio::time::sleep(Duration::from_secs(2));
-        assert!(page.in_time(slow()).await.is_ok(), "within the budget it may take its time");
+        assert!(
+            page.in_time(slow()).await.is_ok(),
+            "within the budget it may take its time"
+        );
         page.grow(1_000_000).await;
         assert!(page.in_time(slow()).await.is_err());
-        assert_eq!(started.elapsed(), Duration::from_secs(2 + 1) + PATIENCE, "one second for a megabyte");
-        assert!(page.in_time(std::future::ready(())).await.is_ok(), "what is there is taken");
+        assert_eq!(
+            started.elapsed(),
+            Duration::from_secs(2 + 1) + PATIENCE,
+            "one second for a megabyte"
+        );
+        assert!(
+            page.in_time(std::future::ready(())).await.is_ok(),
+            "what is there is taken"
+        );
     }
 }

@@ -43,15 +43,24 @@ fn kept() -> MutexGuard<'static, Vec<(Buffers, Instant)>> {
 
 /// Returns the length that a compressed page states.
 pub(super) fn stated_length(packed: &[u8]) -> usize {
-    packed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize)
+    packed
+        .last_chunk()
+        .map_or(0, |length| u32::from_le_bytes(*length) as usize)
 }
 
 /// Decompresses a page of less than `limit` bytes, and passes it to `take`.
 pub(super) fn inflate(packed: &[u8], limit: usize, take: &mut Take<'_>) -> anyhow::Result<()> {
     let last = kept().pop().map(|(buffers, _)| buffers);
-    let mut buffers = last.unwrap_or_else(|| Buffers { inflater: Decompressor::new(), page: Vec::new() });
+    let mut buffers = last.unwrap_or_else(|| Buffers {
+        inflater: Decompressor::new(),
+        page: Vec::new(),
+    });
     let result = match buffers.at_once(packed, limit) {
-        Some(bytes) => take(PagePart { bytes, is_last: true }).map(drop),
+        Some(bytes) => take(PagePart {
+            bytes,
+            is_last: true,
+        })
+        .map(drop),
         None => buffers.in_parts(packed, limit, take),
     };
     if buffers.page.len() > WHOLE_BYTES_MAX {
@@ -72,17 +81,20 @@ impl Buffers {
         /// are between these bytes and the data.
         const PLAIN_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
         const HEADER_BYTES: usize = 10;
-        let length =
-            Some(stated_length(packed)).filter(|length| *length < limit && *length <= WHOLE_BYTES_MAX)?;
+        let length = Some(stated_length(packed))
+            .filter(|length| *length < limit && *length <= WHOLE_BYTES_MAX)?;
         let (rest, checksum) = packed.split_last_chunk::<4>()?.0.split_last_chunk::<4>()?;
-        let deflated = rest.get(HEADER_BYTES..).filter(|_| rest.starts_with(&PLAIN_HEADER))?;
+        let deflated = rest
+            .get(HEADER_BYTES..)
+            .filter(|_| rest.starts_with(&PLAIN_HEADER))?;
         if self.page.len() < length {
             // New memory has zeros already, and the last page need not be copied.
             self.page = vec![0; length];
         }
         let page = &mut self.page[..length];
         let unpacked = self.inflater.deflate_decompress(deflated, page).ok()?;
-        (unpacked == length && crc32fast::hash(page) == u32::from_le_bytes(*checksum)).then_some(page)
+        (unpacked == length && crc32fast::hash(page) == u32::from_le_bytes(*checksum))
+            .then_some(page)
     }
 
     fn in_parts(&mut self, packed: &[u8], limit: usize, take: &mut Take<'_>) -> anyhow::Result<()> {
@@ -93,12 +105,16 @@ impl Buffers {
             self.page.resize(self.page.len().max(end), 0);
             let mut is_last = false;
             while filled < end && !is_last {
-                let bytes =
-                    decoder.read(&mut self.page[filled..end]).context("the page is not valid gzip")?;
+                let bytes = decoder
+                    .read(&mut self.page[filled..end])
+                    .context("the page is not valid gzip")?;
                 (filled, page_bytes, is_last) = (filled + bytes, page_bytes + bytes, bytes == 0);
             }
             anyhow::ensure!(page_bytes < limit, TooLarge(limit));
-            let read = take(PagePart { bytes: &self.page[..filled], is_last })?;
+            let read = take(PagePart {
+                bytes: &self.page[..filled],
+                is_last,
+            })?;
             if is_last {
                 return Ok(());
             }
@@ -126,8 +142,14 @@ mod tests {
     fn unpack(packed: &[u8], limit: usize) -> anyhow::Result<Vec<u8>> {
         let mut page = Vec::new();
         let mut take = |part: PagePart<'_>| {
-            let line_end = part.bytes.iter().rposition(|byte| *byte == b'\n').filter(|_| !part.is_last);
-            let read = line_end.map_or(if part.is_last { part.bytes.len() } else { 0 }, |end| end + 1);
+            let line_end = part
+                .bytes
+                .iter()
+                .rposition(|byte| *byte == b'\n')
+                .filter(|_| !part.is_last);
+            let read = line_end.map_or(if part.is_last { part.bytes.len() } else { 0 }, |end| {
+                end + 1
+            });
             page.extend_from_slice(&part.bytes[..read]);
             Ok(read)
         };
@@ -135,19 +157,40 @@ mod tests {
     }
 
     fn goes_at_once(packed: &[u8]) -> bool {
-        Buffers { inflater: Decompressor::new(), page: Vec::new() }.at_once(packed, usize::MAX).is_some()
+        Buffers {
+            inflater: Decompressor::new(),
+            page: Vec::new(),
+        }
+        .at_once(packed, usize::MAX)
+        .is_some()
     }
 
     #[test]
     fn a_small_answer_that_unpacks_to_much_is_refused() {
         let mut bomb = pack(GzBuilder::new(), &vec![b'#'; 1 << 20]);
-        assert_eq!(unpack(&bomb, (1 << 20) + 1).expect("within the limit").len(), 1 << 20);
-        assert!(unpack(&bomb, 1 << 20).expect_err("as large as the limit").is::<TooLarge>());
+        assert_eq!(
+            unpack(&bomb, (1 << 20) + 1)
+                .expect("within the limit")
+                .len(),
+            1 << 20
+        );
+        assert!(
+            unpack(&bomb, 1 << 20)
+                .expect_err("as large as the limit")
+                .is::<TooLarge>()
+        );
         let promise = bomb.len() - 4;
         bomb[promise..].copy_from_slice(&7u32.to_le_bytes());
-        assert!(unpack(&bomb, 1 << 19).expect_err("over the limit, and says otherwise").is::<TooLarge>());
+        assert!(
+            unpack(&bomb, 1 << 19)
+                .expect_err("over the limit, and says otherwise")
+                .is::<TooLarge>()
+        );
         bomb[promise..].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert!(unpack(&bomb, usize::MAX).is_err(), "nobody believes in 4 GiB");
+        assert!(
+            unpack(&bomb, usize::MAX).is_err(),
+            "nobody believes in 4 GiB"
+        );
         assert!(unpack(b"no gzip", 100).is_err());
     }
 
@@ -166,13 +209,25 @@ mod tests {
     fn whatever_gzip_allows_is_unpacked() {
         let (first, second) = (b"a 1\n".repeat(9), b"b 2\n".repeat(9));
         let plain = pack(GzBuilder::new(), &first);
-        let named = pack(GzBuilder::new().filename("n").comment("c").extra("x"), &first);
+        let named = pack(
+            GzBuilder::new().filename("n").comment("c").extra("x"),
+            &first,
+        );
         let members = [plain.clone(), pack(GzBuilder::new(), &second)].concat();
         assert!(goes_at_once(&plain) && !goes_at_once(&named) && !goes_at_once(&members));
         assert_eq!(unpack(&plain, 100).expect("one member"), first);
-        assert_eq!(unpack(&named, 100).expect("a header with everything"), first);
-        assert_eq!(unpack(&members, 100).expect("two members"), [first, second].concat());
-        assert_eq!(unpack(&pack(GzBuilder::new(), b""), 100).expect("nothing"), b"");
+        assert_eq!(
+            unpack(&named, 100).expect("a header with everything"),
+            first
+        );
+        assert_eq!(
+            unpack(&members, 100).expect("two members"),
+            [first, second].concat()
+        );
+        assert_eq!(
+            unpack(&pack(GzBuilder::new(), b""), 100).expect("nothing"),
+            b""
+        );
     }
 
     #[test]
@@ -188,7 +243,10 @@ mod tests {
             }
         }
         for length in 0..packed.len() {
-            assert!(unpack(&packed[..length], 1000).is_err(), "cut to {length} bytes");
+            assert!(
+                unpack(&packed[..length], 1000).is_err(),
+                "cut to {length} bytes"
+            );
         }
     }
 

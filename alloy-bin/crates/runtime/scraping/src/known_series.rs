@@ -51,7 +51,10 @@ impl Followed {
         if let Some(index) = self.own {
             let points = &mut self.groups[index].points;
             let first = points.len() - reading.own.len();
-            points[first..].iter_mut().zip(own).for_each(|(point, value)| *point = (reading.time_ms, *value));
+            points[first..]
+                .iter_mut()
+                .zip(own)
+                .for_each(|(point, value)| *point = (reading.time_ms, *value));
         }
         self.groups.retain(|group| !group.is_empty());
         // A series that has got its own timestamps has a sample in the newest group, and a later marker in an older one.
@@ -64,7 +67,10 @@ impl KnownSeries {
     /// Restores the series from the result of the previous owner's [`hand_over`](KnownSeries::hand_over). If that cannot
     /// be read, the old series end without markers.
     pub(super) fn inherit(handed: &[u8]) -> Self {
-        KnownSeries { inherited: Some(handed.into()), ..KnownSeries::default() }
+        KnownSeries {
+            inherited: Some(handed.into()),
+            ..KnownSeries::default()
+        }
     }
 
     /// Returns the data that the next owner needs to find the series that end. `None` if there are no series, or the
@@ -74,19 +80,30 @@ impl KnownSeries {
             return Some(inherited.to_vec());
         }
         let mut page = Vec::new();
-        self.groups.iter().for_each(|group| group.write_lines(&mut page));
-        if page.is_empty() { None } else { handed_page::pack(&page, bytes_max) }
+        self.groups
+            .iter()
+            .for_each(|group| group.write_lines(&mut page));
+        if page.is_empty() {
+            None
+        } else {
+            handed_page::pack(&page, bytes_max)
+        }
     }
 
     /// Returns about the number of lines of the last page.
     pub(super) fn lines(&self) -> usize {
-        self.groups.iter().map(|group| group.lines.all.len().saturating_sub(group.ended.len())).sum()
+        self.groups
+            .iter()
+            .map(|group| group.lines.all.len().saturating_sub(group.ended.len()))
+            .sum()
     }
 
     /// Prepares for pages that are read with other parameters than `reading`, which may give the series other labels.
     pub(super) fn retire(&mut self, reading: Reading<'_>) {
         self.read_inherited(reading);
-        self.groups.iter_mut().for_each(|group| group.is_retired = true);
+        self.groups
+            .iter_mut()
+            .for_each(|group| group.is_retired = true);
     }
 
     /// Reads a page without changing anything, and counts its samples even if it is refused.
@@ -110,7 +127,10 @@ impl KnownSeries {
             None => (Vec::new(), NewSeries::default(), 0),
         };
         known.extend(self.groups[known.len()..].iter().map(FoundSamples::none));
-        let had_lines = self.groups.iter().any(|group| !group.is_retired && group.lines.series > 0);
+        let had_lines = self
+            .groups
+            .iter()
+            .any(|group| !group.is_retired && group.lines.series > 0);
         // The agent's own series share a record with those of the page.
         let keeps_own = |group: &Group| {
             group.has_own() && !group.is_retired && (new.is_empty() || !group.lines.all.is_empty())
@@ -123,14 +143,24 @@ impl KnownSeries {
             .filter(|(series, seen)| seen.first.is_some() && !went.contains_key(series))
             .count();
         let has_changed = !went.is_empty() || !new.is_empty();
-        self.calm_pages = if has_changed { 0 } else { self.calm_pages.saturating_add(1) };
+        self.calm_pages = if has_changed {
+            0
+        } else {
+            self.calm_pages.saturating_add(1)
+        };
         self.retire_wasteful(&used);
         if !new.is_empty() || own.is_none() {
             let own_names = if own.is_none() { reading.own } else { &[] };
             groups.push(self.add_group(new, own_names, had_lines, reading));
         }
         let own = own.or(groups.len().checked_sub(1));
-        Followed { groups, own, metadata: self.metadata.clone(), samples, added }
+        Followed {
+            groups,
+            own,
+            metadata: self.metadata.clone(),
+            samples,
+            added,
+        }
     }
 
     /// Returns staleness markers for all series, including the agent's own.
@@ -139,12 +169,21 @@ impl KnownSeries {
         if !self.groups.iter().any(Group::has_own) {
             self.add_group(NewSeries::default(), reading.own, false, reading);
         }
-        let reading = Reading { own: &[], ..reading };
+        let reading = Reading {
+            own: &[],
+            ..reading
+        };
         let known = self.groups.iter().map(FoundSamples::none).collect();
         let (groups, ..) = self.end_missing(known, None, &mut NewSeries::default(), reading);
         self.groups.clear();
-        Followed { groups, own: None, metadata: self.metadata.take(), samples: 0, added: 0 }
-            .into_batch(&[], reading)
+        Followed {
+            groups,
+            own: None,
+            metadata: self.metadata.take(),
+            samples: 0,
+            added: 0,
+        }
+        .into_batch(&[], reading)
     }
 
     /// Ends the series that the page does not have in their groups, and the agent's own unless they are in the group `own`.
@@ -159,17 +198,37 @@ impl KnownSeries {
     ) -> (Vec<KnownSamples>, ByHash<bool>, Vec<usize>) {
         // The value is true if the series has got its marker.
         let mut went = ByHash::default();
-        let (mut all, mut used) = (Vec::with_capacity(known.len() + 1), Vec::with_capacity(known.len()));
+        let (mut all, mut used) = (
+            Vec::with_capacity(known.len() + 1),
+            Vec::with_capacity(known.len()),
+        );
         for (number, (group, found)) in self.groups.iter_mut().zip(known).enumerate() {
-            let (series, FoundSamples { states, points, extras }) = (group.lines.series, found);
+            let (
+                series,
+                FoundSamples {
+                    states,
+                    points,
+                    extras,
+                },
+            ) = (group.lines.series, found);
             let mut samples = group.samples(points);
             (samples.ended, samples.extras) = (group.ended.clone(), extras);
-            let own_places = if own != Some(number) && group.has_own() { series..group.len() } else { 0..0 };
-            for place in (0..series).filter(|place| states[*place] == State::Missing).chain(own_places) {
+            let own_places = if own != Some(number) && group.has_own() {
+                series..group.len()
+            } else {
+                0..0
+            };
+            for place in (0..series)
+                .filter(|place| states[*place] == State::Missing)
+                .chain(own_places)
+            {
                 new.reserve_own(reading);
                 let fingerprint = group.fingerprints()[place];
                 let gets_marker = place >= series || group.lines.all[place].gets_marker();
-                let goes_on = new.seen.get(&fingerprint).is_some_and(|seen| seen.gets_marker);
+                let goes_on = new
+                    .seen
+                    .get(&fingerprint)
+                    .is_some_and(|seen| seen.gets_marker);
                 let is_marked = went.entry(fingerprint).or_default();
                 if gets_marker && !goes_on && !std::mem::replace(is_marked, true) {
                     samples.points[place] = (reading.time_ms, STALE_NAN);
@@ -178,7 +237,12 @@ impl KnownSeries {
                 }
                 group.ended.push(place as u32);
             }
-            used.push(states.iter().filter(|state| **state == State::Found).count());
+            used.push(
+                states
+                    .iter()
+                    .filter(|state| **state == State::Found)
+                    .count(),
+            );
             all.push(samples);
         }
         (all, went, used)
@@ -186,12 +250,16 @@ impl KnownSeries {
 
     /// Removes or retires the groups that cost more than a new one. `used` are the numbers of their lines on the page.
     fn retire_wasteful(&mut self, used: &[usize]) {
-        let small = used.iter().filter(|used| (1..SMALL_LINES).contains(used)).count();
+        let small = used
+            .iter()
+            .filter(|used| (1..SMALL_LINES).contains(used))
+            .count();
         let joins_small = small > SMALL_GROUPS_MAX || small > 1 && self.calm_pages == CALM_PAGES;
         let (mut used, is_calm) = (used.iter().copied(), self.calm_pages > CALM_PAGES);
         self.groups.retain_mut(|group| {
             let used = used.next().expect("each group has a number");
-            group.is_retired |= 2 * used < group.lines.all.len() || joins_small && used < SMALL_LINES;
+            group.is_retired |=
+                2 * used < group.lines.all.len() || joins_small && used < SMALL_LINES;
             if is_calm {
                 group.fingerprints.take();
             }
@@ -218,7 +286,8 @@ impl KnownSeries {
         let mut samples = group.samples(new.points);
         samples.extras = new.extras;
         if !group.lines.text.is_long() {
-            own.iter().for_each(|name| reading.target.push_own(&mut new.labels, name, 0, 0.0));
+            own.iter()
+                .for_each(|name| reading.target.push_own(&mut new.labels, name, 0, 0.0));
             samples = samples.with_labels(Arc::new(new.labels));
         }
         self.groups.reserve_exact(1);
@@ -228,13 +297,18 @@ impl KnownSeries {
 
     /// Makes a retired group of the previous owner's page. There is no other group until then.
     fn read_inherited(&mut self, reading: Reading<'_>) {
-        let Some(handed) = self.inherited.take() else { return };
+        let Some(handed) = self.inherited.take() else {
+            return;
+        };
         let read = |page: &mut Body<'_>, format| {
-            self.read(page, Reading { format, ..reading }, &mut Counts::default()).ok()
+            self.read(page, Reading { format, ..reading }, &mut Counts::default())
+                .ok()
         };
         if let Some(found) = handed_page::unpack(&handed, read) {
             self.add_group(found.new, &[], true, reading);
-            self.groups.iter_mut().for_each(|group| group.is_retired = true);
+            self.groups
+                .iter_mut()
+                .for_each(|group| group.is_retired = true);
         }
     }
 }

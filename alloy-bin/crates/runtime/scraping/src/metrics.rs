@@ -55,26 +55,45 @@ impl Durations {
     }
 
     fn collect(&self, page: &mut Page, name: &str, help: &'static str, labels: &[(&str, &str)]) {
-        page.sample((name, "_sum"), ("summary", help), labels, self.sum.as_secs_f64());
-        page.sample((name, "_count"), ("summary", help), labels, self.count as f64);
+        page.sample(
+            (name, "_sum"),
+            ("summary", help),
+            labels,
+            self.sum.as_secs_f64(),
+        );
+        page.sample(
+            (name, "_count"),
+            ("summary", help),
+            labels,
+            self.count as f64,
+        );
     }
 }
 
 impl ScrapeMetrics {
     /// Records the time between two scrapes of a target. `interval` is the configured one.
     pub fn interval(&self, interval: Duration, took: Duration) {
-        let mut intervals = self.intervals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut intervals = self
+            .intervals
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         intervals.entry(interval).or_default().add(took);
     }
 
     /// Records the time that a new list of targets has taken.
     pub fn sync(&self, took: Duration) {
-        self.syncs.lock().unwrap_or_else(PoisonError::into_inner).add(took);
+        self.syncs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .add(took);
     }
 
     /// Counts a page that was refused because it exceeds a limit.
     pub(super) fn refused(&self, error: &anyhow::Error) {
-        if error.chain().any(|cause| matches!(cause.downcast_ref(), Some(PageError::TooMany(_)))) {
+        if error
+            .chain()
+            .any(|cause| matches!(cause.downcast_ref(), Some(PageError::TooMany(_))))
+        {
             self.over_sample_limit.fetch_add(1, Ordering::Relaxed);
         } else if error.chain().any(|cause| cause.is::<TooLarge>()) {
             self.over_body_size_limit.fetch_add(1, Ordering::Relaxed);
@@ -89,15 +108,29 @@ impl ScrapeMetrics {
             /// decides.
             counter("prometheus_target_scrapes_sample_out_of_order_total") = 0_u64,
         }
-        let intervals = self.intervals.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let intervals = self
+            .intervals
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         for (interval, durations) in intervals {
             let help = "Time between two scrapes of a target.";
             let labels = [("interval", &*as_go(interval))];
-            durations.collect(page, "prometheus_target_interval_length_seconds", help, &labels);
+            durations.collect(
+                page,
+                "prometheus_target_interval_length_seconds",
+                help,
+                &labels,
+            );
         }
         let help = "Time to take over a new list of targets.";
         let syncs = *self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
-        syncs.collect(page, "prometheus_target_sync_length_seconds", help, &[("scrape_job", job)]);
+        syncs.collect(
+            page,
+            "prometheus_target_sync_length_seconds",
+            help,
+            &[("scrape_job", job)],
+        );
     }
 }
 
@@ -118,9 +151,13 @@ mod tests {
 
     #[test]
     fn intervals_are_written_as_prometheus_writes_them() {
-        for (millis, text) in
-            [(500, "500ms"), (1500, "1.5s"), (15_000, "15s"), (60_000, "1m0s"), (3_600_000, "1h0m0s")]
-        {
+        for (millis, text) in [
+            (500, "500ms"),
+            (1500, "1.5s"),
+            (15_000, "15s"),
+            (60_000, "1m0s"),
+            (3_600_000, "1h0m0s"),
+        ] {
             assert_eq!(as_go(Duration::from_millis(millis)), text);
         }
     }

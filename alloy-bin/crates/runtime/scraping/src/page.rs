@@ -33,7 +33,8 @@ use super::shape::Shapes;
 use super::target_labels::TargetLabels;
 use alloy_formats::telemetry::{Metadata, SampleBatch};
 use alloy_formats::{
-    Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser, parse_text,
+    Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser,
+    parse_text,
 };
 
 /// The reason why a page was refused.
@@ -71,7 +72,9 @@ pub enum PageError {
         series: String,
     },
     /// A relabeling rule has removed the name of a series.
-    #[error("a rule takes the name of a series away, of which {series} is left (metric_relabel_configs)")]
+    #[error(
+        "a rule takes the name of a series away, of which {series} is left (metric_relabel_configs)"
+    )]
     Nameless {
         /// The beginning of the remaining labels.
         series: String,
@@ -153,17 +156,32 @@ impl Reading<'_> {
             let mut reader = Reader::new(self, groups, &excluded, exemplars);
             let parsed = self.parse(page, &mut reader);
             // A page that is too large or damaged has no samples.
-            let has_samples = parsed.as_ref().err().is_none_or(anyhow::Error::is::<PageError>);
-            *counts = if has_samples { reader.counts } else { Counts::default() };
+            let has_samples = parsed
+                .as_ref()
+                .err()
+                .is_none_or(anyhow::Error::is::<PageError>);
+            *counts = if has_samples {
+                reader.counts
+            } else {
+                Counts::default()
+            };
             parsed?;
             reader.failed.take().map_or(Ok(()), Err)?;
             let conflicts = conflicts(&reader);
             if conflicts.is_empty() {
                 let samples = reader.known_samples + reader.new.lines.len();
                 self.check_samples(samples)?;
-                let Reader { known, new, exemplars, statements, .. } = reader;
-                let metadata =
-                    self.policy.metadata.then(|| statements.metadata(|sink| self.parse(page, sink)));
+                let Reader {
+                    known,
+                    new,
+                    exemplars,
+                    statements,
+                    ..
+                } = reader;
+                let metadata = self
+                    .policy
+                    .metadata
+                    .then(|| statements.metadata(|sink| self.parse(page, sink)));
                 return Ok(Found {
                     known: known.found,
                     new,
@@ -178,14 +196,22 @@ impl Reading<'_> {
     }
 
     /// Passes the items of the page to `sink`.
-    fn parse(&self, page: &mut Body<'_>, sink: &mut impl for<'b> PageSink<'b>) -> anyhow::Result<()> {
+    fn parse(
+        &self,
+        page: &mut Body<'_>,
+        sink: &mut impl for<'b> PageSink<'b>,
+    ) -> anyhow::Result<()> {
         match self.format {
             Format::Text(format) => {
                 let (mut parser, mut is_empty) = (TextParser::new(format), true);
                 page.read(&mut |part| {
                     // As in Prometheus, an empty answer is an empty page in every format.
                     is_empty &= part.bytes.is_empty();
-                    Ok(if is_empty { 0 } else { parser.parse(part, sink).map_err(PageError::from)? })
+                    Ok(if is_empty {
+                        0
+                    } else {
+                        parser.parse(part, sink).map_err(PageError::from)?
+                    })
                 })
             }
             Format::Protobuf => {
@@ -197,8 +223,12 @@ impl Reading<'_> {
 
     /// Returns the function that gives the lines of a group the labels that they have with these parameters.
     pub(super) fn labels_of(&self) -> LabelsOf {
-        let (target, policy, rules, lane) =
-            (self.target.clone(), self.policy.labels, self.rules.clone(), self.lane);
+        let (target, policy, rules, lane) = (
+            self.target.clone(),
+            self.policy.labels,
+            self.rules.clone(),
+            self.lane,
+        );
         Arc::new(move |text, own| {
             let (mut batch, mut shapes) = (SampleBatch::new(lane), Shapes::new(&target, policy));
             let parsed = parse_text(text, TextFormat::Prometheus, &mut |item| {
@@ -213,7 +243,8 @@ impl Reading<'_> {
             if let Some(relabeler) = rules.relabeler() {
                 batch = relabeler.relabel_once(&batch);
             }
-            own.iter().for_each(|name| target.push_own(&mut batch, name, 0, 0.0));
+            own.iter()
+                .for_each(|name| target.push_own(&mut batch, name, 0, 0.0));
             batch
         })
     }
@@ -221,8 +252,12 @@ impl Reading<'_> {
     /// Returns the fingerprints of the agent's own series of these names.
     pub(super) fn fingerprints_of(&self, own: &[&str]) -> Vec<u64> {
         let mut batch = SampleBatch::default();
-        own.iter().for_each(|name| self.target.push_own(&mut batch, name, 0, 0.0));
-        batch.iter().map(|sample| sample.labels.fingerprint()).collect()
+        own.iter()
+            .for_each(|name| self.target.push_own(&mut batch, name, 0, 0.0));
+        batch
+            .iter()
+            .map(|sample| sample.labels.fingerprint())
+            .collect()
     }
 
     /// Returns true if a series whose last sample has this time gets a staleness marker.
@@ -232,7 +267,11 @@ impl Reading<'_> {
 
     fn check_samples(&self, samples: usize) -> Result<(), PageError> {
         let limit = self.policy.sample_limit;
-        if limit > 0 && samples > limit { Err(PageError::TooMany(limit)) } else { Ok(()) }
+        if limit > 0 && samples > limit {
+            Err(PageError::TooMany(limit))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -243,15 +282,30 @@ fn conflicts(reader: &Reader<'_>) -> Vec<Position> {
         return conflicts;
     }
     // Few series are new, so one bit of this table rules out most of the known ones.
-    let (mut may_be_new, bit) = ([0u64; 128], |series: u64| (series as usize / 64 % 128, 1 << (series % 64)));
-    reader.new.seen.keys().map(|series| bit(*series)).for_each(|(word, mask)| may_be_new[word] |= mask);
-    let is_new =
-        |series: u64| may_be_new[bit(series).0] & bit(series).1 != 0 && reader.new.seen.contains_key(&series);
-    for (number, (group, found)) in reader.known.groups.iter().zip(&reader.known.found).enumerate() {
+    let (mut may_be_new, bit) = ([0u64; 128], |series: u64| {
+        (series as usize / 64 % 128, 1 << (series % 64))
+    });
+    reader
+        .new
+        .seen
+        .keys()
+        .map(|series| bit(*series))
+        .for_each(|(word, mask)| may_be_new[word] |= mask);
+    let is_new = |series: u64| {
+        may_be_new[bit(series).0] & bit(series).1 != 0 && reader.new.seen.contains_key(&series)
+    };
+    for (number, (group, found)) in reader
+        .known
+        .groups
+        .iter()
+        .zip(&reader.known.found)
+        .enumerate()
+    {
         let states = &found.states[..group.lines.series];
         if states.contains(&State::Found) {
             let series = group.fingerprints().iter().zip(states).enumerate();
-            let repeated = series.filter(|(_, (series, state))| is_new(**series) && **state == State::Found);
+            let repeated =
+                series.filter(|(_, (series, state))| is_new(**series) && **state == State::Found);
             conflicts.extend(repeated.map(|(at, _)| (number, at)));
         }
     }
@@ -270,37 +324,72 @@ mod tests {
     }
 
     fn read_with(page: &str, labels: LabelPolicy, policy: Policy) -> Result<Vec<String>, String> {
-        let target =
-            TargetLabels::new([("job", "j"), ("instance", "i")].map(|(n, v)| (n.to_owned(), v.to_owned())));
+        let target = TargetLabels::new(
+            [("job", "j"), ("instance", "i")].map(|(n, v)| (n.to_owned(), v.to_owned())),
+        );
         let reading = Reading {
             target: &target,
             format: Format::Text(TextFormat::Prometheus),
-            policy: Policy { labels, sample_limit: 3, ..policy },
+            policy: Policy {
+                labels,
+                sample_limit: 3,
+                ..policy
+            },
             rules: &SeriesRules::default(),
             own: &[],
             lane: 1,
             time_ms: 5000,
         };
         let show = |batch: SampleBatch| {
-            batch.iter().map(|s| format!("{} {} {}", s.labels, s.value, s.timestamp_ms)).collect::<Vec<_>>()
+            batch
+                .iter()
+                .map(|s| format!("{} {} {}", s.labels, s.value, s.timestamp_ms))
+                .collect::<Vec<_>>()
         };
-        reading.batch(page.as_bytes()).map(show).map_err(|error| format!("{:#}", anyhow::Error::from(error)))
+        reading
+            .batch(page.as_bytes())
+            .map(show)
+            .map_err(|error| format!("{:#}", anyhow::Error::from(error)))
     }
 
     #[test]
     fn samples_get_the_targets_labels_and_the_slots_time() {
         let cases: &[(&str, LabelPolicy, &str)] = &[
-            ("x 1\n", LabelPolicy::Target, r#"{__name__="x", instance="i", job="j"} 1 5000"#),
-            ("x{b=\"\"} 1 77\n", LabelPolicy::Target, r#"{__name__="x", instance="i", job="j"} 1 77"#),
+            (
+                "x 1\n",
+                LabelPolicy::Target,
+                r#"{__name__="x", instance="i", job="j"} 1 5000"#,
+            ),
+            (
+                "x{b=\"\"} 1 77\n",
+                LabelPolicy::Target,
+                r#"{__name__="x", instance="i", job="j"} 1 77"#,
+            ),
             (
                 "x{job=\"p\"} 1\n",
                 LabelPolicy::Target,
                 r#"{__name__="x", exported_job="p", instance="i", job="j"} 1 5000"#,
             ),
-            ("x{job=\"p\"} 1\n", LabelPolicy::Page, r#"{__name__="x", instance="i", job="p"} 1 5000"#),
-            ("x{job=\"\"} 1\n", LabelPolicy::Page, r#"{__name__="x", instance="i"} 1 5000"#),
-            ("x{job=\"\",instance=\"\"} 1\n", LabelPolicy::Page, r#"{__name__="x"} 1 5000"#),
-            ("x{job=\"\"} 1\n", LabelPolicy::Target, r#"{__name__="x", instance="i", job="j"} 1 5000"#),
+            (
+                "x{job=\"p\"} 1\n",
+                LabelPolicy::Page,
+                r#"{__name__="x", instance="i", job="p"} 1 5000"#,
+            ),
+            (
+                "x{job=\"\"} 1\n",
+                LabelPolicy::Page,
+                r#"{__name__="x", instance="i"} 1 5000"#,
+            ),
+            (
+                "x{job=\"\",instance=\"\"} 1\n",
+                LabelPolicy::Page,
+                r#"{__name__="x"} 1 5000"#,
+            ),
+            (
+                "x{job=\"\"} 1\n",
+                LabelPolicy::Target,
+                r#"{__name__="x", instance="i", job="j"} 1 5000"#,
+            ),
             (
                 "x{exported_job=\"q\",job=\"p\"} 1\n",
                 LabelPolicy::Target,
@@ -319,12 +408,22 @@ mod tests {
 
     #[test]
     fn labels_of_the_page_find_names_that_are_free() {
-        let target = [("foo", "t1"), ("exported_foo", "t2")].map(|(n, v)| (n.to_owned(), v.to_owned()));
+        let target =
+            [("foo", "t1"), ("exported_foo", "t2")].map(|(n, v)| (n.to_owned(), v.to_owned()));
         let (target, rules) = (TargetLabels::new(target), SeriesRules::default());
         let (format, policy) = (Format::Text(TextFormat::Prometheus), Policy::default());
-        let reading =
-            Reading { target: &target, format, policy, rules: &rules, own: &[], lane: 1, time_ms: 5000 };
-        let batch = reading.batch(b"x{exported_foo=\"p2\",foo=\"p1\"} 1\n").unwrap();
+        let reading = Reading {
+            target: &target,
+            format,
+            policy,
+            rules: &rules,
+            own: &[],
+            lane: 1,
+            time_ms: 5000,
+        };
+        let batch = reading
+            .batch(b"x{exported_foo=\"p2\",foo=\"p1\"} 1\n")
+            .unwrap();
         let labels = batch.iter().next().unwrap().labels.to_string();
         assert_eq!(
             labels,
@@ -336,30 +435,48 @@ mod tests {
     #[test]
     fn a_page_is_taken_whole_or_not_at_all() {
         assert!(
-            read("a 1\nb 2\nc 3\nd 4\n", LabelPolicy::Target).expect_err("limit").contains("sample_limit")
+            read("a 1\nb 2\nc 3\nd 4\n", LabelPolicy::Target)
+                .expect_err("limit")
+                .contains("sample_limit")
         );
         assert!(
             read("a{x=\"1\",x=\"2\"} 1\n", LabelPolicy::Target)
                 .expect_err("twice")
                 .contains("\"x\" stands twice")
         );
-        assert!(read("a 1\n<html>\n", LabelPolicy::Target).expect_err("garbage").contains("line 2"));
+        assert!(
+            read("a 1\n<html>\n", LabelPolicy::Target)
+                .expect_err("garbage")
+                .contains("line 2")
+        );
     }
 
     /// Reads a page with a limit of three samples: the samples that are kept, or the error, and the counts.
     fn count(page: &str) -> (Result<Vec<(String, f64)>, String>, Counts) {
-        let (target, rules, mut counts) = (TargetLabels::new([]), SeriesRules::default(), Counts::default());
+        let (target, rules, mut counts) = (
+            TargetLabels::new([]),
+            SeriesRules::default(),
+            Counts::default(),
+        );
         let reading = Reading {
             target: &target,
             format: Format::Text(TextFormat::Prometheus),
-            policy: Policy { sample_limit: 3, ..Policy::default() },
+            policy: Policy {
+                sample_limit: 3,
+                ..Policy::default()
+            },
             rules: &rules,
             own: &[],
             lane: 1,
             time_ms: 5000,
         };
         let batch = reading.batch_and_counts(page.as_bytes(), &mut counts);
-        let show = |batch: SampleBatch| batch.iter().map(|s| (s.labels.to_string(), s.value)).collect();
+        let show = |batch: SampleBatch| {
+            batch
+                .iter()
+                .map(|s| (s.labels.to_string(), s.value))
+                .collect()
+        };
         (batch.map(show).map_err(|error| error.to_string()), counts)
     }
 
@@ -367,9 +484,13 @@ mod tests {
     fn samples_more_than_ten_minutes_ahead_are_left_out() {
         let minute = 60_000;
         let page = |ahead_ms: i64| format!("a 1\nb 2 {}\n", 5000_i64.saturating_add(ahead_ms));
-        for (ahead_ms, expected) in
-            [(-100 * minute, 0), (10 * minute, 0), (10 * minute + 1, 1), (180 * minute, 1), (i64::MAX, 1)]
-        {
+        for (ahead_ms, expected) in [
+            (-100 * minute, 0),
+            (10 * minute, 0),
+            (10 * minute + 1, 1),
+            (180 * minute, 1),
+            (i64::MAX, 1),
+        ] {
             let (batch, counts) = count(&page(ahead_ms));
             assert_eq!((counts.ahead, counts.scraped), (expected, 2), "{ahead_ms}");
             assert_eq!(batch.unwrap().len(), 2 - expected);
@@ -378,48 +499,104 @@ mod tests {
 
     #[test]
     fn samples_beyond_the_limit_are_counted_and_those_that_repeat_a_series_do_not_count() {
-        let page = |series: usize| (0..series).map(|series| format!("m{series} 1\n")).collect::<String>();
+        let page = |series: usize| {
+            (0..series)
+                .map(|series| format!("m{series} 1\n"))
+                .collect::<String>()
+        };
         let (refused, counts) = count(&page(50));
-        assert!(refused.unwrap_err().contains("more than 3 samples (sample_limit)"));
+        assert!(
+            refused
+                .unwrap_err()
+                .contains("more than 3 samples (sample_limit)")
+        );
         assert_eq!((counts.scraped, counts.relabeled), (50, 50));
         let (kept, counts) = count(&page(3).repeat(20));
         assert_eq!(kept.unwrap().len(), 3);
         assert_eq!((counts.scraped, counts.repeated), (60, 57));
-        assert!(count(&format!("{}x 1\n", page(3).repeat(20))).0.is_err(), "four series");
+        assert!(
+            count(&format!("{}x 1\n", page(3).repeat(20))).0.is_err(),
+            "four series"
+        );
         let (_, counts) = count("a 1\nb 2\nc d\ne 4\n");
         assert_eq!(counts.scraped, 2, "up to what cannot be read");
     }
 
     #[test]
     fn labels_keep_to_their_limits() {
-        let check =
-            |page: &str, policy: Policy, expected: &str| match read_with(page, LabelPolicy::Target, policy) {
-                Ok(_) => assert_eq!(expected, "", "{page}"),
-                Err(error) => assert!(!expected.is_empty() && error.contains(expected), "{page}: {error}"),
-            };
-        let labels = |label_limit| Policy { label_limit, ..Policy::default() };
+        let check = |page: &str, policy: Policy, expected: &str| match read_with(
+            page,
+            LabelPolicy::Target,
+            policy,
+        ) {
+            Ok(_) => assert_eq!(expected, "", "{page}"),
+            Err(error) => assert!(
+                !expected.is_empty() && error.contains(expected),
+                "{page}: {error}"
+            ),
+        };
+        let labels = |label_limit| Policy {
+            label_limit,
+            ..Policy::default()
+        };
         check("x{a=\"1\"} 1\n", labels(4), "");
-        check("x{a=\"1\"} 1\n", labels(3), "label_limit exceeded: 4 > 3 in series x{a=");
-        let names = |label_name_length_limit| Policy { label_name_length_limit, ..Policy::default() };
+        check(
+            "x{a=\"1\"} 1\n",
+            labels(3),
+            "label_limit exceeded: 4 > 3 in series x{a=",
+        );
+        let names = |label_name_length_limit| Policy {
+            label_name_length_limit,
+            ..Policy::default()
+        };
         check("x 1\n", names(8), "");
         check("x 1\n", names(7), "label_name_length_limit exceeded: 8 > 7");
-        let values = |label_value_length_limit| Policy { label_value_length_limit, ..Policy::default() };
+        let values = |label_value_length_limit| Policy {
+            label_value_length_limit,
+            ..Policy::default()
+        };
         check("x{a=\"123\"} 1\n", values(3), "");
-        check("x{a=\"1234\"} 1\n", values(3), "label_value_length_limit exceeded: 4 > 3");
-        check("abcd 1\n", values(3), "label_value_length_limit exceeded: 4 > 3");
+        check(
+            "x{a=\"1234\"} 1\n",
+            values(3),
+            "label_value_length_limit exceeded: 4 > 3",
+        );
+        check(
+            "abcd 1\n",
+            values(3),
+            "label_value_length_limit exceeded: 4 > 3",
+        );
     }
 
     #[test]
     fn names_of_the_new_kind_need_the_new_scheme() {
-        let utf8 = Policy { names: NamePolicy::Utf8, ..Policy::default() };
-        for page in ["{\"a.b\"} 1\n", "a{\"b.c\"=\"1\"} 1\n", "{\"é\",x=\"1\"} 1\n"] {
+        let utf8 = Policy {
+            names: NamePolicy::Utf8,
+            ..Policy::default()
+        };
+        for page in [
+            "{\"a.b\"} 1\n",
+            "a{\"b.c\"=\"1\"} 1\n",
+            "{\"é\",x=\"1\"} 1\n",
+        ] {
             assert!(
-                read(page, LabelPolicy::Target).unwrap_err().contains("metric_name_validation_scheme"),
+                read(page, LabelPolicy::Target)
+                    .unwrap_err()
+                    .contains("metric_name_validation_scheme"),
                 "{page}"
             );
-            assert_eq!(read_with(page, LabelPolicy::Target, utf8).unwrap().len(), 1, "{page}");
+            assert_eq!(
+                read_with(page, LabelPolicy::Target, utf8).unwrap().len(),
+                1,
+                "{page}"
+            );
         }
-        assert_eq!(read("{\"a:b\",\"c\"=\"1\"} 1\n", LabelPolicy::Target).unwrap().len(), 1);
+        assert_eq!(
+            read("{\"a:b\",\"c\"=\"1\"} 1\n", LabelPolicy::Target)
+                .unwrap()
+                .len(),
+            1
+        );
     }
 
     #[test]
@@ -427,20 +604,54 @@ mod tests {
         let page = include_bytes!("../../../../../fuzz/seeds/exposition_protobuf/native_histogram");
         let target = TargetLabels::new([]);
         let read = |policy| {
-            let policy = Policy { histograms: Histograms::Native, ..policy };
+            let policy = Policy {
+                histograms: Histograms::Native,
+                ..policy
+            };
             let (format, lane, time_ms) = (Format::Protobuf, 1, 5000);
             let rules = &SeriesRules::default();
-            let batch =
-                Reading { target: &target, format, policy, rules, own: &[], lane, time_ms }.batch(page)?;
-            let schema =
-                batch.iter().next().and_then(|sample| sample.histogram()).map(|histogram| histogram.schema);
+            let batch = Reading {
+                target: &target,
+                format,
+                policy,
+                rules,
+                own: &[],
+                lane,
+                time_ms,
+            }
+            .batch(page)?;
+            let schema = batch
+                .iter()
+                .next()
+                .and_then(|sample| sample.histogram())
+                .map(|histogram| histogram.schema);
             Ok::<_, PageError>(schema)
         };
         assert_eq!(read(Policy::default()).expect("no limit"), Some(3));
-        assert_eq!(read(Policy { schema_max: 1, ..Policy::default() }).expect("a factor"), Some(1));
-        assert_eq!(read(Policy { bucket_limit: 3, ..Policy::default() }).expect("it has three"), Some(3));
-        let error =
-            read(Policy { bucket_limit: 2, ..Policy::default() }).expect_err("one lies on each side of 1");
-        assert!(error.to_string().contains("native_histogram_bucket_limit"), "{error}");
+        assert_eq!(
+            read(Policy {
+                schema_max: 1,
+                ..Policy::default()
+            })
+            .expect("a factor"),
+            Some(1)
+        );
+        assert_eq!(
+            read(Policy {
+                bucket_limit: 3,
+                ..Policy::default()
+            })
+            .expect("it has three"),
+            Some(3)
+        );
+        let error = read(Policy {
+            bucket_limit: 2,
+            ..Policy::default()
+        })
+        .expect_err("one lies on each side of 1");
+        assert!(
+            error.to_string().contains("native_histogram_bucket_limit"),
+            "{error}"
+        );
     }
 }

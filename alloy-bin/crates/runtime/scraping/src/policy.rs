@@ -97,9 +97,19 @@ impl Policy {
     ) -> Option<(&'static str, usize, usize)> {
         let found = [
             ("label_limit", labels, self.label_limit),
-            ("label_name_length_limit", name, self.label_name_length_limit),
-            ("label_value_length_limit", value, self.label_value_length_limit),
+            (
+                "label_name_length_limit",
+                name,
+                self.label_name_length_limit,
+            ),
+            (
+                "label_value_length_limit",
+                value,
+                self.label_value_length_limit,
+            ),
         ];
-        found.into_iter().find(|(_, found, allowed)| *allowed > 0 && found > allowed)
+        found
+            .into_iter()
+            .find(|(_, found, allowed)| *allowed > 0 && found > allowed)
     }
 }

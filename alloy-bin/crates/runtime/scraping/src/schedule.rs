@@ -23,19 +23,26 @@ pub(super) struct Clocks {
 impl Clocks {
     pub(super) fn read() -> Self {
         let uptime = clock_gettime(ClockId::Boottime);
-        Clocks { wall_ms: now_ms(), uptime_ms: uptime.tv_sec * 1000 + uptime.tv_nsec / 1_000_000 }
+        Clocks {
+            wall_ms: now_ms(),
+            uptime_ms: uptime.tv_sec * 1000 + uptime.tv_nsec / 1_000_000,
+        }
     }
 }
 
 /// The part of the current millisecond that has passed.
 pub(super) fn past_full_ms() -> Duration {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     Duration::from_nanos(u64::from(now.subsec_nanos() % 1_000_000))
 }
 
 /// The current time in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_millis() as i64)
 }
 
 /// The slots of one owner, in order.
@@ -76,7 +83,13 @@ impl Schedule {
     /// has taken, if it is known.
     pub(super) fn new(slots: Slots, done_ms: Option<i64>, now: Clocks) -> Self {
         let next = slots.begin(done_ms, now.wall_ms);
-        Schedule { slots, done_ms, next, is_late: next.slot_ms <= now.wall_ms, last_look: now }
+        Schedule {
+            slots,
+            done_ms,
+            next,
+            is_late: next.slot_ms <= now.wall_ms,
+            last_look: now,
+        }
     }
 
     /// Returns the next action.
@@ -88,12 +101,21 @@ impl Schedule {
             self.choose(now);
         }
         let Begin { slot_ms, missed } = self.next;
-        let begins_ms = if self.is_late { slot_ms } else { self.slots.begins_ms(slot_ms) };
+        let begins_ms = if self.is_late {
+            slot_ms
+        } else {
+            self.slots.begins_ms(slot_ms)
+        };
         match u64::try_from(begins_ms - now.wall_ms) {
             Ok(left_ms @ 1..) => Step::Wait(Duration::from_millis(left_ms).min(LOOK_AGAIN)),
             _ => {
                 let time_ms = self.slots.sample_time(slot_ms, now.wall_ms);
-                Step::Take(Turn { slot_ms, time_ms, is_late: self.is_late, missed })
+                Step::Take(Turn {
+                    slot_ms,
+                    time_ms,
+                    is_late: self.is_late,
+                    missed,
+                })
             }
         }
     }
@@ -132,7 +154,10 @@ impl Schedule {
     /// as missed, because they could not be taken. They are not caught up either, because all
     /// targets of the agent would do this at the same time.
     fn choose_anew(&mut self, now: Clocks) {
-        self.next = Begin { slot_ms: self.slots.next(self.done_ms, now.wall_ms), missed: 0 };
+        self.next = Begin {
+            slot_ms: self.slots.next(self.done_ms, now.wall_ms),
+            missed: 0,
+        };
         self.is_late = false;
     }
 }
@@ -148,14 +173,18 @@ mod tests {
     /// by `set_ms` and the machine is suspended for `suspended_ms`. Returns the turns with the
     /// uptime at which they were taken.
     fn three_hours(set_ms: i64, suspended_ms: i64) -> Vec<(i64, Turn)> {
-        let start = Clocks { wall_ms: 1_700_000_000_000, uptime_ms: 5_000 };
+        let start = Clocks {
+            wall_ms: 1_700_000_000_000,
+            uptime_ms: 5_000,
+        };
         let mut schedule = Schedule::new(Slots::new(7, INTERVAL_MS), None, start);
         let (mut running_ms, mut turns) = (0, Vec::new());
         while running_ms < 3 * HOUR_MS {
             let is_later = running_ms >= HOUR_MS;
             let asleep_ms = if is_later { suspended_ms } else { 0 };
             let uptime_ms = start.uptime_ms + running_ms + asleep_ms;
-            let wall_ms = start.wall_ms + running_ms + asleep_ms + if is_later { set_ms } else { 0 };
+            let wall_ms =
+                start.wall_ms + running_ms + asleep_ms + if is_later { set_ms } else { 0 };
             let now = Clocks { wall_ms, uptime_ms };
             match schedule.look(now) {
                 Step::Wait(wait) => running_ms += wait.as_millis() as i64,
@@ -187,10 +216,20 @@ mod tests {
         ] {
             let turns = three_hours(set_ms, 0);
             let longest_ms = turns.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
-            assert!(longest_ms <= Some(2 * INTERVAL_MS + 10_000), "{set_ms}: a pause of {longest_ms:?} ms");
-            assert!((177..=181).contains(&turns.len()), "{set_ms}: {} slots", turns.len());
+            assert!(
+                longest_ms <= Some(2 * INTERVAL_MS + 10_000),
+                "{set_ms}: a pause of {longest_ms:?} ms"
+            );
+            assert!(
+                (177..=181).contains(&turns.len()),
+                "{set_ms}: {} slots",
+                turns.len()
+            );
             let missed: i64 = turns.iter().map(|(_, turn)| turn.missed).sum();
-            assert_eq!(missed, 0, "{set_ms}: slots that the clock jumped over are not missed");
+            assert_eq!(
+                missed, 0,
+                "{set_ms}: slots that the clock jumped over are not missed"
+            );
             let late = turns.iter().filter(|(_, turn)| turn.is_late).count();
             assert_eq!(late, 0, "{set_ms}: nothing is caught up");
         }
@@ -200,7 +239,10 @@ mod tests {
     fn a_small_step_back_takes_no_slot_twice() {
         for set_ms in [-1_000, -20_000, -59_000] {
             let turns = three_hours(set_ms, 0);
-            assert!(turns.is_sorted_by(|before, after| before.1.slot_ms < after.1.slot_ms), "{set_ms}");
+            assert!(
+                turns.is_sorted_by(|before, after| before.1.slot_ms < after.1.slot_ms),
+                "{set_ms}"
+            );
         }
     }
 
@@ -208,6 +250,12 @@ mod tests {
     fn slots_that_pass_while_the_machine_is_suspended_are_missed() {
         let turns = three_hours(0, HOUR_MS);
         let missed: i64 = turns.iter().map(|(_, turn)| turn.missed).sum();
-        assert_eq!((turns.iter().filter(|(_, turn)| turn.is_late).count(), missed), (1, 59));
+        assert_eq!(
+            (
+                turns.iter().filter(|(_, turn)| turn.is_late).count(),
+                missed
+            ),
+            (1, 59)
+        );
     }
 }

@@ -74,11 +74,16 @@ impl Way {
             Some(before) => before.settings.clone(),
             None => Arc::new(settings),
         };
-        Way { settings, receivers, fetcher }
+        Way {
+            settings,
+            receivers,
+            fetcher,
+        }
     }
 
     fn is_as(&self, other: &Way) -> bool {
-        let same_settings = Arc::ptr_eq(&self.settings, &other.settings) || self.settings == other.settings;
+        let same_settings =
+            Arc::ptr_eq(&self.settings, &other.settings) || self.settings == other.settings;
         same_settings && self.receivers.leads_to(&other.receivers)
     }
 }
@@ -95,9 +100,18 @@ impl Scraper {
         let shard = context.ownership.shard(&context.id, sharing);
         let known = Arc::downgrade(&plan);
         shard.set_labels(Box::new(move |key| {
-            let plan = known.upgrade()?.lock().expect("no code panics while holding it").clone();
+            let plan = known
+                .upgrade()?
+                .lock()
+                .expect("no code panics while holding it")
+                .clone();
             let (spec, _) = plan.targets.get(&key)?;
-            Some(spec.labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+            Some(
+                spec.labels
+                    .iter()
+                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                    .collect(),
+            )
         }));
         Ok(Scraper {
             shard,
@@ -117,7 +131,10 @@ impl Scraper {
 
     /// Returns an error if the scraper cannot continue with the new arguments.
     pub fn check(&self, sharing: Sharing) -> anyhow::Result<()> {
-        anyhow::ensure!(sharing == self.sharing, "clustering is switched by a restart of the component");
+        anyhow::ensure!(
+            sharing == self.sharing,
+            "clustering is switched by a restart of the component"
+        );
         Ok(())
     }
 
@@ -134,8 +151,13 @@ impl Scraper {
     /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
     pub fn adopt_with_zones(&self, plan: Plan, zones: Vec<(u64, Arc<str>)>) {
         let begin = Instant::now();
-        let names: Vec<_> = plan.targets.values().map(|(spec, _)| (spec.key, spec.name.clone())).collect();
-        self.last_slots().retain(|key, _| plan.targets.contains_key(key));
+        let names: Vec<_> = plan
+            .targets
+            .values()
+            .map(|(spec, _)| (spec.key, spec.name.clone()))
+            .collect();
+        self.last_slots()
+            .retain(|key, _| plan.targets.contains_key(key));
         // The plan is replaced first: a target that has to stop uses it to decide whether it is
         // removed or only moves to another member.
         *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
@@ -154,7 +176,10 @@ impl Scraper {
         loop {
             self.running.store(targets.len(), Ordering::Relaxed);
             if flushing.is_empty() && !stopped.is_empty() {
-                let (receivers, stopped) = (self.current().receivers.clone(), std::mem::take(&mut stopped));
+                let (receivers, stopped) = (
+                    self.current().receivers.clone(),
+                    std::mem::take(&mut stopped),
+                );
                 // After a stall the targets have moved already, or stay here. A flush would only delay them.
                 let keeper = self.shard.keeper();
                 let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
@@ -227,11 +252,16 @@ impl Scraper {
     }
 
     fn current(&self) -> Arc<Plan> {
-        self.plan.lock().expect("no code panics while holding it").clone()
+        self.plan
+            .lock()
+            .expect("no code panics while holding it")
+            .clone()
     }
 
     fn last_slots(&self) -> MutexGuard<'_, HashMap<u64, i64>> {
-        self.last_slots.lock().expect("no code panics while holding it")
+        self.last_slots
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     /// The last slot that this agent took before a restart. It is ignored after a longer absence,
@@ -239,7 +269,9 @@ impl Scraper {
     /// once.
     fn last_life(&self, key: u64, settings: &Settings) -> Option<i64> {
         let absence_ms = 2 * settings.interval.as_millis() as i64;
-        self.slots.last_life(key).filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
+        self.slots
+            .last_life(key)
+            .filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
     }
 
     /// Starts scraping a target, if the plan still contains it.
@@ -252,9 +284,17 @@ impl Scraper {
         };
         let stop = CancellationToken::new();
         let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
-        let shared = (way.fetcher.clone(), way.receivers.clone(), self.metrics.clone(), keeper);
-        let done_ms = before.done_ms.or_else(|| self.last_life(key, &way.settings));
-        let done_ms = done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
+        let shared = (
+            way.fetcher.clone(),
+            way.receivers.clone(),
+            self.metrics.clone(),
+            keeper,
+        );
+        let done_ms = before
+            .done_ms
+            .or_else(|| self.last_life(key, &way.settings));
+        let done_ms =
+            done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
             // The inherited series are not needed any more, so the copy for a successor contains
             // only the slot.
@@ -262,10 +302,16 @@ impl Scraper {
         }
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
-        let failures = plan.fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
+        let failures = plan
+            .fallback
+            .map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
         let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
         let taken = move |slot_ms: i64,
-                          Outcome { error, duration, samples }: Outcome,
+                          Outcome {
+                              error,
+                              duration,
+                              samples,
+                          }: Outcome,
                           refusal: Option<ConsumeError>| {
             keep.update_state(key, encode(slot_ms, &[]));
             keep.note_samples(key, samples + own_series, interval);
@@ -275,12 +321,28 @@ impl Scraper {
                 failures.note(error.is_none());
             }
             let (duration_ms, samples) = (Some(duration.as_millis() as u64), Some(samples as u64));
-            keep.note_fact(key, Fact { last_ms: slot_ms, error, duration_ms, samples, seconds: 0 });
+            keep.note_fact(
+                key,
+                Fact {
+                    last_ms: slot_ms,
+                    error,
+                    duration_ms,
+                    samples,
+                    seconds: 0,
+                },
+            );
             if let Err(error) = slots.note(key, slot_ms) {
                 tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
             }
         };
-        let life = crate::live_with(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
+        let life = crate::live_with(
+            spec.clone(),
+            way.settings.clone(),
+            shared,
+            before,
+            taken,
+            stop.clone(),
+        );
         let falls_back = plan.fallback.is_some();
         targets.insert(
             key,
@@ -304,8 +366,9 @@ impl Scraper {
                     || spec.name == life.spec.name && spec.labels == life.spec.labels
             };
             let falls_back = plan.fallback.is_some() == life.falls_back;
-            let goes_on =
-                |(spec, way): &(Arc<Spec>, Arc<Way>)| same(spec) && way.is_as(&life.way) && falls_back;
+            let goes_on = |(spec, way): &(Arc<Spec>, Arc<Way>)| {
+                same(spec) && way.is_as(&life.way) && falls_back
+            };
             plan.targets.get(key).is_some_and(|now| !goes_on(now))
         });
         let changed: Vec<u64> = changed.map(|(key, _)| *key).collect();
@@ -313,8 +376,12 @@ impl Scraper {
             targets[key].stop.cancel();
         }
         for key in changed {
-            let Some(life) = targets.remove(&key) else { continue };
-            let before = ended(life.task.await).map(Ended::into_before).unwrap_or_default();
+            let Some(life) = targets.remove(&key) else {
+                continue;
+            };
+            let before = ended(life.task.await)
+                .map(Ended::into_before)
+                .unwrap_or_default();
             self.begin(targets, key, before);
         }
     }
@@ -329,7 +396,8 @@ impl Scraper {
         {
             self.last_slots().insert(key, slot_ms);
         }
-        let Some((slot_ms, ended)) = ended.and_then(|ended| Some((ended.last_slot_ms?, ended))) else {
+        let Some((slot_ms, ended)) = ended.and_then(|ended| Some((ended.last_slot_ms?, ended)))
+        else {
             return self.shard.stopped(key, None);
         };
         let series = ended.series();
@@ -338,9 +406,12 @@ impl Scraper {
             && moves
             && let Some(series) = ended.long_series()
         {
-            return self.shard.stopped_with_attachment(key, encode(slot_ms, &[]), series.into());
+            return self
+                .shard
+                .stopped_with_attachment(key, encode(slot_ms, &[]), series.into());
         }
-        self.shard.stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
+        self.shard
+            .stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
     }
 
     fn forget_slot(&self, key: u64) {
@@ -351,7 +422,10 @@ impl Scraper {
 
     /// Ends the series of a stopped target if the plan does not contain it.
     async fn end_if_removed(&self, key: u64, mut ended: Option<Ended>) -> Option<Ended> {
-        if let Some(ended) = ended.as_mut().filter(|_| !self.current().targets.contains_key(&key)) {
+        if let Some(ended) = ended
+            .as_mut()
+            .filter(|_| !self.current().targets.contains_key(&key))
+        {
             self.end_series(ended).await;
         }
         ended
@@ -372,7 +446,9 @@ impl Scraper {
 fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
     const FORGET_AFTER_MS: i64 = 86_400_000;
     let slots = SlotFile::open(storage, crate::now_ms(), FORGET_AFTER_MS);
-    Ok(Arc::new(slots.with_context(|| format!("cannot keep slots in {}", storage.display()))?))
+    Ok(Arc::new(slots.with_context(|| {
+        format!("cannot keep slots in {}", storage.display())
+    })?))
 }
 
 /// A target that this member scrapes.
@@ -386,7 +462,9 @@ struct RunningTarget {
 
 /// Returns the final state of a target. If its task has panicked, there is no state to hand over.
 fn ended(result: Result<Ended, tokio::task::JoinError>) -> Option<Ended> {
-    result.inspect_err(|error| tracing::error!(%error, "a target's task has failed")).ok()
+    result
+        .inspect_err(|error| tracing::error!(%error, "a target's task has failed"))
+        .ok()
 }
 
 /// Encodes a target's state for its next owner: the last slot that was taken, and the series of
@@ -396,8 +474,17 @@ fn encode(slot_ms: i64, series: &[u8]) -> Bytes {
 }
 
 fn decode(mut state: Bytes) -> Before {
-    let Some(slot) = state.first_chunk() else { return Before::default() };
+    let Some(slot) = state.first_chunk() else {
+        return Before::default();
+    };
     let done_ms = Some(i64::from_le_bytes(*slot));
     let series = state.split_off(8);
-    Before { done_ms, series: if series.is_empty() { Series::Unknown } else { Series::Handed(series) } }
+    Before {
+        done_ms,
+        series: if series.is_empty() {
+            Series::Unknown
+        } else {
+            Series::Handed(series)
+        },
+    }
 }

@@ -32,7 +32,9 @@ impl PartialEq for SeriesRules {
 
 impl std::fmt::Debug for SeriesRules {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("SeriesRules").field(&self.0.as_ref().map(|own| own.rules())).finish()
+        f.debug_tuple("SeriesRules")
+            .field(&self.0.as_ref().map(|own| own.rules()))
+            .finish()
     }
 }
 
@@ -56,17 +58,38 @@ mod tests {
     }
 
     /// Reads the page. Returns the series after relabeling, and the number of samples before it.
-    fn read(page: &str, rules: serde_json::Value, policy: Policy) -> Result<(Vec<String>, usize), String> {
-        let rules = json!({"rule": rules}).as_object().cloned().unwrap_or_default();
+    fn read(
+        page: &str,
+        rules: serde_json::Value,
+        policy: Policy,
+    ) -> Result<(Vec<String>, usize), String> {
+        let rules = json!({"rule": rules})
+            .as_object()
+            .cloned()
+            .unwrap_or_default();
         let rules = SeriesRules::new(decode_foreign::<Listed>(&rules, &[]).expect("good rules").0);
         let target = TargetLabels::new([("job".to_owned(), "j".to_owned())]);
         let format = Format::Text(TextFormat::Prometheus);
-        let reading =
-            Reading { target: &target, format, policy, rules: &rules, own: &[], lane: 1, time_ms: 5000 };
+        let reading = Reading {
+            target: &target,
+            format,
+            policy,
+            rules: &rules,
+            own: &[],
+            lane: 1,
+            time_ms: 5000,
+        };
         let mut counts = Counts::default();
-        let batch =
-            reading.batch_and_counts(page.as_bytes(), &mut counts).map_err(|error| error.to_string())?;
-        Ok((batch.iter().map(|sample| sample.labels.to_string()).collect(), counts.scraped))
+        let batch = reading
+            .batch_and_counts(page.as_bytes(), &mut counts)
+            .map_err(|error| error.to_string())?;
+        Ok((
+            batch
+                .iter()
+                .map(|sample| sample.labels.to_string())
+                .collect(),
+            counts.scraped,
+        ))
     }
 
     #[test]
@@ -79,14 +102,18 @@ mod tests {
             label_value_length_limit,
             ..Policy::default()
         };
-        let left =
-            vec!["{__name__=\"a\", job=\"j\", x=\"1\"}".to_owned(), "{__name__=\"c\", job=\"j\"}".to_owned()];
+        let left = vec![
+            "{__name__=\"a\", job=\"j\", x=\"1\"}".to_owned(),
+            "{__name__=\"c\", job=\"j\"}".to_owned(),
+        ];
         assert_eq!(read(page, drop_b.clone(), policy(2, 3, 3)), Ok((left, 3)));
         let refused = |rules, policy| read(page, rules, policy).unwrap_err();
         assert!(refused(drop_b.clone(), policy(1, 0, 0)).contains("more than 1 samples"));
         assert!(refused(drop_b, policy(0, 2, 0)).contains("label_limit exceeded: 3 > 2"));
         let rename = json!([{"target_label": "x", "replacement": "1234"}]);
-        assert!(refused(rename, policy(0, 0, 3)).contains("label_value_length_limit exceeded: 4 > 3"));
+        assert!(
+            refused(rename, policy(0, 0, 3)).contains("label_value_length_limit exceeded: 4 > 3")
+        );
         let nameless = json!([{"regex": "__name__", "action": "labeldrop"}]);
         assert!(refused(nameless, Policy::default()).contains("takes the name of a series away"));
     }
@@ -95,7 +122,11 @@ mod tests {
     fn equal_rules_are_equal() {
         let rules = |regex: &str| {
             let one = json!({"rule": {"regex": regex, "action": "labeldrop"}});
-            SeriesRules::new(decode_foreign::<Listed>(one.as_object().expect("an object"), &[]).unwrap().0)
+            SeriesRules::new(
+                decode_foreign::<Listed>(one.as_object().expect("an object"), &[])
+                    .unwrap()
+                    .0,
+            )
         };
         assert_eq!(rules("a"), rules("a"));
         assert_ne!(rules("a"), rules("b"));

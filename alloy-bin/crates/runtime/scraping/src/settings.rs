@@ -34,7 +34,11 @@ pub struct Settings {
 impl Settings {
     /// The names of the series that the agent writes for each scrape.
     pub(super) fn own_series(&self) -> &'static [&'static str] {
-        &OWN_SERIES[..if self.extra_metrics { OWN_SERIES.len() } else { USUAL_SERIES }]
+        &OWN_SERIES[..if self.extra_metrics {
+            OWN_SERIES.len()
+        } else {
+            USUAL_SERIES
+        }]
     }
 }
 

@@ -47,7 +47,12 @@ pub(super) struct Twice(pub(super) String);
 
 impl<'a> Shapes<'a> {
     pub(super) fn new(target: &'a TargetLabels, policy: LabelPolicy) -> Self {
-        Shapes { target, policy, recent: Vec::new(), last: 0 }
+        Shapes {
+            target,
+            policy,
+            recent: Vec::new(),
+            last: 0,
+        }
     }
 
     /// Finds or creates the shape of a series with these labels.
@@ -77,28 +82,41 @@ impl<'a> Shapes<'a> {
 impl Shape {
     fn fits(&self, labels: &[LabelPair<'_>]) -> bool {
         self.names.len() == labels.len()
-            && self.names.iter().zip(labels).all(|((name, has_value), (other, value))| {
-                *has_value != value.is_empty() && **name == **other
-            })
+            && self
+                .names
+                .iter()
+                .zip(labels)
+                .all(|((name, has_value), (other, value))| {
+                    *has_value != value.is_empty() && **name == **other
+                })
     }
 
     /// Sorts the labels of the target and the non-empty labels of the page. If both have a label,
     /// the policy decides: either the page's label is renamed, or the target's label is left out,
     /// even if the page's label is empty.
-    fn new(labels: &[LabelPair<'_>], target: &TargetLabels, policy: LabelPolicy) -> Result<Self, Twice> {
+    fn new(
+        labels: &[LabelPair<'_>],
+        target: &TargetLabels,
+        policy: LabelPolicy,
+    ) -> Result<Self, Twice> {
         enum Source<'t> {
             Metric,
             Page(usize),
             Target(&'t str),
         }
         let mut sources = vec![(Cow::Borrowed("__name__"), Source::Metric)];
-        let of_page = labels.iter().enumerate().filter(|(_, (_, value))| !value.is_empty());
+        let of_page = labels
+            .iter()
+            .enumerate()
+            .filter(|(_, (_, value))| !value.is_empty());
         let (mut conflicting, free): (Vec<_>, Vec<_>) = of_page
             .map(|(index, (name, _))| (name.clone(), Source::Page(index)))
             .partition(|(name, _)| policy == LabelPolicy::Target && target.has(name));
         sources.extend(free);
         let is_on_page = |name: &str| labels.iter().any(|(other, _)| other == name);
-        let of_target = target.iter().filter(|(name, _)| policy == LabelPolicy::Target || !is_on_page(name));
+        let of_target = target
+            .iter()
+            .filter(|(name, _)| policy == LabelPolicy::Target || !is_on_page(name));
         sources.extend(of_target.map(|(name, value)| (Cow::Borrowed(name), Source::Target(value))));
         // This is the algorithm of Prometheus: the shortest name is renamed first, and each name
         // gets prefixes until it is unused.
@@ -130,7 +148,10 @@ impl Shape {
             });
         }
         flush(&mut run, &mut parts);
-        let names = labels.iter().map(|(name, value)| (name.as_ref().into(), !value.is_empty())).collect();
+        let names = labels
+            .iter()
+            .map(|(name, value)| (name.as_ref().into(), !value.is_empty()))
+            .collect();
         Ok(Shape { names, parts })
     }
 

@@ -37,7 +37,14 @@ pub(super) enum Discard {
 
 impl SharedTarget {
     pub(super) fn new(key: u64, keeper: Keeper) -> Self {
-        SharedTarget { key, keeper, reached: None, has_failed: true, began_blind: false, was_replaced: false }
+        SharedTarget {
+            key,
+            keeper,
+            reached: None,
+            has_failed: true,
+            began_blind: false,
+            was_replaced: false,
+        }
     }
 
     pub(super) fn may_act(&self) -> bool {
@@ -59,7 +66,9 @@ impl SharedTarget {
     pub(super) fn reconnected(&self) -> impl Future<Output = ()> + use<> {
         let keeper = (self.was_replaced && self.began_blind).then(|| self.keeper.clone());
         async move {
-            let Some(keeper) = keeper else { return std::future::pending().await };
+            let Some(keeper) = keeper else {
+                return std::future::pending().await;
+            };
             while keeper.cut_off_since().is_some() {
                 tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
             }
@@ -97,7 +106,11 @@ impl SharedTarget {
     /// Checks a failure that follows one that was written.
     pub(super) fn check_repeated_failure(&mut self, started: Instant) -> Result<(), Discard> {
         self.has_failed = true;
-        if self.may_act() && !self.keeper.was_stalled(started) { Ok(()) } else { Err(Discard::Repeat) }
+        if self.may_act() && !self.keeper.was_stalled(started) {
+            Ok(())
+        } else {
+            Err(Discard::Repeat)
+        }
     }
 
     /// Checks a failure that would mark the target as down and its series as stale. A scrape fails sooner than the
@@ -116,6 +129,8 @@ impl SharedTarget {
 
     /// Returns true if the member is cut off, and has not reached the target since.
     fn is_blind(&self) -> bool {
-        self.keeper.cut_off_since().is_some_and(|since| self.reached.is_none_or(|reached| reached < since))
+        self.keeper
+            .cut_off_since()
+            .is_some_and(|since| self.reached.is_none_or(|reached| reached < since))
     }
 }

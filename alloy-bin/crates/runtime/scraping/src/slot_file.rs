@@ -45,15 +45,25 @@ impl SlotFile {
     pub fn open(folder: &Path, now_ms: i64, forget_after_ms: i64) -> io::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let path = folder.join("slots");
-        let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let mut places = Places { end: bytes.len() / ENTRY_BYTES, ..Places::default() };
+        let mut places = Places {
+            end: bytes.len() / ENTRY_BYTES,
+            ..Places::default()
+        };
         let mut last_life = HashMap::new();
         for (place, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
             let entry = decode(entry).filter(|(_, slot_ms)| now_ms - slot_ms < forget_after_ms);
             // A target that was discarded and came back may have an older entry at another place.
-            match entry.filter(|(key, slot_ms)| last_life.get(key).is_none_or(|known| known < slot_ms)) {
+            match entry
+                .filter(|(key, slot_ms)| last_life.get(key).is_none_or(|known| known < slot_ms))
+            {
                 Some((key, slot_ms)) => {
                     last_life.insert(key, slot_ms);
                     places.free.extend(places.of.insert(key, place));
@@ -61,7 +71,11 @@ impl SlotFile {
                 None => places.free.push(place),
             }
         }
-        Ok(SlotFile { file, places: Mutex::new(places), last_life })
+        Ok(SlotFile {
+            file,
+            places: Mutex::new(places),
+            last_life,
+        })
     }
 
     /// The last slot of the target that was taken before the restart.
@@ -71,16 +85,22 @@ impl SlotFile {
 
     /// Saves that the target's slot is taken.
     pub fn note(&self, key: u64, slot_ms: i64) -> io::Result<()> {
-        let Some(place) = self.place(key) else { return Ok(()) };
-        self.file.write_all_at(&encode(key, slot_ms), (place * ENTRY_BYTES) as u64)
+        let Some(place) = self.place(key) else {
+            return Ok(());
+        };
+        self.file
+            .write_all_at(&encode(key, slot_ms), (place * ENTRY_BYTES) as u64)
     }
 
     /// Frees the entry of a target that was removed or that another member scrapes now.
     pub fn forget(&self, key: u64) -> io::Result<()> {
         let mut places = self.places.lock().expect("no code panics while holding it");
-        let Some(place) = places.of.remove(&key) else { return Ok(()) };
+        let Some(place) = places.of.remove(&key) else {
+            return Ok(());
+        };
         places.free.push(place);
-        self.file.write_all_at(&[0; ENTRY_BYTES], (place * ENTRY_BYTES) as u64)
+        self.file
+            .write_all_at(&[0; ENTRY_BYTES], (place * ENTRY_BYTES) as u64)
     }
 
     fn place(&self, key: u64) -> Option<usize> {
@@ -135,7 +155,11 @@ mod tests {
         drop(first);
         let second = SlotFile::open(&folder.path().join("component"), 100, LONG).unwrap();
         let known = [1, 2, 3, 4].map(|key| second.last_life(key));
-        assert_eq!(known, [Some(30), None, Some(40), Some(50)], "4 has the place of 2");
+        assert_eq!(
+            known,
+            [Some(30), None, Some(40), Some(50)],
+            "4 has the place of 2"
+        );
         second.note(3, 60).unwrap();
         let third = SlotFile::open(&folder.path().join("component"), 100, LONG).unwrap();
         assert_eq!(
@@ -149,15 +173,28 @@ mod tests {
     fn a_target_that_comes_back_goes_on_at_its_newest_slot() {
         let folder = tempfile::tempdir().unwrap();
         let first = SlotFile::open(folder.path(), 0, LONG).unwrap();
-        [(1, 100), (2, 200), (3, 300)].into_iter().for_each(|(key, slot)| first.note(key, slot).unwrap());
+        [(1, 100), (2, 200), (3, 300)]
+            .into_iter()
+            .for_each(|(key, slot)| first.note(key, slot).unwrap());
         let second = SlotFile::open(folder.path(), LONG + 250, LONG).unwrap();
-        assert_eq!([1, 2, 3].map(|key| second.last_life(key)), [None, None, Some(300)]);
+        assert_eq!(
+            [1, 2, 3].map(|key| second.last_life(key)),
+            [None, None, Some(300)]
+        );
         // Target 1 gets the place that target 2 had, and its own old entry remains.
         second.note(1, LONG + 300).unwrap();
         let third = SlotFile::open(folder.path(), LONG + 350, 2 * LONG).unwrap();
-        assert_eq!([1, 2, 3].map(|key| third.last_life(key)), [Some(LONG + 300), None, Some(300)]);
+        assert_eq!(
+            [1, 2, 3].map(|key| third.last_life(key)),
+            [Some(LONG + 300), None, Some(300)]
+        );
         third.note(2, LONG + 400).unwrap();
-        assert_eq!(std::fs::metadata(folder.path().join("slots")).unwrap().len(), 3 * ENTRY_BYTES as u64);
+        assert_eq!(
+            std::fs::metadata(folder.path().join("slots"))
+                .unwrap()
+                .len(),
+            3 * ENTRY_BYTES as u64
+        );
     }
 
     #[test]
@@ -171,6 +208,9 @@ mod tests {
         bytes.truncate(4 * ENTRY_BYTES - 1);
         std::fs::write(&path, bytes).unwrap();
         let second = SlotFile::open(folder.path(), LONG + 200, LONG).unwrap();
-        assert_eq!([1, 2, 3, 4].map(|key| second.last_life(key)), [None, None, Some(300), None]);
+        assert_eq!(
+            [1, 2, 3, 4].map(|key| second.last_life(key)),
+            [None, None, Some(300), None]
+        );
     }
 }

@@ -21,7 +21,10 @@ impl Slots {
         // The key is hashed again, so that the slots do not depend on how the cluster distributes
         // the keys.
         let mixed = twox_hash::XxHash64::oneshot(SLOT_SEED, &key.to_le_bytes());
-        Slots { interval_ms, offset_ms: (mixed % interval_ms as u64) as i64 }
+        Slots {
+            interval_ms,
+            offset_ms: (mixed % interval_ms as u64) as i64,
+        }
     }
 
     /// The first slot after `time_ms`.
@@ -43,10 +46,14 @@ impl Slots {
     pub fn begin(self, done_ms: Option<i64>, now_ms: i64) -> Begin {
         let latest = self.last(now_ms);
         match done_ms.map(|done_ms| self.after(done_ms)) {
-            Some(following_ms) if following_ms <= latest => {
-                Begin { slot_ms: latest, missed: (latest - following_ms) / self.interval_ms }
-            }
-            _ => Begin { slot_ms: self.next(done_ms, now_ms), missed: 0 },
+            Some(following_ms) if following_ms <= latest => Begin {
+                slot_ms: latest,
+                missed: (latest - following_ms) / self.interval_ms,
+            },
+            _ => Begin {
+                slot_ms: self.next(done_ms, now_ms),
+                missed: 0,
+            },
         }
     }
 
@@ -55,7 +62,11 @@ impl Slots {
     /// clock that was very wrong does not stop the target.
     pub fn next(self, done_ms: Option<i64>, now_ms: i64) -> i64 {
         let next_ms = self.after(now_ms);
-        done_ms.map_or(next_ms, |done_ms| next_ms.max(self.after(done_ms)).min(next_ms + self.interval_ms))
+        done_ms.map_or(next_ms, |done_ms| {
+            next_ms
+                .max(self.after(done_ms))
+                .min(next_ms + self.interval_ms)
+        })
     }
 
     /// The time at which the scrape of a slot begins. An agent's scrapes begin in groups, because each wake-up costs CPU
@@ -119,8 +130,12 @@ mod tests {
     #[test]
     fn the_slots_of_many_keys_fill_the_interval_evenly() {
         let mut tenths = [0; 10];
-        (0..10_000).for_each(|key| tenths[(Slots::new(key, 10_000).offset_ms / 1000) as usize] += 1);
-        assert!(tenths.iter().all(|count| (850..1150).contains(count)), "{tenths:?}");
+        (0..10_000)
+            .for_each(|key| tenths[(Slots::new(key, 10_000).offset_ms / 1000) as usize] += 1);
+        assert!(
+            tenths.iter().all(|count| (850..1150).contains(count)),
+            "{tenths:?}"
+        );
     }
 
     #[test]
@@ -138,7 +153,10 @@ mod tests {
                 let slots = Slots::new(key, interval_ms);
                 let slot_ms = slots.after(1_700_000_000_123);
                 let wait_ms = slots.begins_ms(slot_ms) - slot_ms;
-                assert!((0..=most_ms).contains(&wait_ms), "{wait_ms} ms at an interval of {interval_ms} ms");
+                assert!(
+                    (0..=most_ms).contains(&wait_ms),
+                    "{wait_ms} ms at an interval of {interval_ms} ms"
+                );
                 let next_ms = slots.after(slot_ms);
                 assert_eq!(slots.begins_ms(next_ms) - next_ms, wait_ms);
                 begins.insert(slots.begins_ms(slot_ms).rem_euclid(interval_ms));
@@ -155,10 +173,22 @@ mod tests {
             let begin = slots.begin(done, now);
             ((begin.slot_ms - slot) / 1000, begin.missed)
         };
-        assert_eq!(begin(None, slot + 300), (1, 0), "a new target waits for its slot");
+        assert_eq!(
+            begin(None, slot + 300),
+            (1, 0),
+            "a new target waits for its slot"
+        );
         assert_eq!(begin(Some(slot), slot + 300), (1, 0), "nothing has passed");
-        assert_eq!(begin(Some(slot - 1000), slot + 300), (0, 0), "one slot has passed: caught up");
-        assert_eq!(begin(Some(slot - 4000), slot + 300), (0, 3), "the latest is caught up, three are missed");
+        assert_eq!(
+            begin(Some(slot - 1000), slot + 300),
+            (0, 0),
+            "one slot has passed: caught up"
+        );
+        assert_eq!(
+            begin(Some(slot - 4000), slot + 300),
+            (0, 3),
+            "the latest is caught up, three are missed"
+        );
         assert_eq!(
             begin(Some(slot + 1000), slot + 300),
             (2, 0),
@@ -173,7 +203,10 @@ mod tests {
     #[test]
     fn a_scrape_that_is_late_by_more_than_a_hundredth_has_its_own_time() {
         let check = |interval_ms, late_ms, expected_ms| {
-            let slots = Slots { interval_ms, offset_ms: 0 };
+            let slots = Slots {
+                interval_ms,
+                offset_ms: 0,
+            };
             let slot_ms = slots.after(1_000_000);
             let time_ms = slots.sample_time(slot_ms, slot_ms + late_ms);
             assert_eq!(

@@ -50,7 +50,10 @@ impl SpecError {
     /// Creates an error about this target.
     pub fn new(target: &Target, reason: String) -> Self {
         let (address, _) = without_credentials(target.get("__address__").unwrap_or_default());
-        SpecError { target: address.to_owned(), reason }
+        SpecError {
+            target: address.to_owned(),
+            reason,
+        }
     }
 }
 
@@ -66,10 +69,20 @@ impl Spec {
     /// Creates a target. The component's scheme, path and `job` are used if the target has none of
     /// its own, and the component's parameters are added.
     pub fn new(target: &Target, common: &Common) -> Result<Self, SpecError> {
-        let Common { scheme, path, params, job, excluded_labels } = common;
-        let (address, credentials) = without_credentials(target.get("__address__").unwrap_or_default());
+        let Common {
+            scheme,
+            path,
+            params,
+            job,
+            excluded_labels,
+        } = common;
+        let (address, credentials) =
+            without_credentials(target.get("__address__").unwrap_or_default());
         if address.is_empty() && credentials == Credentials::None {
-            return Err(SpecError::new(target, "has no label __address__".to_owned()));
+            return Err(SpecError::new(
+                target,
+                "has no label __address__".to_owned(),
+            ));
         }
         // An empty label counts as missing.
         let own = |name: &str| target.get(name).filter(|value| !value.is_empty());
@@ -86,17 +99,32 @@ impl Spec {
             .collect::<Vec<_>>()
             .join("&");
         let mark = if query.is_empty() { "" } else { "?" };
-        let name = format!("{scheme}://{address}{slash}{}{mark}{query}", escape_url_part(path));
+        let name = format!(
+            "{scheme}://{address}{slash}{}{mark}{query}",
+            escape_url_part(path)
+        );
         let url = check_scheme(scheme)
             .and_then(|()| check_address(address, credentials))
-            .and_then(|()| name.parse().map_err(|reason| format!("invalid URL {name:?}: {reason}")));
-        let own_labels = target.public_labels().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let added = [("instance".to_owned(), address.to_owned()), ("job".to_owned(), job.clone())];
-        let excluded: Vec<String> =
-            excluded_labels.iter().cloned().chain(PACE_LABELS.map(str::to_owned)).collect();
+            .and_then(|()| {
+                name.parse()
+                    .map_err(|reason| format!("invalid URL {name:?}: {reason}"))
+            });
+        let own_labels = target
+            .public_labels()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let added = [
+            ("instance".to_owned(), address.to_owned()),
+            ("job".to_owned(), job.clone()),
+        ];
+        let excluded: Vec<String> = excluded_labels
+            .iter()
+            .cloned()
+            .chain(PACE_LABELS.map(str::to_owned))
+            .collect();
         // The lane stays as long as the key does, because the markers of renamed series must follow their samples.
-        let counts =
-            |name: &str| (name != "job" || own("job").is_some()) && !excluded.iter().any(|one| one == name);
+        let counts = |name: &str| {
+            (name != "job" || own("job").is_some()) && !excluded.iter().any(|one| one == name)
+        };
         Ok(Spec {
             key: target.key_without(&excluded),
             name: hide_passwords(&name).into(),
@@ -108,17 +136,23 @@ impl Spec {
 
 /// The query string, in the order that Prometheus uses.
 fn query(target: &Target, params: &[(String, String)]) -> String {
-    let mut query: Vec<(&str, &str)> =
-        params.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let mut query: Vec<(&str, &str)> = params
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
     for (label, value) in target.0.iter().filter(|(_, value)| !value.is_empty()) {
-        let Some(name) = label.strip_prefix("__param_") else { continue };
+        let Some(name) = label.strip_prefix("__param_") else {
+            continue;
+        };
         match query.iter_mut().find(|(other, _)| *other == name) {
             Some(first) => first.1 = value,
             None => query.push((name, value)),
         }
     }
     query.sort_by_key(|(name, _)| *name);
-    let pairs = query.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    let pairs = query
+        .iter()
+        .map(|(name, value)| format!("{}={}", escape(name), escape(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
@@ -131,21 +165,31 @@ enum Credentials {
 /// The address without the part before its `@`: a password must not appear in labels, logs and
 /// pages.
 fn without_credentials(address: &str) -> (&str, Credentials) {
-    address.rsplit_once('@').map_or((address, Credentials::None), |(_, host)| (host, Credentials::Found))
+    address
+        .rsplit_once('@')
+        .map_or((address, Credentials::None), |(_, host)| {
+            (host, Credentials::Found)
+        })
 }
 
 fn check_scheme(scheme: &str) -> Result<(), String> {
     if matches!(scheme, "http" | "https") {
         return Ok(());
     }
-    Err(format!("invalid __scheme__ {scheme:?}: http and https are supported"))
+    Err(format!(
+        "invalid __scheme__ {scheme:?}: http and https are supported"
+    ))
 }
 
 /// Refuses an address that is not `host:port` or `host`, and gives the reason.
 fn check_address(address: &str, credentials: Credentials) -> Result<(), String> {
-    let invalid = |what: &str, why: &str| Err(format!("invalid {what}__address__ {address:?}: {why}"));
+    let invalid =
+        |what: &str, why: &str| Err(format!("invalid {what}__address__ {address:?}: {why}"));
     if credentials == Credentials::Found {
-        return invalid("credentials in ", "they belong into basic_auth or authorization");
+        return invalid(
+            "credentials in ",
+            "they belong into basic_auth or authorization",
+        );
     }
     if address.contains(['/', '?', '#']) {
         return invalid(
@@ -154,11 +198,16 @@ fn check_address(address: &str, credentials: Credentials) -> Result<(), String> 
         );
     }
     // An IPv6 address contains colons, but is written in brackets.
-    let behind_host = address.rfind(']').map_or(address, |end| &address[end + 1..]);
+    let behind_host = address
+        .rfind(']')
+        .map_or(address, |end| &address[end + 1..]);
     let port = behind_host.split_once(':').map_or("", |(_, port)| port);
     let is_port = port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok();
     if !port.is_empty() && !is_port {
-        return invalid("port in ", "it is a number up to 65535, and an IPv6 address stands in brackets");
+        return invalid(
+            "port in ",
+            "it is a number up to 65535, and an IPv6 address stands in brackets",
+        );
     }
     Ok(())
 }
@@ -169,7 +218,8 @@ fn escape_url_part(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, byte) in text.bytes().enumerate() {
         let digits = text.as_bytes().get(at + 1..at + 3);
-        let is_escape = byte == b'%' && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+        let is_escape =
+            byte == b'%' && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
         if byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@[]".contains(&byte) || is_escape {
             escaped.push(byte.into());
         } else {
@@ -185,7 +235,8 @@ mod tests {
 
     /// The URL or the error text, and the label `instance`.
     fn spec(pairs: &[(&str, &str)]) -> Result<(String, String), String> {
-        let params = [("a", "1 2"), ("b", "&"), ("b", "second")].map(|(n, v)| (n.to_owned(), v.to_owned()));
+        let params =
+            [("a", "1 2"), ("b", "&"), ("b", "second")].map(|(n, v)| (n.to_owned(), v.to_owned()));
         let common = Common {
             scheme: "http".to_owned(),
             path: "/metrics".to_owned(),
@@ -193,12 +244,21 @@ mod tests {
             job: "job".to_owned(),
             excluded_labels: Vec::new(),
         };
-        let pairs = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let spec = Spec::new(&Target(pairs.collect()), &common).map_err(|error| error.to_string())?;
+        let pairs = pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let spec =
+            Spec::new(&Target(pairs.collect()), &common).map_err(|error| error.to_string())?;
         let instance = spec.labels.iter().find(|(name, _)| *name == "instance");
-        let instance = instance.map(|(_, value)| value.to_owned()).unwrap_or_default();
+        let instance = instance
+            .map(|(_, value)| value.to_owned())
+            .unwrap_or_default();
         assert!(!format!("{spec:?}").contains("secret"), "{spec:?}");
-        Ok((spec.url.map_or_else(|error| error.to_string(), |url| url.to_string()), instance))
+        Ok((
+            spec.url
+                .map_or_else(|error| error.to_string(), |url| url.to_string()),
+            instance,
+        ))
     }
 
     #[test]
@@ -206,16 +266,32 @@ mod tests {
         let check = |pairs: &[(&str, &str)], expected: &str| {
             assert_eq!(spec(pairs).unwrap().0, expected);
         };
-        check(&[("__address__", "h:1")], "http://h:1/metrics?a=1%202&b=%26&b=second");
         check(
-            &[("__address__", "h"), ("__metrics_path__", "x"), ("__param_b", "3"), ("__param_c", "4")],
+            &[("__address__", "h:1")],
+            "http://h:1/metrics?a=1%202&b=%26&b=second",
+        );
+        check(
+            &[
+                ("__address__", "h"),
+                ("__metrics_path__", "x"),
+                ("__param_b", "3"),
+                ("__param_c", "4"),
+            ],
             "http://h/x?a=1%202&b=3&b=second&c=4",
         );
-        check(&[("__address__", "[::1]:1"), ("__scheme__", "https"), ("__param_a", "")], {
-            "https://[::1]:1/metrics?a=1%202&b=%26&b=second"
-        });
         check(
-            &[("__address__", "[::1]"), ("__metrics_path__", "/a b/ü?c=%20")],
+            &[
+                ("__address__", "[::1]:1"),
+                ("__scheme__", "https"),
+                ("__param_a", ""),
+            ],
+            { "https://[::1]:1/metrics?a=1%202&b=%26&b=second" },
+        );
+        check(
+            &[
+                ("__address__", "[::1]"),
+                ("__metrics_path__", "/a b/ü?c=%20"),
+            ],
             "http://[::1]/a%20b/%C3%BC?c=%20&a=1%202&b=%26&b=second",
         );
     }
@@ -229,33 +305,74 @@ mod tests {
         };
         for port in ["91000", "http", "-1", "+1", "99999999999999999999", "80:80"] {
             let address = format!("h:{port}");
-            check(&address, &format!("invalid port in __address__ {address:?}: "), &address);
+            check(
+                &address,
+                &format!("invalid port in __address__ {address:?}: "),
+                &address,
+            );
         }
         check("::1", "invalid port in __address__ \"::1\": ", "::1");
-        check("http://h:1", "invalid __address__ \"http://h:1\": it is host:port", "http://h:1");
-        check("h:1/metrics", "invalid __address__ \"h:1/metrics\": it is host:port", "h:1/metrics");
-        check("user:secret@h:1", "invalid credentials in __address__ \"h:1\": ", "h:1");
-        check("http://user:secret@h:1/x", "invalid credentials in __address__ \"h:1/x\": ", "h:1/x");
-        check("user:secret@", "invalid credentials in __address__ \"\": ", "");
+        check(
+            "http://h:1",
+            "invalid __address__ \"http://h:1\": it is host:port",
+            "http://h:1",
+        );
+        check(
+            "h:1/metrics",
+            "invalid __address__ \"h:1/metrics\": it is host:port",
+            "h:1/metrics",
+        );
+        check(
+            "user:secret@h:1",
+            "invalid credentials in __address__ \"h:1\": ",
+            "h:1",
+        );
+        check(
+            "http://user:secret@h:1/x",
+            "invalid credentials in __address__ \"h:1/x\": ",
+            "h:1/x",
+        );
+        check(
+            "user:secret@",
+            "invalid credentials in __address__ \"\": ",
+            "",
+        );
         check("a b", "invalid URL \"http://a b/metrics?", "a b");
         let (shown, _) = spec(&[("__address__", "h"), ("__scheme__", "ftp")]).unwrap();
-        assert_eq!(shown, "invalid __scheme__ \"ftp\": http and https are supported");
-        assert_eq!(spec(&[("job", "x")]).unwrap_err(), "target : has no label __address__");
+        assert_eq!(
+            shown,
+            "invalid __scheme__ \"ftp\": http and https are supported"
+        );
+        assert_eq!(
+            spec(&[("job", "x")]).unwrap_err(),
+            "target : has no label __address__"
+        );
     }
 
     #[test]
     fn how_often_a_target_is_scraped_is_not_who_it_is() {
         let key = |pairs: &[(&str, &str)]| {
-            let pairs = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+            let pairs = pairs
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
             let (scheme, path) = (String::new(), String::new());
-            let common =
-                Common { scheme, path, params: Vec::new(), job: String::new(), excluded_labels: Vec::new() };
+            let common = Common {
+                scheme,
+                path,
+                params: Vec::new(),
+                job: String::new(),
+                excluded_labels: Vec::new(),
+            };
             Spec::new(&Target(pairs.collect()), &common).unwrap().key
         };
         let plain = key(&[("__address__", "h")]);
         assert_eq!(
             plain,
-            key(&[("__address__", "h"), ("__scrape_interval__", "5s"), ("__scrape_timeout__", "1s")])
+            key(&[
+                ("__address__", "h"),
+                ("__scrape_interval__", "5s"),
+                ("__scrape_timeout__", "1s")
+            ])
         );
         assert_ne!(plain, key(&[("__address__", "h"), ("a", "b")]));
     }

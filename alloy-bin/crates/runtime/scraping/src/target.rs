@@ -102,7 +102,9 @@ impl Ended {
     /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
     pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
         // Two bytes tell the format.
-        self.life.series.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+        self.life
+            .series
+            .hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
     }
 
     /// Creates staleness markers for all series of a target that is removed permanently.
@@ -112,21 +114,38 @@ impl Ended {
 
     /// Returns false if this member cannot tell that the series have ended, because it was stalled or is cut off.
     pub(crate) fn may_end_series(&self) -> bool {
-        self.life.shared.as_deref().is_none_or(SharedTarget::may_end_series)
+        self.life
+            .shared
+            .as_deref()
+            .is_none_or(SharedTarget::may_end_series)
     }
 
     /// Converts the state for the next run on this agent, with other settings.
     pub fn into_before(self) -> Before {
-        let Ended { last_slot_ms, ended_ms, mut life, .. } = self;
-        life.series.retire(reading(&life.spec, &life.settings, ended_ms));
-        let series = last_slot_ms.map_or(Series::Unknown, |_| Series::Left(Box::new(Left(life.series))));
-        Before { done_ms: last_slot_ms, series }
+        let Ended {
+            last_slot_ms,
+            ended_ms,
+            mut life,
+            ..
+        } = self;
+        life.series
+            .retire(reading(&life.spec, &life.settings, ended_ms));
+        let series = last_slot_ms.map_or(Series::Unknown, |_| {
+            Series::Left(Box::new(Left(life.series)))
+        });
+        Before {
+            done_ms: last_slot_ms,
+            series,
+        }
     }
 
     /// Converts the state for a target with the same labels and another key. It has other slots, and takes those after
     /// the end of this run.
     pub(crate) fn for_successor(self) -> Before {
-        Before { done_ms: Some(self.ended_ms), ..self.into_before() }
+        Before {
+            done_ms: Some(self.ended_ms),
+            ..self.into_before()
+        }
     }
 }
 
@@ -153,7 +172,14 @@ pub fn live(
 ) -> impl Future<Output = Ended> + Send {
     let (fetcher, receivers, figures) = shared;
     let shared = (fetcher, receivers, figures, None);
-    live_with(spec, settings, shared, before, move |slot_ms, outcome, _| taken(slot_ms, outcome), stop)
+    live_with(
+        spec,
+        settings,
+        shared,
+        before,
+        move |slot_ms, outcome, _| taken(slot_ms, outcome),
+        stop,
+    )
 }
 
 /// Does the same as [`live`]. With a [`Keeper`], the members of a cluster share the target. `taken` also gets the error
@@ -164,7 +190,12 @@ pub fn live(
 pub(crate) fn live_with(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
-    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeMetrics>, Option<Keeper>),
+    shared: (
+        Fetcher,
+        Fanout<SampleBatch>,
+        Arc<ScrapeMetrics>,
+        Option<Keeper>,
+    ),
     before: Before,
     taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
     stop: CancellationToken,
@@ -178,29 +209,44 @@ pub(crate) fn live_with(
         Series::Left(left) => left.0,
     };
     let shared = keeper.map(|keeper| Box::new(SharedTarget::new(spec.key, keeper)));
-    let mut life =
-        TargetScraper { series, shared, ..TargetScraper::new(spec, settings, fetcher, receivers, figures) };
+    let mut life = TargetScraper {
+        series,
+        shared,
+        ..TargetScraper::new(spec, settings, fetcher, receivers, figures)
+    };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
     async move {
-        while let Some(Turn { slot_ms, time_ms, is_late, missed }) = next_turn(&mut schedule, &stop).await {
+        while let Some(Turn {
+            slot_ms,
+            time_ms,
+            is_late,
+            missed,
+        }) = next_turn(&mut schedule, &stop).await
+        {
             if life.shared.as_ref().is_some_and(|shared| !shared.may_act()) {
                 // The target is about to be stopped.
                 let _ = Box::pin(tokio::time::timeout(DOUBT_PAUSE, stop.cancelled())).await;
                 continue;
             }
-            life.figures.missed.fetch_add(missed as u64, Ordering::Relaxed);
+            life.figures
+                .missed
+                .fetch_add(missed as u64, Ordering::Relaxed);
             if missed > 0 {
                 report(&MISSED, format_args!("{missed} of {}", life.spec.name));
             }
-            life.figures.caught_up.fetch_add(u64::from(is_late), Ordering::Relaxed);
+            life.figures
+                .caught_up
+                .fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
             match Box::pin(life.scrape(time_ms, &stop)).await {
                 Ok((outcome, refusal)) => {
-                    if let Some(passed_ms) = last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
+                    if let Some(passed_ms) =
+                        last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
                     {
-                        life.figures.interval(life.settings.interval, Duration::from_millis(passed_ms));
+                        life.figures
+                            .interval(life.settings.interval, Duration::from_millis(passed_ms));
                     }
                     (last_slot_ms, last_time_ms) = (Some(slot_ms), Some(time_ms));
                     taken(slot_ms, outcome, refusal);
@@ -216,13 +262,24 @@ pub(crate) fn live_with(
         // The end is after the last sample and never in a slot: if the target comes back, its next
         // owner writes another value for the time of the slot.
         let ended_ms = match (last_slot_ms, last_time_ms) {
-            (Some(slot_ms), Some(time_ms)) => now_ms().min(slots.after(slot_ms) - 1).max(time_ms + 1),
+            (Some(slot_ms), Some(time_ms)) => {
+                now_ms().min(slots.after(slot_ms) - 1).max(time_ms + 1)
+            }
             _ => now_ms(),
         };
-        if life.shared.as_ref().is_some_and(|shared| shared.was_replaced()) {
+        if life
+            .shared
+            .as_ref()
+            .is_some_and(|shared| shared.was_replaced())
+        {
             last_slot_ms = Some(slots.last(now_ms()));
         }
-        Ended { last_slot_ms, ended_ms, has_markers: false, life }
+        Ended {
+            last_slot_ms,
+            ended_ms,
+            has_markers: false,
+            life,
+        }
     }
 }
 
@@ -250,8 +307,16 @@ async fn next_turn(schedule: &mut Schedule, stop: &CancellationToken) -> Option<
 /// Scrapes the target once outside its slots and discards the result. Returns true if this agent
 /// can scrape it.
 pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetcher) -> bool {
-    let mut life = TargetScraper::new(spec, settings, fetcher, Fanout::new(Vec::new()), Arc::default());
-    Box::pin(life.page(now_ms(), &mut Counts::default())).await.is_ok()
+    let mut life = TargetScraper::new(
+        spec,
+        settings,
+        fetcher,
+        Fanout::new(Vec::new()),
+        Arc::default(),
+    );
+    Box::pin(life.page(now_ms(), &mut Counts::default()))
+        .await
+        .is_ok()
 }
 
 struct TargetScraper {
@@ -326,8 +391,12 @@ impl TargetScraper {
         }
         self.note_left_out(counts);
         let pass_on = async {
-            let (batch, samples) =
-                self.batch(scraped, time_ms, counts, [duration.as_secs_f64(), up, body_bytes]);
+            let (batch, samples) = self.batch(
+                scraped,
+                time_ms,
+                counts,
+                [duration.as_secs_f64(), up, body_bytes],
+            );
             let refusal = self.receivers.offer(&batch).await.err();
             (refusal, samples, batch.len())
         };
@@ -337,13 +406,27 @@ impl TargetScraper {
         };
         work.set("alloy.samples", samples);
         if let Some(error) = &refusal {
-            self.figures.refused_samples.fetch_add(offered as u64, Ordering::Relaxed);
+            self.figures
+                .refused_samples
+                .fetch_add(offered as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
         }
-        self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
-        let error =
-            wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
-        Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
+        self.figures
+            .samples
+            .fetch_add(samples as u64, Ordering::Relaxed);
+        let error = wrong.or_else(|| {
+            refusal
+                .as_ref()
+                .map(|error| format!("the samples were refused: {error}"))
+        });
+        Ok((
+            Outcome {
+                error,
+                duration,
+                samples: counts.scraped,
+            },
+            refusal,
+        ))
     }
 
     /// Compares the page with the last one. Returns a batch with its samples, the markers and the agent's own series, and
@@ -402,7 +485,11 @@ impl TargetScraper {
     /// Returns the lane of the target's batches. A shared lane keeps its order when the target moves.
     fn lane(&self) -> u64 {
         let lane = self.spec.labels.lane();
-        if self.shared.is_some() { shared_lane(lane) } else { lane }
+        if self.shared.is_some() {
+            shared_lane(lane)
+        } else {
+            lane
+        }
     }
 
     /// Returns the samples of the target's page, and the number of bytes of the decompressed page.
@@ -412,7 +499,10 @@ impl TargetScraper {
         }
         let url = self.spec.url.as_ref().map_err(Clone::clone)?;
         let Settings { accept, limits, .. } = &*self.settings;
-        let fetched = self.fetcher.fetch_again(url, accept, limits, self.received_bytes as usize).await?;
+        let fetched = self
+            .fetcher
+            .fetch_again(url, accept, limits, self.received_bytes as usize)
+            .await?;
         self.received_bytes = u32::try_from(fetched.received_bytes()).unwrap_or(u32::MAX);
         let content_type = fetched.content_type.as_deref();
         let reading = reading(&self.spec, &self.settings, time_ms);
@@ -424,16 +514,24 @@ impl TargetScraper {
                 anyhow::ensure!(page.page_bytes == 0, error);
                 Ok(reading.format)
             })?;
-            Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.page_bytes))
+            Ok((
+                self.series
+                    .read(page, Reading { format, ..reading }, counts)?,
+                page.page_bytes,
+            ))
         };
-        let (read, memory) = fetched.with_page(self.spec.labels.bytes(), self.series.lines(), read).await?;
+        let (read, memory) = fetched
+            .with_page(self.spec.labels.bytes(), self.series.lines(), read)
+            .await?;
         self.memory = Some(Box::new(memory));
         Ok(read)
     }
 
     /// Creates staleness markers for all series that the target had.
     fn farewell(&mut self, at_ms: i64) -> SampleBatch {
-        let mut batch = self.series.end_all(reading(&self.spec, &self.settings, at_ms));
+        let mut batch = self
+            .series
+            .end_all(reading(&self.spec, &self.settings, at_ms));
         batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
         batch
@@ -462,9 +560,15 @@ impl TargetScraper {
 
     /// Discards the samples that were left out.
     fn note_left_out(&mut self, counts: Counts) {
-        let Counts { ahead, repeated, .. } = counts;
-        self.figures.ahead.fetch_add(ahead as u64, Ordering::Relaxed);
-        self.figures.repeated.fetch_add(repeated as u64, Ordering::Relaxed);
+        let Counts {
+            ahead, repeated, ..
+        } = counts;
+        self.figures
+            .ahead
+            .fetch_add(ahead as u64, Ordering::Relaxed);
+        self.figures
+            .repeated
+            .fetch_add(repeated as u64, Ordering::Relaxed);
         for (reason, samples) in [(&AHEAD, ahead), (&REPEATED, repeated)] {
             if samples > 0 {
                 discard(reason, samples as u64, &self.spec.name);

@@ -14,10 +14,17 @@ pub struct TargetLabels {
 impl TargetLabels {
     /// Sorts the pairs; if a name occurs several times, the first pair counts.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
-        let mut pairs: Vec<_> = pairs.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+        let mut pairs: Vec<_> = pairs
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .collect();
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
         pairs.dedup_by(|later, first| later.0 == first.0);
-        TargetLabels { labels: Labels::new(pairs), lane: 0 }.with_lane_of(|_| true)
+        TargetLabels {
+            labels: Labels::new(pairs),
+            lane: 0,
+        }
+        .with_lane_of(|_| true)
     }
 
     /// Returns the pairs, sorted by name.
@@ -28,11 +35,18 @@ impl TargetLabels {
     /// Makes the lane depend only on the labels whose names count. IMPORTANT: logs store the lane, and members compare it.
     pub(super) fn with_lane_of(self, counts: impl Fn(&str) -> bool) -> Self {
         let mut hasher = twox_hash::XxHash64::with_seed(0);
-        for text in self.iter().filter(|(name, _)| counts(name)).flat_map(|(name, value)| [name, value]) {
+        for text in self
+            .iter()
+            .filter(|(name, _)| counts(name))
+            .flat_map(|(name, value)| [name, value])
+        {
             hasher.write(text.as_bytes());
             hasher.write(&[0xff]);
         }
-        TargetLabels { lane: hasher.finish(), ..self }
+        TargetLabels {
+            lane: hasher.finish(),
+            ..self
+        }
     }
 
     /// Returns the lane of the target's samples. Targets with the same labels write the same series, whatever their

@@ -47,11 +47,17 @@ impl Display for BodyError {
 
 /// Returns an empty reservation for a request whose body may have `bytes_max` bytes.
 pub fn request_reservation(budget: &Arc<Budget>, bytes_max: usize) -> Reservation {
-    budget.reservation().at_most(bytes_max.saturating_mul(8).max(REQUEST_BYTES_MAX))
+    budget
+        .reservation()
+        .at_most(bytes_max.saturating_mul(8).max(REQUEST_BYTES_MAX))
 }
 
 /// Reads a body, and reserves the bytes as they arrive. A body of one frame is not copied.
-pub async fn read_body<B>(mut body: B, bytes_max: usize, memory: &mut Reservation) -> Result<Bytes, BodyError>
+pub async fn read_body<B>(
+    mut body: B,
+    bytes_max: usize,
+    memory: &mut Reservation,
+) -> Result<Bytes, BodyError>
 where
     B: hyper::body::Body<Data = Bytes, Error: Display> + Unpin,
 {
@@ -66,7 +72,9 @@ where
     let mut is_refused = false;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| BodyError::Broken(error.to_string()))?;
-        let Ok(data) = frame.into_data() else { continue };
+        let Ok(data) = frame.into_data() else {
+            continue;
+        };
         bytes += data.len();
         if bytes > bytes_max {
             return Err(BodyError::TooLarge(bytes_max));
@@ -75,7 +83,11 @@ where
             continue;
         }
         // Large uploads do not wait, because they would wait for each other.
-        let reserved = if memory.is_light() { memory.resize_soon(bytes).await } else { memory.resize(bytes) };
+        let reserved = if memory.is_light() {
+            memory.resize_soon(bytes).await
+        } else {
+            memory.resize(bytes)
+        };
         match reserved {
             Ok(()) if bytes == data.len() => first = data,
             Ok(()) => {
@@ -118,7 +130,9 @@ pub fn unpack_body(
         _ => BodyError::Malformed(error.to_string()),
     })?;
     if compression != Compression::None {
-        memory.resize(before + plain.len()).map_err(BodyError::Memory)?;
+        memory
+            .resize(before + plain.len())
+            .map_err(BodyError::Memory)?;
     }
     Ok(plain)
 }
@@ -136,17 +150,29 @@ impl RequestLimits {
     /// Creates limits for the size of a body, both as received and after decompression, for the time
     /// to receive it (`server_read_timeout`), and for the time to forward it (`server_write_timeout`).
     pub fn new(bytes_max: usize, read: Duration, write: Duration) -> Self {
-        RequestLimits { bytes_max, bytes_argument: None, read, write, has_timeout_arguments: true }
+        RequestLimits {
+            bytes_max,
+            bytes_argument: None,
+            read,
+            write,
+            has_timeout_arguments: true,
+        }
     }
 
     /// Names the argument that sets the size.
     pub fn with_size_argument(self, name: &'static str) -> Self {
-        RequestLimits { bytes_argument: Some(name), ..self }
+        RequestLimits {
+            bytes_argument: Some(name),
+            ..self
+        }
     }
 
     /// Notes that no argument sets the timeouts.
     pub fn with_fixed_timeouts(self) -> Self {
-        RequestLimits { has_timeout_arguments: false, ..self }
+        RequestLimits {
+            has_timeout_arguments: false,
+            ..self
+        }
     }
 
     /// Returns the maximum size of a body.
@@ -189,14 +215,20 @@ impl RequestLimits {
         forwarding: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
         let result = timeout(self.write, forwarding).await;
-        result.map_err(|_| self.late("the receivers did not take it in time", "server_write_timeout"))?
+        result.map_err(|_| {
+            self.late(
+                "the receivers did not take it in time",
+                "server_write_timeout",
+            )
+        })?
     }
 
     fn refusal(&self, error: BodyError) -> Refusal {
         match error {
-            BodyError::TooLarge(_) => {
-                Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, with_argument(error, self.bytes_argument))
-            }
+            BodyError::TooLarge(_) => Refusal::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                with_argument(error, self.bytes_argument),
+            ),
             BodyError::Memory(shortage) => shortage.into(),
             BodyError::Malformed(reason) | BodyError::Broken(reason) => Refusal::malformed(reason),
         }
@@ -204,7 +236,10 @@ impl RequestLimits {
 
     /// The status is not 408, because senders discard data that was refused with any 4xx status except 429.
     fn late(&self, reason: &str, argument: &str) -> Refusal {
-        Refusal::later(with_argument(reason, self.has_timeout_arguments.then_some(argument)))
+        Refusal::later(with_argument(
+            reason,
+            self.has_timeout_arguments.then_some(argument),
+        ))
     }
 }
 
@@ -228,12 +263,23 @@ mod tests {
         let budget = Budget::new(4096);
         let read = async |bytes: usize| {
             let mut memory = budget.reservation();
-            (read_body(Body::from(vec![0; bytes]), 4096, &mut memory).await.map(|body| body.len()), memory)
+            (
+                read_body(Body::from(vec![0; bytes]), 4096, &mut memory)
+                    .await
+                    .map(|body| body.len()),
+                memory,
+            )
         };
         let (length, first) = read(3000).await;
         assert_eq!((length.unwrap(), budget.used_bytes()), (3000, 3000));
-        assert!(matches!(read(2000).await.0, Err(BodyError::Memory(Shortage::Full))));
-        assert!(matches!(read(4000).await.0, Err(BodyError::Memory(Shortage::TooLarge(3584)))));
+        assert!(matches!(
+            read(2000).await.0,
+            Err(BodyError::Memory(Shortage::Full))
+        ));
+        assert!(matches!(
+            read(4000).await.0,
+            Err(BodyError::Memory(Shortage::TooLarge(3584)))
+        ));
         drop(first);
         assert_eq!(budget.used_bytes(), 0);
     }
@@ -242,9 +288,17 @@ mod tests {
     fn a_body_is_not_decompressed_beyond_the_budget() {
         let packed = Bytes::from(alloy_formats::compress(&[0; 10_000]));
         let unpack = |budget| {
-            unpack_body(packed.clone(), Compression::Snappy, 1 << 20, &mut Budget::new(budget).reservation())
+            unpack_body(
+                packed.clone(),
+                Compression::Snappy,
+                1 << 20,
+                &mut Budget::new(budget).reservation(),
+            )
         };
-        assert!(matches!(unpack(8000), Err(BodyError::Memory(Shortage::TooLarge(7000)))));
+        assert!(matches!(
+            unpack(8000),
+            Err(BodyError::Memory(Shortage::TooLarge(7000)))
+        ));
         assert_eq!(unpack(16_000).unwrap().len(), 10_000);
     }
 }

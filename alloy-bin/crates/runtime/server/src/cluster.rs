@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::routes::State;
 use alloy_ownership::{
-    Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem, SimulatedLoad,
-    Simulation,
+    Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem,
+    SimulatedLoad, Simulation,
 };
 
 pub(super) fn routes() -> Router<Arc<State>> {
@@ -62,7 +62,11 @@ struct Seen {
 impl Seen {
     fn of(state: &State) -> Self {
         let (epoch, digest) = state.ownership.view();
-        Seen { node: state.ownership.me(), epoch, digest: format!("{digest:016x}") }
+        Seen {
+            node: state.ownership.me(),
+            epoch,
+            digest: format!("{digest:016x}"),
+        }
     }
 }
 
@@ -97,7 +101,13 @@ async fn members(Extract(state): Extract<Arc<State>>) -> Response {
     let members = state.ownership.peers().into_iter().map(loaded).collect();
     let problems = state.ownership.problems();
     let changes = state.ownership.changes();
-    Json(Members { seen: Seen::of(&state), members, problems, changes }).into_response()
+    Json(Members {
+        seen: Seen::of(&state),
+        members,
+        problems,
+        changes,
+    })
+    .into_response()
 }
 
 /// The query for keys: the filter, and the part of the list.
@@ -143,8 +153,22 @@ enum Keys {
 const FACTS_MAX: u32 = 1000;
 
 async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Which>) -> Response {
-    let Which { component, owner, search, key, facts, failing, offset, limit } = which;
-    let filter = Filter { component, owner, search, key };
+    let Which {
+        component,
+        owner,
+        search,
+        key,
+        facts,
+        failing,
+        offset,
+        limit,
+    } = which;
+    let filter = Filter {
+        component,
+        owner,
+        search,
+        key,
+    };
     let explained = match filter.key {
         Some(_) => Some(state.ownership.explain_with_costs(&filter).await),
         None => None,
@@ -154,15 +178,40 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
         let mut keys = state.ownership.know(keys).await;
         keys.retain(|known| known.fact.as_ref().is_some_and(|fact| fact.error.is_some()));
         let total = keys.len();
-        let keys = keys.into_iter().skip(offset as usize).take(limit.unwrap_or(u32::MAX) as usize).collect();
-        return Json(OwnershipList { seen: Seen::of(&state), total, keys: Keys::WithFacts(keys), explained })
-            .into_response();
+        let keys = keys
+            .into_iter()
+            .skip(offset as usize)
+            .take(limit.unwrap_or(u32::MAX) as usize)
+            .collect();
+        return Json(OwnershipList {
+            seen: Seen::of(&state),
+            total,
+            keys: Keys::WithFacts(keys),
+            explained,
+        })
+        .into_response();
     }
     let total = keys.len();
-    let limit = limit.unwrap_or(u32::MAX).min(if facts { FACTS_MAX } else { u32::MAX });
-    let keys: Vec<Owned> = keys.into_iter().skip(offset as usize).take(limit as usize).collect();
-    let keys = if facts { Keys::WithFacts(state.ownership.know(keys).await) } else { Keys::Plain(keys) };
-    Json(OwnershipList { seen: Seen::of(&state), total, keys, explained }).into_response()
+    let limit = limit
+        .unwrap_or(u32::MAX)
+        .min(if facts { FACTS_MAX } else { u32::MAX });
+    let keys: Vec<Owned> = keys
+        .into_iter()
+        .skip(offset as usize)
+        .take(limit as usize)
+        .collect();
+    let keys = if facts {
+        Keys::WithFacts(state.ownership.know(keys).await)
+    } else {
+        Keys::Plain(keys)
+    };
+    Json(OwnershipList {
+        seen: Seen::of(&state),
+        total,
+        keys,
+        explained,
+    })
+    .into_response()
 }
 
 /// The membership changes to simulate: names separated by commas.
@@ -184,21 +233,40 @@ struct Simulated {
     loads: Vec<SimulatedLoad>,
 }
 
-async fn simulation(Extract(state): Extract<Arc<State>>, Query(changes): Query<Changes>) -> Response {
+async fn simulation(
+    Extract(state): Extract<Arc<State>>,
+    Query(changes): Query<Changes>,
+) -> Response {
     let list = |names: &str| -> Vec<String> {
-        names.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+        names
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect()
     };
-    let refused =
-        |code: StatusCode, error: &dyn std::fmt::Display| (code, format!("{error}\n")).into_response();
+    let refused = |code: StatusCode, error: &dyn std::fmt::Display| {
+        (code, format!("{error}\n")).into_response()
+    };
     let join = (!changes.join.is_empty()).then(|| changes.join.split(','));
-    let join: anyhow::Result<Vec<Newcomer>> = join.into_iter().flatten().map(Newcomer::parse).collect();
+    let join: anyhow::Result<Vec<Newcomer>> =
+        join.into_iter().flatten().map(Newcomer::parse).collect();
     let join = match join {
         Ok(join) => join,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
     };
-    let plan = Plan { join, leave: list(&changes.leave), kill: list(&changes.kill) };
+    let plan = Plan {
+        join,
+        leave: list(&changes.leave),
+        kill: list(&changes.kill),
+    };
     let loads = state.ownership.simulate_loads(&plan).await;
-    match loads.and_then(|loads| Ok(Simulated { keys: state.ownership.simulate(&plan)?, loads })) {
+    match loads.and_then(|loads| {
+        Ok(Simulated {
+            keys: state.ownership.simulate(&plan)?,
+            loads,
+        })
+    }) {
         Ok(simulation) => Json(simulation).into_response(),
         Err(error @ PlanError::Unknown(..)) => refused(StatusCode::NOT_FOUND, &error),
         Err(error @ PlanError::Known(_)) => refused(StatusCode::CONFLICT, &error),

@@ -113,9 +113,26 @@ impl Component {
 /// Uses the form of Alloy's API, with the position as an additional field.
 impl Serialize for Component {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Component { name, label, local_id, module_id, references_to, referenced_by, .. } = self;
-        let Component { takes_data: _, trouble, position, .. } = self;
-        let state = if trouble.is_some() { "unhealthy" } else { "healthy" };
+        let Component {
+            name,
+            label,
+            local_id,
+            module_id,
+            references_to,
+            referenced_by,
+            ..
+        } = self;
+        let Component {
+            takes_data: _,
+            trouble,
+            position,
+            ..
+        } = self;
+        let state = if trouble.is_some() {
+            "unhealthy"
+        } else {
+            "healthy"
+        };
         json!({
             "name": name,
             "type": "block",
@@ -146,13 +163,20 @@ pub(super) fn routes() -> Router<Arc<State>> {
 pub(super) fn in_module(state: &State, module: &str) -> Option<Vec<Component>> {
     let mut components = state.components.list();
     let below = format!("{module}/");
-    let exists = module.is_empty() || components.iter().any(|component| component.id().starts_with(&below));
+    let exists = module.is_empty()
+        || components
+            .iter()
+            .any(|component| component.id().starts_with(&below));
     components.retain(|component| component.module_id == module);
     exists.then_some(components)
 }
 
 pub(super) fn no_module(module: &str) -> Response {
-    (StatusCode::NOT_FOUND, format!("there is no module {module:?} with components\n")).into_response()
+    (
+        StatusCode::NOT_FOUND,
+        format!("there is no module {module:?} with components\n"),
+    )
+        .into_response()
 }
 
 /// Answers `MODULE/components`. The ID of a module may contain slashes.
@@ -174,6 +198,10 @@ async fn list(Extract(state): Extract<Arc<State>>) -> Response {
 async fn details(Extract(state): Extract<Arc<State>>, Path(id): Path<String>) -> Response {
     match state.components.details(&id) {
         Some(details) => Json(details).into_response(),
-        None => (StatusCode::NOT_FOUND, format!("there is no component {id:?}\n")).into_response(),
+        None => (
+            StatusCode::NOT_FOUND,
+            format!("there is no component {id:?}\n"),
+        )
+            .into_response(),
     }
 }

@@ -25,9 +25,13 @@ impl Decode for Cors {
             exposed: body.optional("exposed_headers", Vec::new()),
             max_age: body.optional("max_age", MaxAge::default()).0,
         };
-        for (name, values) in [("allowed_headers", &cors.headers), ("exposed_headers", &cors.exposed)] {
-            if let Some(value) =
-                values.iter().find(|value| value.parse::<HeaderName>().is_err() && *value != "*")
+        for (name, values) in [
+            ("allowed_headers", &cors.headers),
+            ("exposed_headers", &cors.exposed),
+        ] {
+            if let Some(value) = values
+                .iter()
+                .find(|value| value.parse::<HeaderName>().is_err() && *value != "*")
             {
                 body.error_at(name, format!("{value:?} is not a header's name"));
             }
@@ -43,7 +47,9 @@ struct MaxAge(Duration);
 impl FromValue for MaxAge {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
-            Value::Number(_) => u64::from_value(value).map(|seconds| MaxAge(Duration::from_secs(seconds))),
+            Value::Number(_) => {
+                u64::from_value(value).map(|seconds| MaxAge(Duration::from_secs(seconds)))
+            }
             other => Duration::from_value(other).map(MaxAge),
         }
     }
@@ -58,7 +64,12 @@ impl Cors {
     /// the headers `headers`, and they may read the headers `exposed` of answers.
     pub fn new(origins: Vec<String>, headers: &[&str], exposed: &[&str]) -> Self {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        Cors { origins, headers: owned(headers), exposed: owned(exposed), max_age: Duration::ZERO }
+        Cors {
+            origins,
+            headers: owned(headers),
+            exposed: owned(exposed),
+            max_age: Duration::ZERO,
+        }
     }
 
     /// Returns the CORS headers for the answer to a request. If the origin is not allowed, the
@@ -66,8 +77,12 @@ impl Cors {
     pub fn headers(&self, request: &HeaderMap, is_preflight: bool) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(header::VARY, HeaderValue::from_static("Origin"));
-        let Some(origin) = request.get(header::ORIGIN) else { return headers };
-        let Ok(text) = origin.to_str() else { return headers };
+        let Some(origin) = request.get(header::ORIGIN) else {
+            return headers;
+        };
+        let Ok(text) = origin.to_str() else {
+            return headers;
+        };
         if !self.origins.iter().any(|allowed| is_like(allowed, text)) {
             return headers;
         }
@@ -85,10 +100,19 @@ impl Cors {
         }
         // The headers that every sender may need are always allowed.
         let own = ["Content-Type", "Content-Encoding"].map(str::to_owned);
-        list(header::ACCESS_CONTROL_ALLOW_HEADERS, &[&own[..], &self.headers].concat());
-        headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
+        list(
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            &[&own[..], &self.headers].concat(),
+        );
+        headers.insert(
+            header::ACCESS_CONTROL_ALLOW_METHODS,
+            HeaderValue::from_static("POST"),
+        );
         if !self.max_age.is_zero() {
-            headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from(self.max_age.as_secs()));
+            headers.insert(
+                header::ACCESS_CONTROL_MAX_AGE,
+                HeaderValue::from(self.max_age.as_secs()),
+            );
         }
         headers
     }

@@ -27,14 +27,27 @@ pub fn enlarge_buffer(socket: impl AsFd) {
 /// Returns the number of datagrams that the kernel has dropped because the buffer of this port was
 /// full. The counter is the last column of `/proc/net/udp`.
 pub fn dropped(address: SocketAddr) -> u64 {
-    let table = if address.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
-    dropped_in(&std::fs::read_to_string(table).unwrap_or_default(), address.port())
+    let table = if address.is_ipv4() {
+        "/proc/self/net/udp"
+    } else {
+        "/proc/self/net/udp6"
+    };
+    dropped_in(
+        &std::fs::read_to_string(table).unwrap_or_default(),
+        address.port(),
+    )
 }
 
 /// [Discards](discard) the datagrams that the kernel drops at a new port, until `stop` is cancelled.
 pub async fn watch(address: Option<SocketAddr>, stop: CancellationToken) {
-    let (Some(address), mut counted) = (address, 0) else { return };
-    while stop.run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL)).await.is_some() {
+    let (Some(address), mut counted) = (address, 0) else {
+        return;
+    };
+    while stop
+        .run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL))
+        .await
+        .is_some()
+    {
         let now = dropped(address);
         if now > counted {
             discard(&OVERRUN, now - counted, address);
@@ -62,6 +75,13 @@ mod tests {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref pointer drops\n\
                      1: 0100007F:05EA 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 4 2 0 7\n\
                      2: 00000000:0202 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 5 2 0 9\n";
-        assert_eq!((dropped_in(table, 1514), dropped_in(table, 514), dropped_in(table, 1)), (7, 9, 0));
+        assert_eq!(
+            (
+                dropped_in(table, 1514),
+                dropped_in(table, 514),
+                dropped_in(table, 1)
+            ),
+            (7, 9, 0)
+        );
     }
 }

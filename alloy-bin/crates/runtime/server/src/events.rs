@@ -42,7 +42,12 @@ pub(super) async fn events(Extract(state): Extract<Arc<State>>) -> Response {
         let mut quiet = 0;
         loop {
             let (epoch, digest) = state.ownership.view();
-            let now = (epoch, digest, state.components.unhealthy().len(), state.ownership.change_count());
+            let now = (
+                epoch,
+                digest,
+                state.components.unhealthy().len(),
+                state.ownership.change_count(),
+            );
             quiet += 1;
             let line = if before.as_ref() != Some(&now) {
                 let data = json!({ "epoch": epoch, "digest": format!("{digest:016x}"), "unhealthy": now.2 });
@@ -70,7 +75,10 @@ pub(super) async fn events(Extract(state): Extract<Arc<State>>) -> Response {
 
 /// Creates a response whose body continues until the channel is closed.
 pub(super) fn stream(lines: mpsc::Receiver<Bytes>) -> Response {
-    let headers = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
+    let headers = [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
     (headers, Body::new(Lines(lines))).into_response()
 }
 
@@ -85,6 +93,8 @@ impl hyper::body::Body for Lines {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        self.0.poll_recv(context).map(|line| line.map(|line| Ok(Frame::data(line))))
+        self.0
+            .poll_recv(context)
+            .map(|line| line.map(|line| Ok(Frame::data(line))))
     }
 }

@@ -40,16 +40,25 @@ impl Protection {
     /// Reads certificates and keys. A reload does this first, so that nothing has changed if it fails.
     pub fn new(block: HttpBlock) -> anyhow::Result<Protection> {
         let asks_clients = !block.is_open();
-        let tls = block.tls.map(|tls| Tls::new(tls, &[b"http/1.1"])).transpose();
+        let tls = block
+            .tls
+            .map(|tls| Tls::new(tls, &[b"http/1.1"]))
+            .transpose();
         let tls = tls.context("http block")?.map(Arc::new);
-        Ok(Protection { tls, auth: block.auth.map(Arc::new), asks_clients })
+        Ok(Protection {
+            tls,
+            auth: block.auth.map(Arc::new),
+            asks_clients,
+        })
     }
 }
 
 impl Front {
     /// Creates the server's protection at its start.
     pub fn new(protection: Protection) -> Front {
-        Front { now: RwLock::new(protection) }
+        Front {
+            now: RwLock::new(protection),
+        }
     }
 
     /// Replaces the protection for new connections and requests. Open connections remain as they
@@ -59,7 +68,10 @@ impl Front {
     }
 
     fn now(&self) -> Protection {
-        self.now.read().expect("no code panics while holding it").clone()
+        self.now
+            .read()
+            .expect("no code panics while holding it")
+            .clone()
     }
 
     /// Returns true if clients need neither a password nor a certificate.
@@ -81,7 +93,11 @@ impl Front {
 }
 
 /// Passes a request on if its path needs no password, or if the request has the right one.
-pub(super) async fn authenticate(State(front): State<Arc<Front>>, request: Request, next: Next) -> Response {
+pub(super) async fn authenticate(
+    State(front): State<Arc<Front>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let auth = front.now().auth;
     let allowed = auth.is_none_or(|auth| {
         !needs_password(&auth, request.uri().path())
@@ -99,25 +115,44 @@ pub(super) async fn authenticate(State(front): State<Arc<Front>>, request: Reque
         }
     } else if !method.is_safe() {
         let fault = if has_credentials { "wrong" } else { "no" };
-        super::count_refusal(StatusCode::UNAUTHORIZED, format_args!("{method} {path}: {fault} credentials"));
+        super::count_refusal(
+            StatusCode::UNAUTHORIZED,
+            format_args!("{method} {path}: {fault} credentials"),
+        );
     }
-    let challenge = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"alloy\""));
-    (StatusCode::UNAUTHORIZED, [challenge], "This path needs a user name and a password.\n").into_response()
+    let challenge = (
+        header::WWW_AUTHENTICATE,
+        HeaderValue::from_static("Basic realm=\"alloy\""),
+    );
+    (
+        StatusCode::UNAUTHORIZED,
+        [challenge],
+        "This path needs a user name and a password.\n",
+    )
+        .into_response()
 }
 
 fn needs_password(auth: &AuthBlock, path: &str) -> bool {
     auth.filter.as_ref().is_none_or(|filter| {
-        filter.paths.iter().any(|prefix| path.starts_with(prefix.as_str())) == filter.matching
+        filter
+            .paths
+            .iter()
+            .any(|prefix| path.starts_with(prefix.as_str()))
+            == filter.matching
     })
 }
 
 /// Checks credentials by RFC 7617. The time of the comparison does not depend on the position of
 /// the first difference.
 fn has_password(auth: &AuthBlock, header: Option<&HeaderValue>) -> bool {
-    let given = header.and_then(|header| header.to_str().ok()).and_then(|header| {
-        let (scheme, credentials) = header.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("basic").then(|| STANDARD.decode(credentials.trim()).ok())?
-    });
+    let given = header
+        .and_then(|header| header.to_str().ok())
+        .and_then(|header| {
+            let (scheme, credentials) = header.split_once(' ')?;
+            scheme
+                .eq_ignore_ascii_case("basic")
+                .then(|| STANDARD.decode(credentials.trim()).ok())?
+        });
     let wanted = format!("{}:{}", auth.username, auth.password.expose());
     given.is_some_and(|given| bool::from(given.ct_eq(wanted.as_bytes())))
 }

@@ -31,8 +31,15 @@ const BUSY: Reason = Reason::refused(
 /// [Discards](discard) a request that is answered with an error. All receivers count their refusals here.
 pub fn count_refusal(status: StatusCode, detail: impl std::fmt::Display) {
     let may_pass = status.is_server_error()
-        || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
-    discard(if may_pass { &BUSY } else { &BAD_REQUEST }, 0, format_args!("{status}: {detail}"));
+        || matches!(
+            status,
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
+        );
+    discard(
+        if may_pass { &BUSY } else { &BAD_REQUEST },
+        0,
+        format_args!("{status}: {detail}"),
+    );
 }
 
 /// The reason of a refusal, as an extension of its response.
@@ -44,8 +51,15 @@ pub(super) async fn count_refusals(request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = next.run(request).await;
     if !method.is_safe() && response.status().as_u16() >= 400 {
-        let why = response.extensions().get().map(|Why(why)| format!(": {why}")).unwrap_or_default();
-        count_refusal(response.status(), format_args!("{method} {}{why}", uri.path()));
+        let why = response
+            .extensions()
+            .get()
+            .map(|Why(why)| format!(": {why}"))
+            .unwrap_or_default();
+        count_refusal(
+            response.status(),
+            format_args!("{method} {}{why}", uri.path()),
+        );
     }
     response
 }
@@ -60,7 +74,10 @@ pub struct Refusal {
 impl Refusal {
     /// Refuses a request for good.
     pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
-        Refusal { status, reason: reason.into() }
+        Refusal {
+            status,
+            reason: reason.into(),
+        }
     }
 
     /// Refuses a request that cannot be read.
@@ -87,7 +104,9 @@ impl Refusal {
 impl From<Shortage> for Refusal {
     fn from(shortage: Shortage) -> Self {
         match shortage {
-            Shortage::TooLarge(_) => Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, shortage.to_string()),
+            Shortage::TooLarge(_) => {
+                Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, shortage.to_string())
+            }
             _ => Refusal::later(shortage.to_string()),
         }
     }
@@ -95,10 +114,17 @@ impl From<Shortage> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        tracing::debug!(status = self.status.as_u16(), reason = self.reason, "a request was refused");
+        tracing::debug!(
+            status = self.status.as_u16(),
+            reason = self.reason,
+            "a request was refused"
+        );
         let mut response = (self.status, format!("{}\n", self.reason)).into_response();
         response.extensions_mut().insert(Why(self.reason));
-        if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
+        if matches!(
+            self.status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+        ) {
             let after = header::HeaderValue::from_static(RETRY_AFTER);
             response.headers_mut().insert(header::RETRY_AFTER, after);
         }
@@ -122,7 +148,9 @@ impl RequestMetrics {
         let _in_flight = InFlight(&self.in_flight);
         let response = answer.await;
         let mut all = self.seconds.lock().unwrap_or_else(PoisonError::into_inner);
-        all.entry(response.status().as_u16()).or_default().observe(begun.elapsed());
+        all.entry(response.status().as_u16())
+            .or_default()
+            .observe(begun.elapsed());
         response
     }
 

@@ -58,7 +58,12 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Limits { connections: 512, idle: HEAD_TIMEOUT, unread: UNREAD, drain: DRAIN }
+        Limits {
+            connections: 512,
+            idle: HEAD_TIMEOUT,
+            unread: UNREAD,
+            drain: DRAIN,
+        }
     }
 }
 
@@ -87,12 +92,18 @@ pub struct Listener {
 impl Listener {
     /// Binds `address` (`host:port`, or `:port` for all addresses of the machine; port 0 selects a free port).
     pub async fn bind(address: &str) -> anyhow::Result<Self> {
-        Ok(Listener { tcp: listen_tcp(address).await?, limits: Limits::default() })
+        Ok(Listener {
+            tcp: listen_tcp(address).await?,
+            limits: Limits::default(),
+        })
     }
 
     /// Takes a port that is bound and does not block.
     pub fn from_std(tcp: std::net::TcpListener) -> std::io::Result<Self> {
-        Ok(Listener { tcp: TcpListener::from_std(tcp)?, limits: Limits::default() })
+        Ok(Listener {
+            tcp: TcpListener::from_std(tcp)?,
+            limits: Limits::default(),
+        })
     }
 
     /// Replaces the default limits.
@@ -114,11 +125,25 @@ impl Listener {
         stop: CancellationToken,
     ) {
         let Limits { idle, unread, .. } = self.limits;
-        let router = router.layer(axum::middleware::from_fn_with_state(front.clone(), authenticate));
+        let router = router.layer(axum::middleware::from_fn_with_state(
+            front.clone(),
+            authenticate,
+        ));
         let certificates = front.clone();
-        self.accept(Some(move || certificates.refresh()), stop.cancelled(), |stream, _| {
-            handle(stream, router.clone(), front.tls(), divert.clone(), (idle, unread), stop.clone())
-        })
+        self.accept(
+            Some(move || certificates.refresh()),
+            stop.cancelled(),
+            |stream, _| {
+                handle(
+                    stream,
+                    router.clone(),
+                    front.tls(),
+                    divert.clone(),
+                    (idle, unread),
+                    stop.clone(),
+                )
+            },
+        )
         .await;
     }
 
@@ -165,7 +190,10 @@ impl Listener {
         }
         // Closing the socket refuses new connections at once, so that their clients do not wait in vain.
         drop(tcp);
-        let _ = timeout(limits.drain, async { while connections.join_next().await.is_some() {} }).await;
+        let _ = timeout(limits.drain, async {
+            while connections.join_next().await.is_some() {}
+        })
+        .await;
     }
 }
 
@@ -178,8 +206,11 @@ async fn handle(
     stop: CancellationToken,
 ) {
     if divert.is_some() || tls.is_some() {
-        let Ok(Ok(head)) =
-            timeout(HEAD_TIMEOUT, head(&stream, divert.as_ref().map(|divert| divert.magic))).await
+        let Ok(Ok(head)) = timeout(
+            HEAD_TIMEOUT,
+            head(&stream, divert.as_ref().map(|divert| divert.magic)),
+        )
+        .await
         else {
             return;
         };
@@ -204,7 +235,9 @@ async fn handle(
         }
     }
     let stream = gives_up(stream, unread);
-    let Some(tls) = tls else { return answer(stream, router, idle, stop).await };
+    let Some(tls) = tls else {
+        return answer(stream, router, idle, stop).await;
+    };
     if let Some(stream) = handshake(stream, tls).await {
         answer(stream, router, idle, stop).await;
     }
@@ -215,7 +248,9 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     tls: Arc<ServerConfig>,
 ) -> Option<TlsStream<S>> {
-    let accepted = timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await.ok()?;
+    let accepted = timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream))
+        .await
+        .ok()?;
     // The cause is the client's version, certificate or timeout. The client was informed by an alert.
     accepted.inspect_err(report_handshake).ok()
 }
@@ -224,7 +259,11 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 pub fn report_handshake(error: &std::io::Error) {
     if error.kind() == std::io::ErrorKind::InvalidData {
         report(
-            if Account::current().id().is_empty() { &VISITOR_HANDSHAKE } else { &SENDER_HANDSHAKE },
+            if Account::current().id().is_empty() {
+                &VISITOR_HANDSHAKE
+            } else {
+                &SENDER_HANDSHAKE
+            },
             error,
         );
     }
@@ -249,7 +288,8 @@ async fn answer(
         .header_read_timeout(idle)
         .max_buf_size(64 << 10)
         .max_headers(alloy_http::HEADERS_MAX);
-    let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    let connection =
+        builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     let mut connection = std::pin::pin!(connection);
     // An error here is caused by the client: a broken connection, or a request that is not HTTP.
     tokio::select! {

@@ -17,9 +17,19 @@ pub(super) async fn without_passwords(response: Response) -> Response {
     let Ok(body) = to_bytes(body, usize::MAX).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
-    let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let is_data = ["text/html", "text/plain", "application/json"].iter().any(|known| kind.starts_with(known));
-    let body = match std::str::from_utf8(&body).ok().filter(|_| is_data).map(hide_passwords) {
+    let kind = head
+        .headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|kind| kind.to_str().ok())
+        .unwrap_or_default();
+    let is_data = ["text/html", "text/plain", "application/json"]
+        .iter()
+        .any(|known| kind.starts_with(known));
+    let body = match std::str::from_utf8(&body)
+        .ok()
+        .filter(|_| is_data)
+        .map(hide_passwords)
+    {
         Some(Cow::Owned(hidden)) => {
             head.headers.remove(header::CONTENT_LENGTH);
             Body::from(hidden)

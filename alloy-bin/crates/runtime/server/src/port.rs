@@ -47,9 +47,16 @@ pub struct Listen {
 
 impl Default for PortBlock {
     fn default() -> Self {
-        let limits = Limits { idle: IDLE, ..Limits::default() };
+        let limits = Limits {
+            idle: IDLE,
+            ..Limits::default()
+        };
         PortBlock {
-            listen: Listen { host: String::new(), port: PORT, limits },
+            listen: Listen {
+                host: String::new(),
+                port: PORT,
+                limits,
+            },
             read: READ,
             write: WRITE,
             protection: HttpBlock::default(),
@@ -63,7 +70,10 @@ impl Decode for PortBlock {
         let host: String = body.optional("listen_address", String::new());
         let port = body.optional("listen_port", PORT);
         let connections: usize = body.optional("conn_limit", 0);
-        let mut limits = Limits { idle: body.optional("server_idle_timeout", IDLE), ..Limits::default() };
+        let mut limits = Limits {
+            idle: body.optional("server_idle_timeout", IDLE),
+            ..Limits::default()
+        };
         if connections > 0 {
             limits.connections = connections;
         }
@@ -79,7 +89,12 @@ impl Decode for PortBlock {
             }
         }
         let listen = Listen::new(host, port, limits);
-        PortBlock { listen, read, write, protection: HttpBlock::decode(body) }
+        PortBlock {
+            listen,
+            read,
+            write,
+            protection: HttpBlock::decode(body),
+        }
     }
 }
 
@@ -117,7 +132,12 @@ pub struct Port {
 impl Port {
     /// Creates the port without opening it.
     pub fn new(id: Arc<str>, health: Health, listen: Listen, protection: Protection) -> Self {
-        Port { id, health, listen, front: Arc::new(Front::new(protection)) }
+        Port {
+            id,
+            health,
+            listen,
+            front: Arc::new(Front::new(protection)),
+        }
     }
 
     /// Changes the protection of the port.
@@ -125,7 +145,10 @@ impl Port {
     /// # Errors
     /// Fails if the address or the limits are others, because they need another port.
     pub fn update(&self, listen: &Listen, protection: Protection) -> anyhow::Result<()> {
-        anyhow::ensure!(*listen == self.listen, "another port needs another listener");
+        anyhow::ensure!(
+            *listen == self.listen,
+            "another port needs another listener"
+        );
         self.front.set(protection);
         Ok(())
     }
@@ -133,7 +156,9 @@ impl Port {
     /// Serves requests until `stop` is cancelled. Another component may use the port until it has
     /// stopped, so this function retries until the port is free.
     pub async fn serve(&self, router: Router, stop: CancellationToken) {
-        let Port { id, health, listen, .. } = self;
+        let Port {
+            id, health, listen, ..
+        } = self;
         let mut wait = RETRY.start;
         while !stop.is_cancelled() {
             match listen.bind().await {
@@ -141,7 +166,13 @@ impl Port {
                 Err(error) => {
                     let (host, port, error) = (&listen.host, listen.port, format!("{error:#}"));
                     health.unhealthy(format!("cannot listen on {host}:{port}: {error}"));
-                    tracing::warn!(component_id = &**id, host, port, error, "cannot listen, trying again");
+                    tracing::warn!(
+                        component_id = &**id,
+                        host,
+                        port,
+                        error,
+                        "cannot listen, trying again"
+                    );
                 }
             }
             let _ = tokio::time::timeout(wait, stop.cancelled()).await;
@@ -159,7 +190,10 @@ impl Port {
     }
 
     fn announce(&self, listener: &Listener) {
-        let address = listener.address().map(|address| address.to_string()).unwrap_or_default();
+        let address = listener
+            .address()
+            .map(|address| address.to_string())
+            .unwrap_or_default();
         let component_id = &*self.id;
         if self.listen.host.is_empty() && self.front.is_open() {
             tracing::warn!(

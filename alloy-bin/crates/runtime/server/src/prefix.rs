@@ -13,8 +13,14 @@ use axum::response::{IntoResponse, Redirect, Response};
 use tower_service::Service;
 
 /// The beginnings of the paths that do not move.
-const FIXED: [&str; 6] =
-    ["/-/", "/metrics", "/api/v0/cluster/", "/api/v0/component/", "/api/v0/problems", "/debug/pprof"];
+const FIXED: [&str; 6] = [
+    "/-/",
+    "/metrics",
+    "/api/v0/cluster/",
+    "/api/v0/component/",
+    "/api/v0/problems",
+    "/debug/pprof",
+];
 /// The attributes with which pages refer to paths.
 const LINKS: [&str; 4] = ["href", "src", "action", "data-source"];
 
@@ -42,23 +48,34 @@ impl PathPrefix {
         if self.0.is_empty() {
             return routes;
         }
-        Router::new().fallback(move |request: Request| async move { self.answer(routes, request).await })
+        Router::new()
+            .fallback(move |request: Request| async move { self.answer(routes, request).await })
     }
 
     async fn answer(&self, mut routes: Router, mut request: Request) -> Response {
         let (prefix, path) = (&self.0, request.uri().path());
-        let moved = path.strip_prefix(prefix).filter(|rest| rest.starts_with('/') && !is_fixed(rest));
+        let moved = path
+            .strip_prefix(prefix)
+            .filter(|rest| rest.starts_with('/') && !is_fixed(rest));
         let Some(moved) = moved else {
             if path == "/" || path == prefix {
                 return Redirect::temporary(&format!("{prefix}/")).into_response();
             }
             if !is_fixed(path) {
-                return (StatusCode::NOT_FOUND, format!("the pages are below {prefix}/\n")).into_response();
+                return (
+                    StatusCode::NOT_FOUND,
+                    format!("the pages are below {prefix}/\n"),
+                )
+                    .into_response();
             }
             let Ok(response) = routes.call(request).await;
             return response;
         };
-        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = request
+            .uri()
+            .query()
+            .map(|query| format!("?{query}"))
+            .unwrap_or_default();
         let Ok(uri) = format!("{moved}{query}").parse() else {
             return StatusCode::BAD_REQUEST.into_response();
         };
@@ -70,8 +87,13 @@ impl PathPrefix {
     /// Puts the prefix before the paths in a redirect or a page.
     async fn with_moved_links(&self, response: Response) -> Response {
         let (mut head, body) = response.into_parts();
-        let location = head.headers.get(header::LOCATION).and_then(|location| location.to_str().ok());
-        if let Some(Ok(moved)) = location.map(|path| HeaderValue::try_from(format!("{}{path}", self.0))) {
+        let location = head
+            .headers
+            .get(header::LOCATION)
+            .and_then(|location| location.to_str().ok());
+        if let Some(Ok(moved)) =
+            location.map(|path| HeaderValue::try_from(format!("{}{path}", self.0)))
+        {
             head.headers.insert(header::LOCATION, moved);
         }
         if !head
@@ -84,7 +106,10 @@ impl PathPrefix {
         // A page is in memory already.
         let page = to_bytes(body, usize::MAX).await.unwrap_or_default();
         head.headers.remove(header::CONTENT_LENGTH);
-        Response::from_parts(head, Body::from(self.page_with_moved_links(&String::from_utf8_lossy(&page))))
+        Response::from_parts(
+            head,
+            Body::from(self.page_with_moved_links(&String::from_utf8_lossy(&page))),
+        )
     }
 
     /// Quotes in texts and values are escaped, so `="/` only occurs at the beginning of an attribute's value.

@@ -10,12 +10,18 @@ pub struct ProcessMetrics;
 
 impl Collect for ProcessMetrics {
     fn collect(&self, page: &mut Page) {
-        let Some(usage) = Usage::of(&fs::read_to_string("/proc/self/stat").unwrap_or_default()) else {
+        let Some(usage) = Usage::of(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
+        else {
             return;
         };
-        let boot = number_behind(&fs::read_to_string("/proc/stat").unwrap_or_default(), "btime ");
+        let boot = number_behind(
+            &fs::read_to_string("/proc/stat").unwrap_or_default(),
+            "btime ",
+        );
         // One of the descriptors is used for reading the folder.
-        let open = fs::read_dir("/proc/self/fd").ok().map(|open| open.count() as f64 - 1.0);
+        let open = fs::read_dir("/proc/self/fd")
+            .ok()
+            .map(|open| open.count() as f64 - 1.0);
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         write_metrics! { page,
             /// Resident memory size in bytes.
@@ -35,7 +41,11 @@ impl Collect for ProcessMetrics {
             /// The part of the memory budget that is reserved.
             gauge("alloy_memory_budget_used_bytes") = Budget::shared().used_bytes(),
         }
-        resources(page, &usage, &fs::read_to_string("/proc/net/dev").unwrap_or_default());
+        resources(
+            page,
+            &usage,
+            &fs::read_to_string("/proc/net/dev").unwrap_or_default(),
+        );
     }
 }
 
@@ -43,7 +53,12 @@ impl Collect for ProcessMetrics {
 fn resources(page: &mut Page, usage: &Usage, interfaces: &str) {
     let (mut received, mut sent) = (0, 0);
     for (_, numbers) in interfaces.lines().filter_map(|line| line.split_once(':')) {
-        let number = |at| numbers.split_whitespace().nth(at).and_then(|text| text.parse::<u64>().ok());
+        let number = |at| {
+            numbers
+                .split_whitespace()
+                .nth(at)
+                .and_then(|text| text.parse::<u64>().ok())
+        };
         received += number(0).unwrap_or_default();
         sent += number(8).unwrap_or_default();
     }
@@ -101,8 +116,14 @@ mod tests {
         let usage = Usage::of(&format!("1 (a b) c) {}", fields.join(" "))).expect("it is whole");
         let ticks = rustix::param::clock_ticks_per_second() as f64;
         assert_eq!(usage.cpu_seconds, (1400.0 + 1500.0) / ticks);
-        assert_eq!((usage.start_seconds, usage.virtual_bytes), (2200.0 / ticks, 2300.0));
-        assert_eq!(usage.resident_bytes, 2400.0 * rustix::param::page_size() as f64);
+        assert_eq!(
+            (usage.start_seconds, usage.virtual_bytes),
+            (2200.0 / ticks, 2300.0)
+        );
+        assert_eq!(
+            usage.resident_bytes,
+            2400.0 * rustix::param::page_size() as f64
+        );
         assert_eq!(Usage::of("1 (a) S 1"), None);
     }
 
@@ -110,24 +131,48 @@ mod tests {
     fn the_traffic_is_the_sum_of_all_interfaces() {
         let dev = "Inter-|   Receive   |  Transmit\n face |bytes packets |bytes\n    lo: 10 1 0 0 0 0 0 0 20 1 0 0 0 0 0 0\n  eth0:5 1 0 0 0 0 0 0 7 1 0 0 0 0 0 0\n";
         let mut page = Page::default();
-        let usage = Usage { cpu_seconds: 1.0, start_seconds: 0.0, virtual_bytes: 2.0, resident_bytes: 3.0 };
+        let usage = Usage {
+            cpu_seconds: 1.0,
+            start_seconds: 0.0,
+            virtual_bytes: 2.0,
+            resident_bytes: 3.0,
+        };
         resources(&mut page, &usage, dev);
         let value = |name| page.series(&format!("alloy_resources_{name}"))[0].1;
-        assert_eq!((value("machine_rx_bytes_total"), value("machine_tx_bytes_total")), (15.0, 27.0));
-        assert_eq!((value("process_cpu_seconds_total"), value("process_resident_memory_bytes")), (1.0, 3.0));
+        assert_eq!(
+            (
+                value("machine_rx_bytes_total"),
+                value("machine_tx_bytes_total")
+            ),
+            (15.0, 27.0)
+        );
+        assert_eq!(
+            (
+                value("process_cpu_seconds_total"),
+                value("process_resident_memory_bytes")
+            ),
+            (1.0, 3.0)
+        );
     }
 
     #[test]
     fn this_process_has_all_of_it() {
         let mut page = Page::default();
         ProcessMetrics.collect(&mut page);
-        for name in
-            ["cpu_seconds_total", "resident_memory_bytes", "start_time_seconds", "open_fds", "max_fds"]
-        {
+        for name in [
+            "cpu_seconds_total",
+            "resident_memory_bytes",
+            "start_time_seconds",
+            "open_fds",
+            "max_fds",
+        ] {
             let series = page.series(&format!("process_{name}"));
             // The process may not have used a whole tick of CPU time yet.
             let least = if name.starts_with("cpu") { 0.0 } else { 1.0 };
-            assert!(series.len() == 1 && series[0].1 >= least, "{name}: {series:?}");
+            assert!(
+                series.len() == 1 && series[0].1 >= least,
+                "{name}: {series:?}"
+            );
         }
     }
 }

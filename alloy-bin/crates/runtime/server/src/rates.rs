@@ -64,7 +64,9 @@ pub(super) async fn of_module(
         }
     });
     let mut response = stream(lists);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response
 }
 
@@ -81,7 +83,9 @@ async fn measure(state: &State, module: &str, window: Duration) -> Value {
     for (id, counted) in counters {
         for (kind, count) in counted.into_counts() {
             let rate = count as f64 / window.as_secs_f64();
-            rates.push(json!({ "componentID": id, "targetComponentIDs": [], "type": kind, "rate": rate }));
+            rates.push(
+                json!({ "componentID": id, "targetComponentIDs": [], "type": kind, "rate": rate }),
+            );
         }
     }
     rates.into()

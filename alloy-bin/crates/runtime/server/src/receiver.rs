@@ -17,7 +17,9 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use twox_hash::XxHash64;
 
-use super::{HttpBlock, Listen, Listener, Port, Protection, Refusal, RequestLimits, RequestMetrics};
+use super::{
+    HttpBlock, Listen, Listener, Port, Protection, Refusal, RequestLimits, RequestMetrics,
+};
 use alloy_component::{Component, ConsumeError, Context, Current, ExportType, Fanout, Health};
 use alloy_config::Decode;
 use alloy_formats::telemetry::{Collect, Page};
@@ -59,7 +61,12 @@ pub struct PushConfig<S> {
 impl<S> PushConfig<S> {
     /// Joins the settings of the shell and those of the protocol.
     pub fn new(listen: Listen, protection: HttpBlock, limits: RequestLimits, settings: S) -> Self {
-        PushConfig { listen, protection, limits, settings }
+        PushConfig {
+            listen,
+            protection,
+            limits,
+            settings,
+        }
     }
 }
 
@@ -73,8 +80,18 @@ pub struct PushReceiver<A: PushApi> {
 impl<A: PushApi> PushReceiver<A> {
     /// Creates the component without opening its port.
     pub fn new(arguments: A::Arguments, id: Arc<str>, health: Health) -> anyhow::Result<Self> {
-        let PushConfig { listen, protection, limits, settings } = A::configure(arguments, &id);
-        let port = Port::new(id.clone(), health.clone(), listen, Protection::new(protection)?);
+        let PushConfig {
+            listen,
+            protection,
+            limits,
+            settings,
+        } = A::configure(arguments, &id);
+        let port = Port::new(
+            id.clone(),
+            health.clone(),
+            listen,
+            Protection::new(protection)?,
+        );
         let intake = Intake {
             api: A::default(),
             current: Current::new((limits, settings)),
@@ -83,7 +100,11 @@ impl<A: PushApi> PushReceiver<A> {
             lanes: std::array::from_fn(|index| XxHash64::oneshot(index as u64, id.as_bytes())),
             requests: RequestMetrics::default(),
         };
-        Ok(PushReceiver { id, port, intake: Arc::new(intake) })
+        Ok(PushReceiver {
+            id,
+            port,
+            intake: Arc::new(intake),
+        })
     }
 
     /// Returns the routes, which answer requests without a port.
@@ -112,7 +133,12 @@ impl<A: PushApi> Component for PushReceiver<A> {
     }
 
     fn update(&self, arguments: A::Arguments) -> anyhow::Result<()> {
-        let PushConfig { listen, protection, limits, settings } = A::configure(arguments, &self.id);
+        let PushConfig {
+            listen,
+            protection,
+            limits,
+            settings,
+        } = A::configure(arguments, &self.id);
         self.port.update(&listen, Protection::new(protection)?)?;
         self.intake.current.set((limits, settings));
         Ok(())
@@ -121,7 +147,9 @@ impl<A: PushApi> Component for PushReceiver<A> {
     fn collect(&self, page: &mut Page) {
         self.intake.requests.collect(page, A::METRICS_PREFIX);
         self.intake.api.collect(page);
-        self.intake.api.collect_settings(self.intake.push().settings(), page);
+        self.intake
+            .api
+            .collect_settings(self.intake.push().settings(), page);
     }
 }
 
@@ -139,7 +167,10 @@ pub struct Intake<A: PushApi> {
 impl<A: PushApi> Intake<A> {
     /// Begins a request with the current settings.
     pub fn push(self: &Arc<Self>) -> Arc<Push<A>> {
-        Arc::new(Push { intake: self.clone(), current: self.current.get() })
+        Arc::new(Push {
+            intake: self.clone(),
+            current: self.current.get(),
+        })
     }
 }
 
@@ -149,10 +180,12 @@ where
     A: PushApi,
     F: Future<Output: IntoResponse> + Send + 'static,
 {
-    post(move |State(intake): State<Arc<Intake<A>>>, request: Request| async move {
-        let answer = async { answer(intake.push(), request).await.into_response() };
-        intake.requests.measure(answer).await
-    })
+    post(
+        move |State(intake): State<Arc<Intake<A>>>, request: Request| async move {
+            let answer = async { answer(intake.push(), request).await.into_response() };
+            intake.requests.measure(answer).await
+        },
+    )
 }
 
 /// One request's view of its receiver. A reload does not change it.
@@ -211,9 +244,17 @@ impl<A: PushApi> Push<A> {
         forwarded: &AtomicU64,
     ) -> Result<(), Refusal> {
         for (place, (lane, items, batch)) in batches.into_iter().enumerate() {
-            let lane = self.lanes().iter().position(|known| *known == lane).unwrap_or_default();
+            let lane = self
+                .lanes()
+                .iter()
+                .position(|known| *known == lane)
+                .unwrap_or_default();
             let _turn = self.intake.turns[lane].lock().await;
-            let taken = if place == 0 { next.hand_on(batch).await } else { next.complete(batch).await };
+            let taken = if place == 0 {
+                next.hand_on(batch).await
+            } else {
+                next.complete(batch).await
+            };
             taken.map_err(|error| self.refused(&error))?;
             forwarded.fetch_add(items as u64, Relaxed);
         }

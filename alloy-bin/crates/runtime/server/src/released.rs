@@ -20,12 +20,18 @@ pub struct Room {
 impl Room {
     /// Creates room for this number of bytes.
     pub fn new(bytes: usize) -> Self {
-        Room { kibibytes: Arc::new(Semaphore::new(kibibytes(bytes) as usize)) }
+        Room {
+            kibibytes: Arc::new(Semaphore::new(kibibytes(bytes) as usize)),
+        }
     }
 
     /// Waits until there is room for `bytes`, which must not be more than the whole room.
     pub async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
-        self.kibibytes.clone().acquire_many_owned(kibibytes(bytes)).await.expect("never closed")
+        self.kibibytes
+            .clone()
+            .acquire_many_owned(kibibytes(bytes))
+            .await
+            .expect("never closed")
     }
 }
 
@@ -42,14 +48,25 @@ pub async fn receive(
     bytes_max: usize,
     patience: Duration,
 ) -> Result<(Bytes, OwnedSemaphorePermit), Refusal> {
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let length = headers
+        .get(header::CONTENT_LENGTH)
+        .and_then(|length| length.to_str().ok()?.parse().ok());
     let length: usize = length.unwrap_or(bytes_max);
     if length > bytes_max {
-        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, BodyError::TooLarge(bytes_max).to_string()));
+        return Err(Refusal::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::TooLarge(bytes_max).to_string(),
+        ));
     }
     let read = async {
         let permit = room.take(length).await;
-        Ok((RequestLimits::new(bytes_max, patience, patience).receive(body).await?.0, permit))
+        Ok((
+            RequestLimits::new(bytes_max, patience, patience)
+                .receive(body)
+                .await?
+                .0,
+            permit,
+        ))
     };
     let late = |_| Refusal::later("the body did not come in time (server_read_timeout)");
     tokio::time::timeout(patience, read).await.map_err(late)?

@@ -105,13 +105,19 @@ pub fn router(state: Arc<State>) -> Router {
         .route("/api/v0/events", get(events::events));
     #[cfg(feature = "ui")]
     let router = router.merge(ui::routes());
-    let router = router.layer(axum::middleware::map_response(super::passwords::without_passwords));
+    let router = router.layer(axum::middleware::map_response(
+        super::passwords::without_passwords,
+    ));
     with_support(router.with_state(state.clone()), &state)
 }
 
 async fn ready(Extract(state): Extract<Arc<State>>) -> Response {
     if let Some(reason) = state.ownership.withdrawn() {
-        (StatusCode::SERVICE_UNAVAILABLE, format!("Alloy is not ready: {reason}.\n")).into_response()
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("Alloy is not ready: {reason}.\n"),
+        )
+            .into_response()
     } else if state.ready.load(Ordering::Relaxed) {
         (StatusCode::OK, "Alloy is ready.\n").into_response()
     } else {
@@ -124,8 +130,14 @@ async fn healthy(Extract(state): Extract<Arc<State>>) -> Response {
     if unhealthy.is_empty() {
         return (StatusCode::OK, "All Alloy components are healthy.\n").into_response();
     }
-    let reasons: Vec<String> = unhealthy.iter().map(|(id, reason)| format!("{id}: {reason}")).collect();
-    (StatusCode::INTERNAL_SERVER_ERROR, format!("unhealthy components: {}\n", reasons.join("; ")))
+    let reasons: Vec<String> = unhealthy
+        .iter()
+        .map(|(id, reason)| format!("{id}: {reason}"))
+        .collect();
+    (
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("unhealthy components: {}\n", reasons.join("; ")),
+    )
         .into_response()
 }
 
@@ -150,12 +162,20 @@ async fn metrics(Extract(state): Extract<Arc<State>>) -> Response {
 async fn exported(Extract(state): Extract<Arc<State>>, uri: Uri, headers: HeaderMap) -> Response {
     if let Some(maker) = in_memory_maker(uri.path()) {
         let query = uri.query().unwrap_or_default().to_owned();
-        return match maker(PageRequest { query, headers, is_from_outside: true }).await {
+        return match maker(PageRequest {
+            query,
+            headers,
+            is_from_outside: true,
+        })
+        .await
+        {
             Ok(page) => text_page(page),
             Err((status, reason)) => (status, format!("{reason}\n")).into_response(),
         };
     }
-    let Some(page) = (state.pages)(uri.path()) else { return StatusCode::NOT_FOUND.into_response() };
+    let Some(page) = (state.pages)(uri.path()) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
     match tokio::task::spawn_blocking(move || page()).await {
         Ok(page) => text_page(page),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
@@ -163,5 +183,12 @@ async fn exported(Extract(state): Extract<Arc<State>>, uri: Uri, headers: Header
 }
 
 fn text_page(page: String) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response()
+    (
+        [(
+            header::CONTENT_TYPE,
+            "text/plain; version=0.0.4; charset=utf-8",
+        )],
+        page,
+    )
+        .into_response()
 }

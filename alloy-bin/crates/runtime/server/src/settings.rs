@@ -72,7 +72,10 @@ impl HttpBlock {
 
 impl Decode for HttpBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        HttpBlock { tls: body.block("tls"), auth: body.block("auth") }
+        HttpBlock {
+            tls: body.block("tls"),
+            auth: body.block("auth"),
+        }
     }
 }
 
@@ -102,19 +105,25 @@ impl TlsBlock {
         }
         match (block.client_auth, &block.client_ca) {
             (ClientAuth::None, Some(_)) => {
-                let message = "a client CA needs a client_auth_type such as \"RequireAndVerifyClientCert\"";
+                let message =
+                    "a client CA needs a client_auth_type such as \"RequireAndVerifyClientCert\"";
                 body.error(message);
             }
             (ClientAuth::IfGiven | ClientAuth::Required, None) => {
-                body.error_at("client_auth_type", "needs client_ca_pem or client_ca_file to verify with");
+                body.error_at(
+                    "client_auth_type",
+                    "needs client_ca_pem or client_ca_file to verify with",
+                );
             }
             _ => {}
         }
         let known = super::tls::cipher_suites();
         for name in &block.cipher_suites {
             if !known.contains(name) {
-                let message =
-                    format!("cipher suite {name:?} is not supported; there are {}", known.join(", "));
+                let message = format!(
+                    "cipher suite {name:?} is not supported; there are {}",
+                    known.join(", ")
+                );
                 body.error_at("cipher_suites", message);
             }
         }
@@ -126,13 +135,24 @@ impl TlsBlock {
 impl TlsBlock {
     /// Reads the `tls` block of a port for OTLP. If a client CA is set, every client needs a certificate.
     pub fn read_otel(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["include_insecure_cipher_suites", "include_system_ca_certs_pool", "tpm"]);
+        body.unsupported(&[
+            "include_insecure_cipher_suites",
+            "include_system_ca_certs_pool",
+            "tpm",
+        ]);
         // These attributes are for clients. A port verifies its clients with `client_ca_file`.
         body.unsupported(&["ca_file", "ca_pem"]);
         // The value is ignored: changed files are always detected within seconds.
         let _: std::time::Duration = body.optional("reload_interval", std::time::Duration::ZERO);
         let is_mutual = body.has("client_ca_file") || body.has("client_ca_pem");
-        TlsBlock::read(body, if is_mutual { ClientAuth::Required } else { ClientAuth::None })
+        TlsBlock::read(
+            body,
+            if is_mutual {
+                ClientAuth::Required
+            } else {
+                ClientAuth::None
+            },
+        )
     }
 }
 
@@ -151,14 +171,20 @@ impl TlsBlock {
         }
         let mut needed = |name: &str, found: Option<Pem>| {
             found.unwrap_or_else(|| {
-                body.error(format!("missing required attribute \"{name}_pem\" or \"{name}_file\""));
+                body.error(format!(
+                    "missing required attribute \"{name}_pem\" or \"{name}_file\""
+                ));
                 Pem::Text(Secret::default())
             })
         };
         Some(TlsBlock {
             certificate: needed("cert", certificate),
             key: needed("key", key),
-            client_auth: if client_ca.is_some() { ClientAuth::Required } else { ClientAuth::None },
+            client_auth: if client_ca.is_some() {
+                ClientAuth::Required
+            } else {
+                ClientAuth::None
+            },
             client_ca,
             min_version,
             max_version: Version::Tls13,
@@ -174,15 +200,24 @@ fn pem(body: &mut Body<'_>, name: &str) -> Option<Pem> {
     let text: Secret = body.optional(&text_name, Secret::default());
     let file: String = body.optional(&file_name, String::new());
     if !text.is_empty() && !file.is_empty() {
-        body.error_at(&file_name, format!("only one of {text_name} and {file_name} may be set"));
+        body.error_at(
+            &file_name,
+            format!("only one of {text_name} and {file_name} may be set"),
+        );
     }
-    if !text.is_empty() { Some(Pem::Text(text)) } else { (!file.is_empty()).then_some(Pem::File(file)) }
+    if !text.is_empty() {
+        Some(Pem::Text(text))
+    } else {
+        (!file.is_empty()).then_some(Pem::File(file))
+    }
 }
 
 fn required_pem(body: &mut Body<'_>, name: &str) -> Pem {
     let found = pem(body, name);
     if found.is_none() {
-        body.error(format!("missing required attribute \"{name}_pem\" or \"{name}_file\""));
+        body.error(format!(
+            "missing required attribute \"{name}_pem\" or \"{name}_file\""
+        ));
     }
     found.unwrap_or_else(|| Pem::Text(Secret::default()))
 }
@@ -190,7 +225,11 @@ fn required_pem(body: &mut Body<'_>, name: &str) -> Pem {
 impl Decode for AuthBlock {
     fn decode(body: &mut Body<'_>) -> Self {
         let Basic { username, password } = body.required_block("basic");
-        AuthBlock { username, password, filter: body.block("filter") }
+        AuthBlock {
+            username,
+            password,
+            filter: body.block("filter"),
+        }
     }
 }
 
@@ -201,14 +240,18 @@ struct Basic {
 
 impl Decode for Basic {
     fn decode(body: &mut Body<'_>) -> Self {
-        let basic = Basic { username: body.required("username"), password: body.required("password") };
+        let basic = Basic {
+            username: body.required("username"),
+            password: body.required("password"),
+        };
         // In RFC 7617, the first colon ends the user name.
         if basic.username.contains(':') {
             body.error_at("username", "can't contain a colon");
         }
-        for (name, is_empty) in
-            [("username", basic.username.is_empty()), ("password", basic.password.is_empty())]
-        {
+        for (name, is_empty) in [
+            ("username", basic.username.is_empty()),
+            ("password", basic.password.is_empty()),
+        ] {
             if is_empty && body.has(name) {
                 body.error_at(name, "must not be empty");
             }
@@ -257,7 +300,9 @@ impl FromValue for Version {
             ("TLS11", None),
         ];
         ConversionError::one_of(value, &choices)?.ok_or_else(|| {
-            ConversionError::new("is broken (RFC 8996) and not spoken here; use \"TLS12\" or \"TLS13\"")
+            ConversionError::new(
+                "is broken (RFC 8996) and not spoken here; use \"TLS12\" or \"TLS13\"",
+            )
         })
     }
 }

@@ -24,7 +24,9 @@ pub fn bind_udp(address: &str) -> io::Result<UdpSocket> {
 /// Opens a TCP port for the runtime of the current task.
 pub async fn listen_tcp(address: &str) -> io::Result<tokio::net::TcpListener> {
     let address = address.to_owned();
-    tokio::net::TcpListener::from_std(tokio::task::spawn_blocking(move || bind_tcp(&address)).await??)
+    tokio::net::TcpListener::from_std(
+        tokio::task::spawn_blocking(move || bind_tcp(&address)).await??,
+    )
 }
 
 /// Opens a UDP port for the runtime of the current task.
@@ -37,8 +39,17 @@ pub async fn listen_udp(address: &str) -> io::Result<tokio::net::UdpSocket> {
 /// addresses of the machine.
 pub fn widest_address(address: &str) -> Option<SocketAddr> {
     let [both, only_ipv4] = wildcard_addresses(address)?;
-    let probe = rustix::net::socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None);
-    Some(if probe.and_then(sockopt::ipv6_v6only) == Ok(false) { both } else { only_ipv4 })
+    let probe = rustix::net::socket_with(
+        AddressFamily::INET6,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        None,
+    );
+    Some(if probe.and_then(sockopt::ipv6_v6only) == Ok(false) {
+        both
+    } else {
+        only_ipv4
+    })
 }
 
 /// Binds the first of the addresses behind the text that can be bound. Returns the last error if there is none.
@@ -58,8 +69,17 @@ fn bind(address: &str, kind: SocketType) -> io::Result<OwnedFd> {
 }
 
 fn bind_one(address: SocketAddr, kind: SocketType) -> io::Result<OwnedFd> {
-    let family = if address.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
-    let socket = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?;
+    let family = if address.is_ipv6() {
+        AddressFamily::INET6
+    } else {
+        AddressFamily::INET
+    };
+    let socket = rustix::net::socket_with(
+        family,
+        kind,
+        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+        None,
+    )?;
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, false)?;
     }

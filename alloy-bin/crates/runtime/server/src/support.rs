@@ -27,7 +27,10 @@ const FILES: [(&str, &str); 6] = [
     ("alloy-components.json", "/api/v0/web/components"),
     ("alloy-peers.json", "/api/v0/web/peers"),
     ("alloy-cluster.json", "/api/v0/cluster/members"),
-    ("alloy-ownership.json", "/api/v0/cluster/ownership?limit=10000"),
+    (
+        "alloy-ownership.json",
+        "/api/v0/cluster/ownership?limit=10000",
+    ),
     ("alloy-health.txt", "/-/healthy"),
     ("alloy-metrics-sample-end.txt", "/metrics"),
 ];
@@ -67,7 +70,12 @@ struct Wanted {
 /// Adds the route, which sends requests to the other routes.
 pub(super) fn with_support(routes: Router, state: &Arc<State>) -> Router {
     let Some(support) = state.support.clone() else {
-        let off = async || (StatusCode::FORBIDDEN, "--server.http.disable-support-bundle is set\n");
+        let off = async || {
+            (
+                StatusCode::FORBIDDEN,
+                "--server.http.disable-support-bundle is set\n",
+            )
+        };
         return routes.route("/-/support", axum::routing::get(off));
     };
     let (api, state, turn) = (routes.clone(), state.clone(), Arc::<Mutex<()>>::default());
@@ -78,12 +86,19 @@ pub(super) fn with_support(routes: Router, state: &Arc<State>) -> Router {
             return (StatusCode::BAD_REQUEST, why).into_response();
         }
         let Ok(_turn) = turn.try_lock() else {
-            return (StatusCode::SERVICE_UNAVAILABLE, "a bundle is being made already\n").into_response();
+            return (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "a bundle is being made already\n",
+            )
+                .into_response();
         };
         let archive = bundle(api, &state, &support, Duration::from_secs(seconds)).await;
         let headers = [
             (header::CONTENT_TYPE, "application/zip"),
-            (header::CONTENT_DISPOSITION, "attachment; filename=\"alloy-support-bundle.zip\""),
+            (
+                header::CONTENT_DISPOSITION,
+                "attachment; filename=\"alloy-support-bundle.zip\"",
+            ),
             (header::CACHE_CONTROL, "no-store"),
         ];
         (headers, archive).into_response()
@@ -92,7 +107,10 @@ pub(super) fn with_support(routes: Router, state: &Arc<State>) -> Router {
 }
 
 async fn bundle(api: Router, state: &State, support: &Support, duration: Duration) -> Vec<u8> {
-    let mut files = vec![("alloy-metrics-sample-start.txt".to_owned(), state.page().into_bytes())];
+    let mut files = vec![(
+        "alloy-metrics-sample-start.txt".to_owned(),
+        state.page().into_bytes(),
+    )];
     tokio::time::sleep(duration).await;
     for (name, path) in FILES {
         files.push((name.to_owned(), ask(api.clone(), path).await));
@@ -107,7 +125,10 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
     let mut add = |name: &str, text: String| files.push((name.to_owned(), text.into_bytes()));
     add("alloy-metadata.yaml", metadata(state, support));
     add("alloy-runtime-flags.txt", support.flags.join("\n"));
-    add("alloy-environment.txt", environment(|name| std::env::var(name).ok()));
+    add(
+        "alloy-environment.txt",
+        environment(|name| std::env::var(name).ok()),
+    );
     add("alloy-logs.txt", (support.recent_log)());
     // Compressing takes some time, so it runs in a blocking thread.
     let pack = move || {
@@ -125,9 +146,14 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
 
 /// Returns the body of a response with any status.
 async fn ask(mut api: Router, path: &str) -> Vec<u8> {
-    let Ok(request) = Request::get(path).body(Body::empty()) else { return Vec::new() };
+    let Ok(request) = Request::get(path).body(Body::empty()) else {
+        return Vec::new();
+    };
     let Ok(answer): Result<Response, _> = api.call(request).await;
-    to_bytes(answer.into_body(), usize::MAX).await.unwrap_or_default().into()
+    to_bytes(answer.into_body(), usize::MAX)
+        .await
+        .unwrap_or_default()
+        .into()
 }
 
 fn metadata(state: &State, support: &Support) -> String {
@@ -150,7 +176,11 @@ fn environment(variable: impl Fn(&str) -> Option<String>) -> String {
         };
         Some(format!("{name}={shown}"))
     };
-    VARIABLES.iter().filter_map(line).collect::<Vec<_>>().join("\n")
+    VARIABLES
+        .iter()
+        .filter_map(line)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 #[cfg(test)]

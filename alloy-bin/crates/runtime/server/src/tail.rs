@@ -44,7 +44,9 @@ impl Decode for LiveDebugging {
     fn decode(body: &mut Body<'_>) -> Self {
         // Older versions of Alloy have this argument. The buffer here has a fixed limit.
         let _: u64 = body.optional("buffer_size", 0);
-        LiveDebugging { enabled: body.optional("enabled", false) }
+        LiveDebugging {
+            enabled: body.optional("enabled", false),
+        }
     }
 }
 
@@ -57,7 +59,10 @@ pub struct Tail {
 impl Tail {
     /// Creates the permission from the block.
     pub fn new(block: LiveDebugging) -> Self {
-        Tail { allowed: watch::Sender::new(block.enabled), room: Arc::new(Semaphore::new(WATCHERS_MAX)) }
+        Tail {
+            allowed: watch::Sender::new(block.enabled),
+            room: Arc::new(Semaphore::new(WATCHERS_MAX)),
+        }
     }
 
     /// Updates the permission from a reloaded block. If live debugging is now disabled, the current
@@ -99,7 +104,12 @@ pub(super) async fn debug(
     };
     let (watcher, watched) = Watcher::new(share);
     match state.components.watch(&id, watcher) {
-        None => return refuse(StatusCode::NOT_FOUND, &format!("there is no component {id:?}")),
+        None => {
+            return refuse(
+                StatusCode::NOT_FOUND,
+                &format!("there is no component {id:?}"),
+            );
+        }
         Some(false) => {
             return refuse(
                 StatusCode::CONFLICT,
@@ -118,7 +128,11 @@ pub(super) async fn debug(
 }
 
 /// Sends the items until the component is removed, live debugging is disabled, or the client disconnects.
-async fn follow(mut watched: Watched, mut allowed: watch::Receiver<bool>, send: mpsc::Sender<Bytes>) {
+async fn follow(
+    mut watched: Watched,
+    mut allowed: watch::Receiver<bool>,
+    send: mpsc::Sender<Bytes>,
+) {
     let (mut reported, mut quiet) = (0, QUIET_MAX);
     loop {
         let mut text = String::new();
@@ -129,7 +143,9 @@ async fn follow(mut watched: Watched, mut allowed: watch::Receiver<bool>, send: 
             match watched.items.try_recv() {
                 Ok(item) => event("item", &json!(item)),
                 Err(mpsc::error::TryRecvError::Empty) => break None,
-                Err(mpsc::error::TryRecvError::Disconnected) => break Some("the component is gone"),
+                Err(mpsc::error::TryRecvError::Disconnected) => {
+                    break Some("the component is gone");
+                }
             }
         };
         let left_out = watched.left_out.load(Ordering::Relaxed);
@@ -137,7 +153,11 @@ async fn follow(mut watched: Watched, mut allowed: watch::Receiver<bool>, send: 
             reported = left_out;
             event("left_out", &json!({ "items": left_out }));
         }
-        let end = if *allowed.borrow_and_update() { end } else { Some(OFF) };
+        let end = if *allowed.borrow_and_update() {
+            end
+        } else {
+            Some(OFF)
+        };
         if let Some(reason) = end {
             event("end", &json!({ "reason": reason }));
         }

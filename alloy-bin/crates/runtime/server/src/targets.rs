@@ -67,12 +67,21 @@ pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
     let all = state.ownership.targets().into_iter();
     let (owned, labels): (Vec<_>, Vec<_>) = all
         .filter(|(owned, labels)| {
-            matches(&words, &owned.name, labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+            matches(
+                &words,
+                &owned.name,
+                labels
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.as_str())),
+            )
         })
         .unzip();
     let known = state.ownership.know(owned).await.into_iter().zip(labels);
-    let target =
-        |(known, labels): (KeyFacts, _)| Target { health: Health::of(known.fact.as_ref()), known, labels };
+    let target = |(known, labels): (KeyFacts, _)| Target {
+        health: Health::of(known.fact.as_ref()),
+        known,
+        labels,
+    };
     let mut targets: Vec<Target> = known.map(target).collect();
     // The list was sorted by name, and targets in the same state keep this order.
     targets.sort_by_key(|target| target.health);
@@ -95,11 +104,15 @@ pub(super) fn matches<'a>(
         return true;
     }
     let name = name.to_lowercase();
-    let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={value}").to_lowercase()).collect();
-    words.iter().all(|word| match word.strip_suffix('"').filter(|word| word.contains("=\"")) {
-        Some(quoted) => labels.contains(&quoted.replacen('"', "", 1)),
-        None => name.contains(word) || labels.iter().any(|label| label.contains(word)),
-    })
+    let labels: Vec<String> = labels
+        .map(|(name, value)| format!("{name}={value}").to_lowercase())
+        .collect();
+    words.iter().all(
+        |word| match word.strip_suffix('"').filter(|word| word.contains("=\"")) {
+            Some(quoted) => labels.contains(&quoted.replacen('"', "", 1)),
+            None => name.contains(word) || labels.iter().any(|label| label.contains(word)),
+        },
+    )
 }
 
 #[cfg(test)]
@@ -108,7 +121,8 @@ mod tests {
 
     #[test]
     fn each_word_of_a_search_is_a_part_of_the_url_or_of_a_label() {
-        let labels = [("instance", "a:9100"), ("job", "Node")].map(|(n, v)| (n.to_owned(), v.to_owned()));
+        let labels =
+            [("instance", "a:9100"), ("job", "Node")].map(|(n, v)| (n.to_owned(), v.to_owned()));
         let found = |search: &str| {
             matches(
                 &words_of(search),

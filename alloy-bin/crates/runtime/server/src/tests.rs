@@ -31,7 +31,8 @@ impl Authority {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Authority(
-            CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a certificate"),
+            CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
+                .expect("a certificate"),
         )
     }
 
@@ -61,11 +62,18 @@ fn renew(authority: &Authority, folder: &Path) {
 /// Decodes the body of an `http` block; `DIR` stands for the folder.
 fn decode(body: &str, folder: &Path) -> Result<HttpBlock, String> {
     let mut sources = Sources::default();
-    let id = sources.add("main.alloy", body.replace("DIR", &folder.display().to_string()));
+    let id = sources.add(
+        "main.alloy",
+        body.replace("DIR", &folder.display().to_string()),
+    );
     let (file, diagnostics) = parse(&sources, id);
     assert!(diagnostics.is_empty(), "{}", diagnostics.render(&sources));
-    let header = Span { source: id, ..Span::default() };
-    decode_statements(&file.statements, header, &Scope::default()).map_err(|found| found.render(&sources))
+    let header = Span {
+        source: id,
+        ..Span::default()
+    };
+    decode_statements(&file.statements, header, &Scope::default())
+        .map_err(|found| found.render(&sources))
 }
 
 struct Server {
@@ -102,10 +110,18 @@ async fn serve(body: &str, folder: &Path) -> Server {
             stream.write_all(b"member").await
         });
     };
-    let divert = Divert { magic: [0, 1, 2, 3], take: Arc::new(take) };
+    let divert = Divert {
+        magic: [0, 1, 2, 3],
+        take: Arc::new(take),
+    };
     let stop = CancellationToken::new();
     tokio::spawn(listener.serve(router, front.clone(), Some(divert), stop.clone()));
-    Server { address, front, diverted, stop }
+    Server {
+        address,
+        front,
+        diverted,
+        stop,
+    }
 }
 
 /// Creates a TLS client that trusts the authority, and sends a certificate if it has one.
@@ -113,16 +129,21 @@ fn connector(authority: &Authority, identity: Option<(String, String)>) -> TlsCo
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(authority.0.pem().as_bytes()).expect("a certificate");
     roots.add(ca).expect("an authority");
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("versions")
-        .with_root_certificates(roots);
+    let builder =
+        rustls::ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_root_certificates(roots);
     let config = match identity {
         None => builder.with_no_client_auth(),
         Some((certificate, key)) => {
-            let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("a certificate")];
+            let chain = vec![
+                CertificateDer::from_pem_slice(certificate.as_bytes()).expect("a certificate"),
+            ];
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("a key");
-            builder.with_client_auth_cert(chain, key).expect("they belong together")
+            builder
+                .with_client_auth_cert(chain, key)
+                .expect("they belong together")
         }
     };
     TlsConnector::from(Arc::new(config))
@@ -136,8 +157,11 @@ async fn ask(
 ) -> std::io::Result<String> {
     use base64::Engine;
     let encoded = password.map(|text| base64::engine::general_purpose::STANDARD.encode(text));
-    let header = encoded.map_or(String::new(), |encoded| format!("Authorization: basic {encoded}\r\n"));
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{header}\r\n");
+    let header = encoded.map_or(String::new(), |encoded| {
+        format!("Authorization: basic {encoded}\r\n")
+    });
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{header}\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await?;
@@ -145,7 +169,9 @@ async fn ask(
 }
 
 async fn ask_plain(server: &Server, path: &str, password: Option<&str>) -> String {
-    let stream = TcpStream::connect(server.address).await.expect("it listens");
+    let stream = TcpStream::connect(server.address)
+        .await
+        .expect("it listens");
     ask(stream, path, password).await.expect("an answer")
 }
 
@@ -160,18 +186,34 @@ async fn requests_come_over_tls_and_members_past_it() {
     let authority = Authority::new();
     let folder = certificates(&authority);
     let server = serve(TLS, folder.path()).await;
-    let answer = ask_tls(&server, &connector(&authority, None), "/metrics").await.expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with("metrics"), "{answer}");
+    let answer = ask_tls(&server, &connector(&authority, None), "/metrics")
+        .await
+        .expect("an answer");
+    assert!(
+        answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with("metrics"),
+        "{answer}"
+    );
     let stranger = connector(&Authority::new(), None);
-    assert!(ask_tls(&server, &stranger, "/metrics").await.is_err(), "another authority is not trusted");
+    assert!(
+        ask_tls(&server, &stranger, "/metrics").await.is_err(),
+        "another authority is not trusted"
+    );
     let answer = ask_plain(&server, "/metrics", None).await;
-    assert!(answer.starts_with("HTTP/1.0 400") && answer.contains("to an HTTPS server"), "{answer}");
+    assert!(
+        answer.starts_with("HTTP/1.0 400") && answer.contains("to an HTTPS server"),
+        "{answer}"
+    );
     assert_eq!(server.diverted.load(Ordering::Relaxed), 0);
-    let mut member = TcpStream::connect(server.address).await.expect("it listens");
+    let mut member = TcpStream::connect(server.address)
+        .await
+        .expect("it listens");
     member.write_all(&[0, 1, 2, 3]).await.expect("open");
     let mut answer = String::new();
     member.read_to_string(&mut answer).await.expect("text");
-    assert_eq!((answer.as_str(), server.diverted.load(Ordering::Relaxed)), ("member", 1));
+    assert_eq!(
+        (answer.as_str(), server.diverted.load(Ordering::Relaxed)),
+        ("member", 1)
+    );
 }
 
 #[tokio::test]
@@ -179,7 +221,10 @@ async fn only_clients_with_a_certificate_of_the_authority_come_in() {
     let authority = Authority::new();
     let folder = certificates(&authority);
     let with = |kind: &str| {
-        TLS.replace('}', &format!("client_ca_file = \"DIR/ca.pem\"\nclient_auth_type = \"{kind}\"\n}}"))
+        TLS.replace(
+            '}',
+            &format!("client_ca_file = \"DIR/ca.pem\"\nclient_auth_type = \"{kind}\"\n}}"),
+        )
     };
     let known = connector(&authority, Some(authority.signed()));
     let unknown = connector(&authority, Some(Authority::new().signed()));
@@ -187,7 +232,9 @@ async fn only_clients_with_a_certificate_of_the_authority_come_in() {
     let required = serve(&with("RequireAndVerifyClientCert"), folder.path()).await;
     let if_given = serve(&with("VerifyClientCertIfGiven"), folder.path()).await;
     let is_served = async |server: &Server, connector: &TlsConnector| {
-        ask_tls(server, connector, "/metrics").await.is_ok_and(|answer| answer.contains("200 OK"))
+        ask_tls(server, connector, "/metrics")
+            .await
+            .is_ok_and(|answer| answer.contains("200 OK"))
     };
     assert!(is_served(&required, &known).await);
     assert!(!is_served(&required, &nobody).await);
@@ -212,8 +259,13 @@ async fn a_clients_self_signed_certificate_is_its_own_authority() {
         folder.path(),
     )
     .await;
-    let connector = connector(&authority, Some((client.pem(), client.key().serialize_pem())));
-    let answer = ask_tls(&server, &connector, "/metrics").await.expect("an answer");
+    let connector = connector(
+        &authority,
+        Some((client.pem(), client.key().serialize_pem())),
+    );
+    let answer = ask_tls(&server, &connector, "/metrics")
+        .await
+        .expect("an answer");
     assert!(answer.contains("200 OK"), "{answer}");
 }
 
@@ -224,7 +276,10 @@ async fn a_password_is_asked_where_the_filter_says_so() {
     let check = async |filter: &str, path: &str, password: Option<&str>, status: &str| {
         let server = serve(&format!("auth {{\n{BASIC}{filter}\n}}"), folder.path()).await;
         let answer = ask_plain(&server, path, password).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{filter} {path} {password:?}: {answer}");
+        assert!(
+            answer.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{filter} {path} {password:?}: {answer}"
+        );
         let challenged = answer.contains("www-authenticate: Basic realm=\"alloy\"");
         assert_eq!(challenged, status == "401", "{answer}");
     };
@@ -253,20 +308,37 @@ async fn renewed_certificates_are_used_and_broken_ones_are_not() {
     assert!(ask_tls(&server, &trusts_new, "/metrics").await.is_err());
     std::fs::write(folder.path().join("key.pem"), "half a ke").expect("writable");
     server.front.refresh();
-    assert!(ask_tls(&server, &trusts_old, "/metrics").await.is_ok(), "the old ones go on");
+    assert!(
+        ask_tls(&server, &trusts_old, "/metrics").await.is_ok(),
+        "the old ones go on"
+    );
     std::fs::remove_file(folder.path().join("cert.pem")).expect("it was there");
     server.front.refresh();
-    assert!(ask_tls(&server, &trusts_old, "/metrics").await.is_ok(), "the old ones go on");
+    assert!(
+        ask_tls(&server, &trusts_old, "/metrics").await.is_ok(),
+        "the old ones go on"
+    );
     renew(&new, folder.path());
     server.front.refresh();
     assert!(ask_tls(&server, &trusts_new, "/metrics").await.is_ok());
     assert!(ask_tls(&server, &trusts_old, "/metrics").await.is_err());
     // A reload may disable TLS, and add a password.
-    let block =
-        decode("auth {\n basic {\n username = \"u\"\n password = \"p\"\n}\n}", folder.path()).expect("valid");
+    let block = decode(
+        "auth {\n basic {\n username = \"u\"\n password = \"p\"\n}\n}",
+        folder.path(),
+    )
+    .expect("valid");
     server.front.set(Protection::new(block).expect("no files"));
-    assert!(ask_plain(&server, "/metrics", None).await.starts_with("HTTP/1.1 401"));
-    assert!(ask_plain(&server, "/metrics", Some("u:p")).await.starts_with("HTTP/1.1 200"));
+    assert!(
+        ask_plain(&server, "/metrics", None)
+            .await
+            .starts_with("HTTP/1.1 401")
+    );
+    assert!(
+        ask_plain(&server, "/metrics", Some("u:p"))
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
 }
 
 #[tokio::test]
@@ -279,14 +351,27 @@ async fn versions_suites_and_curves_are_those_of_the_block() {
          curve_preferences = [\"CurveP384\"]\n}",
     );
     let server = serve(&body, folder.path()).await;
-    let stream = TcpStream::connect(server.address).await.expect("it listens");
+    let stream = TcpStream::connect(server.address)
+        .await
+        .expect("it listens");
     let name = ServerName::try_from("localhost").expect("a name");
-    let stream = connector(&authority, None).connect(name, stream).await.expect("a handshake");
+    let stream = connector(&authority, None)
+        .connect(name, stream)
+        .await
+        .expect("a handshake");
     let session = stream.get_ref().1;
-    assert_eq!(session.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_2));
+    assert_eq!(
+        session.protocol_version(),
+        Some(rustls::ProtocolVersion::TLSv1_2)
+    );
     let suite = session.negotiated_cipher_suite().map(|suite| suite.suite());
-    assert_eq!(suite, Some(rustls::CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384));
-    let group = session.negotiated_key_exchange_group().map(|group| group.name());
+    assert_eq!(
+        suite,
+        Some(rustls::CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384)
+    );
+    let group = session
+        .negotiated_key_exchange_group()
+        .map(|group| group.name());
     assert_eq!(group, Some(rustls::NamedGroup::secp384r1));
 }
 
@@ -295,8 +380,10 @@ fn what_is_wrong_with_the_block_is_said_at_once() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let check = |body: &str, expected: &[&str]| {
         let text = decode(body, folder.path()).expect_err(body);
-        let messages: Vec<&str> =
-            text.lines().filter_map(|line| line.strip_prefix("Error: main.alloy:")).collect();
+        let messages: Vec<&str> = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("Error: main.alloy:"))
+            .collect();
         assert_eq!(messages, expected, "{body}");
     };
     check(
@@ -338,7 +425,10 @@ fn what_is_wrong_with_the_block_is_said_at_once() {
     );
     check(
         "auth {\nbasic {\nusername = \"a:b\"\npassword = \"\"\n}\n}",
-        &["3:12: username: can't contain a colon", "4:12: password: must not be empty"],
+        &[
+            "3:12: username: can't contain a colon",
+            "4:12: password: must not be empty",
+        ],
     );
     check("auth { }", &["1:1: missing required block \"basic\""]);
     let block = decode(TLS, folder.path()).expect("valid");

@@ -11,10 +11,12 @@ use super::settings::{ClientAuth, Pem, TlsBlock, Version};
 use alloy_http::{Authorities, CertificateNeeded, certificates, own_certificate, private_key};
 use alloy_system::{Condition, Fault};
 
-const REMEDY: &str =
-    "Correct the files before the old certificate expires. With them, the agent would not start again.";
-const UNREADABLE: Fault =
-    Fault::warning("Certificate unusable", "cannot read the certificates again; the old ones go on", REMEDY);
+const REMEDY: &str = "Correct the files before the old certificate expires. With them, the agent would not start again.";
+const UNREADABLE: Fault = Fault::warning(
+    "Certificate unusable",
+    "cannot read the certificates again; the old ones go on",
+    REMEDY,
+);
 const INVALID: Fault = Fault::warning(
     "Certificate unusable",
     "the changed certificates are not usable; the old ones go on",
@@ -23,7 +25,10 @@ const INVALID: Fault = Fault::warning(
 
 /// Returns the names of the cipher suites in the IANA registry, which Go uses, too.
 pub(super) fn cipher_suites() -> Vec<String> {
-    aws_lc_rs::ALL_CIPHER_SUITES.iter().map(|suite| suite_name(*suite)).collect()
+    aws_lc_rs::ALL_CIPHER_SUITES
+        .iter()
+        .map(|suite| suite_name(*suite))
+        .collect()
 }
 
 fn suite_name(suite: rustls::SupportedCipherSuite) -> String {
@@ -56,12 +61,22 @@ impl Tls {
         let material = Material::read(&block)?;
         let config = RwLock::new(Arc::new(configure(&block, &protocols, &material)?));
         let (unreadable, invalid) = Default::default();
-        Ok(Tls { block, protocols, config, read: Mutex::new(material), unreadable, invalid })
+        Ok(Tls {
+            block,
+            protocols,
+            config,
+            read: Mutex::new(material),
+            unreadable,
+            invalid,
+        })
     }
 
     /// Returns the configuration for the next connection.
     pub fn config(&self) -> Arc<ServerConfig> {
-        self.config.read().expect("no code panics while holding it").clone()
+        self.config
+            .read()
+            .expect("no code panics while holding it")
+            .clone()
     }
 
     /// Reads the files again. If they have changed and are valid, they are used for new connections.
@@ -76,7 +91,10 @@ impl Tls {
         }
         match configure(&self.block, &self.protocols, &material) {
             Ok(config) => {
-                *self.config.write().expect("no code panics while holding it") = Arc::new(config);
+                *self
+                    .config
+                    .write()
+                    .expect("no code panics while holding it") = Arc::new(config);
                 self.invalid.clear();
                 tracing::info!("the server's certificates have changed and are used from now on");
             }
@@ -100,17 +118,23 @@ impl Material {
     }
 }
 
-fn configure(block: &TlsBlock, protocols: &[Vec<u8>], material: &Material) -> anyhow::Result<ServerConfig> {
-    let chain =
-        certificates(&material.certificate).with_context(|| of(&block.certificate, "the certificate"))?;
+fn configure(
+    block: &TlsBlock,
+    protocols: &[Vec<u8>],
+    material: &Material,
+) -> anyhow::Result<ServerConfig> {
+    let chain = certificates(&material.certificate)
+        .with_context(|| of(&block.certificate, "the certificate"))?;
     let key = private_key(&material.key).with_context(|| of(&block.key, "the key"))?;
     let provider = Arc::new(provider(block));
-    let versions: Vec<_> =
-        [(Version::Tls12, &rustls::version::TLS12), (Version::Tls13, &rustls::version::TLS13)]
-            .into_iter()
-            .filter(|(version, _)| (block.min_version..=block.max_version).contains(version))
-            .map(|(_, version)| version)
-            .collect();
+    let versions: Vec<_> = [
+        (Version::Tls12, &rustls::version::TLS12),
+        (Version::Tls13, &rustls::version::TLS13),
+    ]
+    .into_iter()
+    .filter(|(version, _)| (block.min_version..=block.max_version).contains(version))
+    .map(|(_, version)| version)
+    .collect();
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions)
         .context("the TLS versions, cipher suites and curves do not go together")?;
@@ -119,16 +143,24 @@ fn configure(block: &TlsBlock, protocols: &[Vec<u8>], material: &Material) -> an
         (auth, Some(pem), Some(bytes)) => {
             let what = || of(pem, "the client CA");
             let authorities = Authorities::read(bytes).with_context(what)?;
-            authorities.warn(if let Pem::File(path) = pem { path } else { "client_ca_pem" });
+            authorities.warn(if let Pem::File(path) = pem {
+                path
+            } else {
+                "client_ca_pem"
+            });
             let needed = match auth {
                 ClientAuth::IfGiven => CertificateNeeded::IfGiven,
                 _ => CertificateNeeded::Always,
             };
-            builder
-                .with_client_cert_verifier(authorities.client_verifier(provider, needed).with_context(what)?)
+            builder.with_client_cert_verifier(
+                authorities
+                    .client_verifier(provider, needed)
+                    .with_context(what)?,
+            )
         }
     };
-    let own = own_certificate(chain, key).with_context(|| of(&block.certificate, "certificate and key"))?;
+    let own = own_certificate(chain, key)
+        .with_context(|| of(&block.certificate, "certificate and key"))?;
     let mut config = builder.with_cert_resolver(own);
     config.alpn_protocols = protocols.to_vec();
     Ok(config)
@@ -139,11 +171,15 @@ fn configure(block: &TlsBlock, protocols: &[Vec<u8>], material: &Material) -> an
 fn provider(block: &TlsBlock) -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     if !block.cipher_suites.is_empty() {
-        provider.cipher_suites.retain(|suite| block.cipher_suites.contains(&suite_name(*suite)));
+        provider
+            .cipher_suites
+            .retain(|suite| block.cipher_suites.contains(&suite_name(*suite)));
     }
     if !block.curves.is_empty() {
         let all = aws_lc_rs::ALL_KX_GROUPS;
-        let find = |curve: &super::settings::Curve| all.iter().copied().find(|group| group.name() == curve.0);
+        let find = |curve: &super::settings::Curve| {
+            all.iter().copied().find(|group| group.name() == curve.0)
+        };
         provider.kx_groups = block.curves.iter().filter_map(find).collect();
     }
     provider

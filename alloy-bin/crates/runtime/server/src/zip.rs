@@ -31,11 +31,19 @@ impl Zip {
         let packed = encoder.write_all(content).and_then(|()| encoder.finish());
         let packed = packed.expect("memory takes all that is written");
         let mut entry: Vec<u8> = COMMON.iter().flat_map(|word| word.to_le_bytes()).collect();
-        let size = |bytes: &[u8]| u32::try_from(bytes.len()).expect("below 4 GiB").to_le_bytes();
+        let size = |bytes: &[u8]| {
+            u32::try_from(bytes.len())
+                .expect("below 4 GiB")
+                .to_le_bytes()
+        };
         entry.extend(crc32fast::hash(content).to_le_bytes());
         entry.extend(size(&packed));
         entry.extend(size(content));
-        entry.extend(u16::try_from(name.len()).expect("a short name").to_le_bytes());
+        entry.extend(
+            u16::try_from(name.len())
+                .expect("a short name")
+                .to_le_bytes(),
+        );
         // There is no extra field.
         entry.extend([0; 2]);
 
@@ -58,7 +66,11 @@ impl Zip {
 
     /// Completes the archive and returns it.
     pub(super) fn finish(mut self) -> Vec<u8> {
-        let word = |bytes: &[u8]| u32::try_from(bytes.len()).expect("below 4 GiB").to_le_bytes();
+        let word = |bytes: &[u8]| {
+            u32::try_from(bytes.len())
+                .expect("below 4 GiB")
+                .to_le_bytes()
+        };
         let (size, offset) = (word(&self.directory), word(&self.out));
         self.out.extend(&self.directory);
         self.out.extend(b"PK\x05\x06\0\0\0\0");

@@ -118,7 +118,11 @@ struct Inner {
 impl Account {
     /// Creates the account of a component.
     pub fn new(id: Arc<str>, flow: Flow) -> Self {
-        Account(Arc::new(Inner { id, flow, ..Inner::default() }))
+        Account(Arc::new(Inner {
+            id,
+            flow,
+            ..Inner::default()
+        }))
     }
 
     /// Returns the account for everything that belongs to no component.
@@ -128,7 +132,9 @@ impl Account {
 
     /// Returns the account of the component for which this task works.
     pub fn current() -> Self {
-        CURRENT.try_with(|scope| scope.account.clone()).unwrap_or_else(|_| Account::agent())
+        CURRENT
+            .try_with(|scope| scope.account.clone())
+            .unwrap_or_else(|_| Account::agent())
     }
 
     /// Returns the component's id, which is empty for the agent.
@@ -143,12 +149,24 @@ impl Account {
 
     /// Runs a future with this account as the current one.
     pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(Scope { account: self.clone(), batch: None }, work)
+        CURRENT.scope(
+            Scope {
+                account: self.clone(),
+                batch: None,
+            },
+            work,
+        )
     }
 
     /// Runs a function with this account as the current one.
     pub fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
-        CURRENT.sync_scope(Scope { account: self.clone(), batch: None }, work)
+        CURRENT.sync_scope(
+            Scope {
+                account: self.clone(),
+                batch: None,
+            },
+            work,
+        )
     }
 
     /// Runs `work`, in which the component takes a batch of the current account, and balances the batch. `refusal` is
@@ -159,12 +177,23 @@ impl Account {
         refusal: &Reason,
         work: impl Future<Output = Result<(), E>> + Unpin,
     ) -> Result<(), E> {
-        let scope = Scope { account: self.clone(), batch: Some(Batch::default()) };
+        let scope = Scope {
+            account: self.clone(),
+            batch: Some(Batch::default()),
+        };
         let balanced = async {
-            let mut unbalanced = Unbalanced { account: self, items: 0 };
+            let mut unbalanced = Unbalanced {
+                account: self,
+                items: 0,
+            };
             let result = work.await;
             let (settled, is_counted) = self
-                .with_batch(|batch| (batch.settled.load(Relaxed), batch.is_refusal_counted.load(Relaxed)))
+                .with_batch(|batch| {
+                    (
+                        batch.settled.load(Relaxed),
+                        batch.is_refusal_counted.load(Relaxed),
+                    )
+                })
                 .unwrap_or_default();
             let missing = items.saturating_sub(settled);
             // A batch that its sender drops after an error has been received, and is lost here or further on.
@@ -207,7 +236,10 @@ impl Account {
         if senders.len() == SENDERS_MAX {
             senders.clear();
         }
-        senders.entry(sender.clone()).or_insert(Rate::new(now)).add(items, now);
+        senders
+            .entry(sender.clone())
+            .or_insert(Rate::new(now))
+            .add(items, now);
     }
 
     /// Does the same as [`discard`], for this account.
@@ -236,7 +268,10 @@ impl Account {
     /// Counts items that are written to a log, or are found in one.
     pub fn stored(&self, items: u64) {
         self.0.waiting.fetch_add(items as i64, Relaxed);
-        if self.with_batch(|batch| batch.settled.fetch_add(items, Relaxed)).is_none() {
+        if self
+            .with_batch(|batch| batch.settled.fetch_add(items, Relaxed))
+            .is_none()
+        {
             self.0.added.fetch_add(items as i64, Relaxed);
         }
     }
@@ -249,27 +284,43 @@ impl Account {
 
     /// Counts the origin of items that leave the component.
     fn settle(&self, items: u64) {
-        if self.with_batch(|batch| batch.settled.fetch_add(items, Relaxed)).is_some() {
+        if self
+            .with_batch(|batch| batch.settled.fetch_add(items, Relaxed))
+            .is_some()
+        {
             return;
         }
         match self.0.flow {
             Flow::Source => _ = self.0.received.fetch_add(items, Relaxed),
-            Flow::Stores | Flow::FiltersAndStores => _ = self.0.waiting.fetch_sub(items as i64, Relaxed),
+            Flow::Stores | Flow::FiltersAndStores => {
+                _ = self.0.waiting.fetch_sub(items as i64, Relaxed)
+            }
             _ => _ = self.0.added.fetch_add(items as i64, Relaxed),
         }
     }
 
     /// Calls `look` if this task is taking a batch for this account.
     fn with_batch<T>(&self, look: impl FnOnce(&Batch) -> T) -> Option<T> {
-        let of_scope =
-            |scope: &Scope| scope.batch.as_ref().filter(|_| Arc::ptr_eq(&scope.account.0, &self.0)).map(look);
+        let of_scope = |scope: &Scope| {
+            scope
+                .batch
+                .as_ref()
+                .filter(|_| Arc::ptr_eq(&scope.account.0, &self.0))
+                .map(look)
+        };
         CURRENT.try_with(of_scope).ok().flatten()
     }
 
     /// Returns the balance. It is exact whenever the component is not taking a batch.
     pub fn balance(&self) -> Balance {
         let discarded = self.discarded();
-        let of = |fate| discarded.iter().filter(|one| one.reason.fate == fate).map(|one| one.items).sum();
+        let of = |fate| {
+            discarded
+                .iter()
+                .filter(|one| one.reason.fate == fate)
+                .map(|one| one.items)
+                .sum()
+        };
         Balance {
             received: self.0.received.load(Relaxed),
             added: self.0.added.load(Relaxed),
@@ -288,12 +339,18 @@ impl Account {
 
     /// Returns the number of items that were discarded for this reason.
     pub fn count(&self, reason: &Reason) -> u64 {
-        self.discarded().iter().filter(|one| one.reason == *reason).map(|one| one.items).sum()
+        self.discarded()
+            .iter()
+            .filter(|one| one.reason == *reason)
+            .map(|one| one.items)
+            .sum()
     }
 
     /// Returns the items per second that the component has taken from this sender in the last one or two minutes.
     pub fn rate_from(&self, sender: &str) -> f64 {
-        lock(&self.0.senders).get_mut(sender).map_or(0.0, |rate| rate.per_second(Instant::now()))
+        lock(&self.0.senders)
+            .get_mut(sender)
+            .map_or(0.0, |rate| rate.per_second(Instant::now()))
     }
 
     /// Returns the current problems, and the losses of the last day.
@@ -304,7 +361,9 @@ impl Account {
     /// Moves the losses to the agent's account, where they stay listed although the component is removed.
     pub fn close(&self) {
         let losses = self.lock_problems().take_losses();
-        Account::agent().lock_problems().keep_losses(losses, crate::now_s());
+        Account::agent()
+            .lock_problems()
+            .keep_losses(losses, crate::now_s());
     }
 
     /// Waits until an [`essential`](crate::essential) task of the component has panicked.
@@ -336,10 +395,16 @@ struct Unbalanced<'a> {
 
 impl Drop for Unbalanced<'_> {
     fn drop(&mut self) {
-        let settled = self.account.with_batch(|batch| batch.settled.load(Relaxed)).unwrap_or_default();
+        let settled = self
+            .account
+            .with_batch(|batch| batch.settled.load(Relaxed))
+            .unwrap_or_default();
         self.account.0.received.fetch_add(self.items, Relaxed);
         if settled != self.items {
-            self.account.0.added.fetch_add(settled as i64 - self.items as i64, Relaxed);
+            self.account
+                .0
+                .added
+                .fetch_add(settled as i64 - self.items as i64, Relaxed);
         }
     }
 }
@@ -360,7 +425,15 @@ mod tests {
 
     fn balanced(account: &Account) -> Balance {
         let balance = account.balance();
-        let Balance { received, added, sent, delivered, waiting, filtered, lost } = balance;
+        let Balance {
+            received,
+            added,
+            sent,
+            delivered,
+            waiting,
+            filtered,
+            lost,
+        } = balance;
         assert_eq!(
             received as i64 + added,
             (sent + delivered + waiting + filtered + lost) as i64,
@@ -382,7 +455,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_flow_explains_the_items_that_are_not_passed_on() {
-        assert_eq!(pass(Flow::Passes, 10).await, Balance { received: 10, sent: 10, ..Balance::default() });
+        assert_eq!(
+            pass(Flow::Passes, 10).await,
+            Balance {
+                received: 10,
+                sent: 10,
+                ..Balance::default()
+            }
+        );
         assert_eq!(pass(Flow::Passes, 7).await.lost, 3);
         assert_eq!(pass(Flow::Stores, 0).await.lost, 10);
         assert_eq!(pass(Flow::Filters, 7).await.filtered, 3);
@@ -394,16 +474,23 @@ mod tests {
     #[tokio::test]
     async fn a_refusal_is_counted_once_by_the_component_that_causes_it() {
         for (refusal, received) in [(FULL, 0), (DROPPED, 10)] {
-            let (filter, sink) =
-                (Account::new("a".into(), Flow::Filters), Account::new("b".into(), Flow::Stores));
+            let (filter, sink) = (
+                Account::new("a".into(), Flow::Filters),
+                Account::new("b".into(), Flow::Stores),
+            );
             let work = pin!(async {
-                let result = sink.take(6, &refusal, pin!(async { Err("the disk is full") })).await;
+                let result = sink
+                    .take(6, &refusal, pin!(async { Err("the disk is full") }))
+                    .await;
                 filter.sent(if received > 0 { 6 } else { 0 });
                 result
             });
             filter.take(10, &refusal, work).await.unwrap_err();
             assert_eq!((filter.count(&refusal), sink.count(&refusal)), (0, 6));
-            assert_eq!((balanced(&filter).received, balanced(&sink).lost), (received, received * 6 / 10));
+            assert_eq!(
+                (balanced(&filter).received, balanced(&sink).lost),
+                (received, received * 6 / 10)
+            );
             assert!(sink.problems()[0].detail.ends_with("the disk is full"));
         }
     }
@@ -418,7 +505,13 @@ mod tests {
         sink.take(10, &FULL, work).await.unwrap();
         sink.delivered(4);
         sink.discard(&DROPPED, 1, "");
-        let expected = Balance { received: 10, delivered: 4, waiting: 5, lost: 1, ..Balance::default() };
+        let expected = Balance {
+            received: 10,
+            delivered: 4,
+            waiting: 5,
+            lost: 1,
+            ..Balance::default()
+        };
         assert_eq!(balanced(&sink), expected);
         sink.left_in_log(5);
         assert_eq!(balanced(&sink).waiting, 0);
@@ -444,6 +537,11 @@ mod tests {
         let account = Account::new("removed".into(), Flow::Source);
         account.enter(|| discard(&DROPPED, 3, "why"));
         account.close();
-        assert!(Account::agent().problems().iter().any(|problem| &*problem.component == "removed"));
+        assert!(
+            Account::agent()
+                .problems()
+                .iter()
+                .any(|problem| &*problem.component == "removed")
+        );
     }
 }

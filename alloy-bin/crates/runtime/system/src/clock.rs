@@ -14,7 +14,9 @@ pub fn now_s() -> u64 {
 }
 
 fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
 }
 
 /// A clock that is further behind the last timestamp was set back. Timestamps follow it then, because Loki refuses lines
@@ -32,7 +34,11 @@ impl UniqueTimes {
     pub fn reserve(&self, count: usize) -> i64 {
         let mut last_ns = self.last_ns.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ns = now_ns();
-        let first_ns = if *last_ns - now_ns > SET_BACK_NS { now_ns } else { now_ns.max(*last_ns + 1) };
+        let first_ns = if *last_ns - now_ns > SET_BACK_NS {
+            now_ns
+        } else {
+            now_ns.max(*last_ns + 1)
+        };
         *last_ns = first_ns + count as i64;
         first_ns
     }
@@ -44,7 +50,12 @@ mod tests {
 
     #[test]
     fn timestamps_follow_a_clock_that_is_set_back() {
-        let ahead = |nanoseconds| UniqueTimes { last_ns: Mutex::new(now_ns() + nanoseconds) }.reserve(1);
+        let ahead = |nanoseconds| {
+            UniqueTimes {
+                last_ns: Mutex::new(now_ns() + nanoseconds),
+            }
+            .reserve(1)
+        };
         assert!(ahead(SET_BACK_NS / 2) > now_ns());
         assert!(ahead(SET_BACK_NS * 60) <= now_ns());
     }

@@ -115,11 +115,17 @@ impl Budget {
     /// IMPORTANT: `work` must not call this function again, or it waits for itself.
     async fn run<T>(&self, place: Place, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
-        if place == Place::Worker || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
+        if place == Place::Worker
+            || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread
+        {
             return work.await;
         }
         let workers = Handle::current().metrics().num_workers();
-        let threads = if place == Place::Heavy { &self.heavy_threads } else { &self.light_threads };
+        let threads = if place == Place::Heavy {
+            &self.heavy_threads
+        } else {
+            &self.light_threads
+        };
         loop {
             // A worker or a turn is held for one poll, so work that waits for a disk or a lock keeps nobody else waiting.
             let worker = (place == Place::SpareWorker)
@@ -139,8 +145,14 @@ impl Budget {
             drop((worker, turn));
             // The work has registered the waker of this task.
             let mut is_woken = false;
-            poll_fn(|_| if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending })
-                .await;
+            poll_fn(|_| {
+                if std::mem::replace(&mut is_woken, true) {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            })
+            .await;
         }
     }
 }
@@ -162,7 +174,10 @@ struct BusyWorker<'b>(&'b AtomicUsize);
 impl<'b> BusyWorker<'b> {
     /// Returns `None` if no other one of the `workers` would stay free.
     fn take(busy: &'b AtomicUsize, workers: usize) -> Option<Self> {
-        busy.fetch_update(Relaxed, Relaxed, |busy| (busy + 1 < workers).then_some(busy + 1)).ok()?;
+        busy.fetch_update(Relaxed, Relaxed, |busy| {
+            (busy + 1 < workers).then_some(busy + 1)
+        })
+        .ok()?;
         Some(BusyWorker(busy))
     }
 }
@@ -284,12 +299,18 @@ impl Reservation {
     ///
     /// `decode` is called again if it turns out to be heavy work, and when the memory that it lacked has become free. So it
     /// should have no effects before its last addition.
-    pub async fn decode<T, E>(&mut self, mut decode: impl FnMut(&mut Self) -> Result<T, E>) -> Result<T, E> {
+    pub async fn decode<T, E>(
+        &mut self,
+        mut decode: impl FnMut(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
         let (before, mut deadline) = (self.needed, None);
         let mut is_light = self.is_light();
         loop {
             (self.lacking, self.must_stay_light) = (None, is_light);
-            let (budget, place) = (self.budget.clone(), if is_light { self.light } else { Place::Heavy });
+            let (budget, place) = (
+                self.budget.clone(),
+                if is_light { self.light } else { Place::Heavy },
+            );
             let result = budget.run(place, async { decode(self) }).await;
             self.must_stay_light = false;
             let Some(lacking) = self.lacking.filter(|_| result.is_err()) else {
@@ -303,7 +324,9 @@ impl Reservation {
                 continue;
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.patience);
-            if Instant::now() >= deadline || timeout_at(deadline, self.wait_for(lacking)).await.is_err() {
+            if Instant::now() >= deadline
+                || timeout_at(deadline, self.wait_for(lacking)).await.is_err()
+            {
                 return result;
             }
             self.needed = before;
@@ -332,15 +355,31 @@ impl Reservation {
 
     /// Runs the work that passes the data on, without keeping other tasks waiting.
     pub async fn process<T>(&self, work: impl Future<Output = T>) -> T {
-        self.budget.run(if self.is_light() { self.light } else { Place::Heavy }, work).await
+        self.budget
+            .run(
+                if self.is_light() {
+                    self.light
+                } else {
+                    Place::Heavy
+                },
+                work,
+            )
+            .await
     }
 
     /// Takes what is missing to this size from the budget. Returns false if there is no room.
     fn hold(&mut self, bytes: usize) -> bool {
-        let Some(more) = bytes.checked_sub(self.held).filter(|more| *more > 0) else { return true };
+        let Some(more) = bytes.checked_sub(self.held).filter(|more| *more > 0) else {
+            return true;
+        };
         let most = self.budget.bytes - bytes.min(self.budget.bytes / 16);
         let add = |used: usize| used.checked_add(more).filter(|used| *used <= most);
-        if self.budget.used.fetch_update(Relaxed, Relaxed, add).is_err() {
+        if self
+            .budget
+            .used
+            .fetch_update(Relaxed, Relaxed, add)
+            .is_err()
+        {
             return false;
         }
         self.held = bytes;
@@ -351,7 +390,9 @@ impl Reservation {
     }
 
     fn release_above(&mut self, bytes: usize) {
-        let Some(less) = self.held.checked_sub(bytes).filter(|less| *less > 0) else { return };
+        let Some(less) = self.held.checked_sub(bytes).filter(|less| *less > 0) else {
+            return;
+        };
         self.held = bytes;
         if let Some(gauge) = &self.gauge {
             gauge.fetch_sub(less, Relaxed);

@@ -15,7 +15,13 @@ pub fn raise_limit() {
     if limit.current == limit.maximum {
         return;
     }
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+    if let Err(error) = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    ) {
         tracing::warn!(%error, soft = limit.current, hard = limit.maximum, "cannot raise the limit of open files");
     }
 }
@@ -23,7 +29,9 @@ pub fn raise_limit() {
 /// Returns how many files and connections the agent may have open.
 pub fn limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+    limit.map_or(usize::MAX, |limit| {
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    })
 }
 
 /// Sets a child process's limit to the one at the agent's start, because the child may be a program
@@ -32,8 +40,11 @@ pub fn restore_limit(child: &Child) {
     #[cfg(target_os = "linux")]
     if let Some(limit) = STARTED_WITH.get() {
         // An error means that the child has ended.
-        let _ =
-            rustix::process::prlimit(Some(rustix::process::Pid::from_child(child)), Resource::Nofile, *limit);
+        let _ = rustix::process::prlimit(
+            Some(rustix::process::Pid::from_child(child)),
+            Resource::Nofile,
+            *limit,
+        );
     }
     #[cfg(not(target_os = "linux"))]
     let _ = child;
@@ -61,7 +72,9 @@ mod tests {
         restore_limit(&shell);
         shell.stdin.take().unwrap().write_all(b"go\n").unwrap();
         let said = String::from_utf8(shell.wait_with_output().unwrap().stdout).unwrap();
-        let expected = started_with.current.map_or("unlimited".to_owned(), |limit| limit.to_string());
+        let expected = started_with
+            .current
+            .map_or("unlimited".to_owned(), |limit| limit.to_string());
         assert_eq!(said.trim(), expected);
     }
 }

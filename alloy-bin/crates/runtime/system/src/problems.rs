@@ -65,10 +65,22 @@ pub struct Discarded {
 /// logged once a minute, and listed for five minutes.
 pub fn report(fault: &Fault, detail: impl Display) {
     let (account, detail, now_s) = (Account::current(), shortened(&detail), now_s());
-    let Fault { severity, title, message, remedy } = *fault;
-    let event = Event { severity, title, remedy, seen: Seen::default() };
-    let is_due =
-        account.lock_problems().event(message, event, now_s).is_some_and(|seen| seen.note(&detail, now_s));
+    let Fault {
+        severity,
+        title,
+        message,
+        remedy,
+    } = *fault;
+    let event = Event {
+        severity,
+        title,
+        remedy,
+        seen: Seen::default(),
+    };
+    let is_due = account
+        .lock_problems()
+        .event(message, event, now_s)
+        .is_some_and(|seen| seen.note(&detail, now_s));
     if is_due {
         log(&account, fault, &detail);
     }
@@ -78,7 +90,9 @@ pub fn report(fault: &Fault, detail: impl Display) {
 /// work that a component repeats in one place.
 pub fn set_fault(fault: &Fault, error: Option<impl Display>) {
     let (account, key) = (Account::current(), Key::Fault(fault.message));
-    let Some(error) = error else { return drop(account.lock_problems().conditions.remove(&key)) };
+    let Some(error) = error else {
+        return drop(account.lock_problems().conditions.remove(&key));
+    };
     let detail = shortened(&error);
     if account.lock_problems().raise(key, fault, &detail, now_s()) {
         log(&account, fault, &detail);
@@ -88,9 +102,21 @@ pub fn set_fault(fault: &Fault, error: Option<impl Display>) {
 /// Lists a warning or an error of the agent's log for five minutes. So a fault that is only logged is still seen.
 pub fn list_log_line(severity: Severity, message: &str, fields: &str) {
     let (account, now_s) = (Account::current(), now_s());
-    let title = if severity == Severity::Error { "Logged error" } else { "Logged warning" };
-    let event = Event { severity, title, remedy: LOGGED_REMEDY, seen: Seen::default() };
-    if let Some(seen) = account.lock_problems().event(&shortened(&message), event, now_s) {
+    let title = if severity == Severity::Error {
+        "Logged error"
+    } else {
+        "Logged warning"
+    };
+    let event = Event {
+        severity,
+        title,
+        remedy: LOGGED_REMEDY,
+        seen: Seen::default(),
+    };
+    if let Some(seen) = account
+        .lock_problems()
+        .event(&shortened(&message), event, now_s)
+    {
         seen.note(&shortened(&fields), now_s);
     }
 }
@@ -98,14 +124,18 @@ pub fn list_log_line(severity: Severity, message: &str, fields: &str) {
 impl Account {
     /// Removes the [lines of the log](list_log_line) from the problems, because their cause is known to be gone.
     pub fn forget_log_lines(&self) {
-        self.lock_problems().events.retain(|_, event| event.remedy != LOGGED_REMEDY);
+        self.lock_problems()
+            .events
+            .retain(|_, event| event.remedy != LOGGED_REMEDY);
     }
 
     /// Removes the faults of a component that is built again. Its losses stay.
     pub fn forget_faults(&self) {
         let mut problems = self.lock_problems();
         problems.events.clear();
-        problems.conditions.retain(|key, _| matches!(key, Key::Condition(_)));
+        problems
+            .conditions
+            .retain(|key, _| matches!(key, Key::Condition(_)));
     }
 }
 
@@ -140,7 +170,10 @@ impl Condition {
             let number = account.lock_problems().next_condition();
             (account, number)
         });
-        if account.lock_problems().raise(Key::Condition(*number), fault, &detail, now_s()) {
+        if account
+            .lock_problems()
+            .raise(Key::Condition(*number), fault, &detail, now_s())
+        {
             log(account, fault, &detail);
         }
     }
@@ -149,7 +182,12 @@ impl Condition {
     pub fn clear(&self) -> bool {
         let raised = lock(&self.0).take();
         raised
-            .map(|(account, number)| account.lock_problems().conditions.remove(&Key::Condition(number)))
+            .map(|(account, number)| {
+                account
+                    .lock_problems()
+                    .conditions
+                    .remove(&Key::Condition(number))
+            })
             .is_some()
     }
 
@@ -253,10 +291,23 @@ impl Seen {
 
 /// Counts discarded data, and logs it if that is due.
 pub(crate) fn note_discard(account: &Account, reason: &Reason, items: u64, detail: &dyn Display) {
-    let detail = if reason.message.is_empty() { String::new() } else { shortened(detail) };
-    let due = account.lock_problems().discard(account.id(), reason, items, &detail, now_s());
-    let Some(total) = due.filter(|_| !reason.message.is_empty()) else { return };
-    let Reason { name, message, remedy, .. } = *reason;
+    let detail = if reason.message.is_empty() {
+        String::new()
+    } else {
+        shortened(detail)
+    };
+    let due = account
+        .lock_problems()
+        .discard(account.id(), reason, items, &detail, now_s());
+    let Some(total) = due.filter(|_| !reason.message.is_empty()) else {
+        return;
+    };
+    let Reason {
+        name,
+        message,
+        remedy,
+        ..
+    } = *reason;
     let (component_id, fate) = (component_id(account), reason.fate.name());
     if reason.fate == Fate::Filtered {
         tracing::debug!(component_id, fate, reason = name, items, total, "{message}");
@@ -286,22 +337,32 @@ impl Problems {
         now_s: u64,
     ) -> Option<u64> {
         let new = || Discard {
-            total: Discarded { reason: *reason, items: 0 },
+            total: Discarded {
+                reason: *reason,
+                items: 0,
+            },
             listed_items: 0,
             seen: Seen::default(),
         };
-        let discard = self.discards.entry((id.clone(), reason.fate, reason.name)).or_insert_with(new);
+        let discard = self
+            .discards
+            .entry((id.clone(), reason.fate, reason.name))
+            .or_insert_with(new);
         if !discard.seen.is_within(listed_s(reason.fate), now_s) {
             (discard.listed_items, discard.seen) = (0, Seen::default());
         }
         discard.total.items += items;
         discard.listed_items += items;
-        discard.seen.note(detail, now_s).then_some(discard.total.items)
+        discard
+            .seen
+            .note(detail, now_s)
+            .then_some(discard.total.items)
     }
 
     /// Returns the occurrences of the event with this message, or `None` if there are too many others.
     fn event(&mut self, message: &str, event: Event, now_s: u64) -> Option<&mut Seen> {
-        self.events.retain(|_, event| event.seen.is_within(EVENT_LISTED_S, now_s));
+        self.events
+            .retain(|_, event| event.seen.is_within(EVENT_LISTED_S, now_s));
         let has_room = self.events.len() < ENTRIES_MAX || self.events.contains_key(message);
         has_room.then(|| &mut self.events.entry(message.to_owned()).or_insert(event).seen)
     }
@@ -313,7 +374,10 @@ impl Problems {
 
     /// Returns true if the condition did not have this fault before.
     fn raise(&mut self, key: Key, fault: &Fault, detail: &str, now_s: u64) -> bool {
-        let before = self.conditions.remove(&key).filter(|(known, _)| known == fault);
+        let before = self
+            .conditions
+            .remove(&key)
+            .filter(|(known, _)| known == fault);
         let is_new = before.is_none();
         let mut seen = before.map(|(_, seen)| seen).unwrap_or_default();
         seen.note(detail, now_s);
@@ -322,7 +386,11 @@ impl Problems {
     }
 
     pub(crate) fn discarded(&self, id: &str) -> Vec<Discarded> {
-        self.discards.iter().filter(|(key, _)| *key.0 == *id).map(|(_, discard)| discard.total).collect()
+        self.discards
+            .iter()
+            .filter(|(key, _)| *key.0 == *id)
+            .map(|(_, discard)| discard.total)
+            .collect()
     }
 
     pub(crate) fn take_losses(&mut self) -> Discards {
@@ -332,7 +400,8 @@ impl Problems {
     }
 
     pub(crate) fn keep_losses(&mut self, losses: Discards, now_s: u64) {
-        self.discards.retain(|key, kept| key.0.is_empty() || kept.seen.is_within(LOSS_LISTED_S, now_s));
+        self.discards
+            .retain(|key, kept| key.0.is_empty() || kept.seen.is_within(LOSS_LISTED_S, now_s));
         for (key, mut loss) in losses {
             if let Some(earlier) = self.discards.remove(&key) {
                 loss.listed_items += earlier.listed_items;
@@ -345,27 +414,50 @@ impl Problems {
     }
 
     pub(crate) fn list(&self, id: &Arc<str>, now_s: u64) -> Vec<Problem> {
-        let discards = self.discards.iter().filter_map(|(key, discard)| discard.problem(&key.0, now_s));
+        let discards = self
+            .discards
+            .iter()
+            .filter_map(|(key, discard)| discard.problem(&key.0, now_s));
         let mut problems: Vec<Problem> = discards.collect();
-        for (message, Event { severity, title, remedy, seen }) in &self.events {
+        for (
+            message,
+            Event {
+                severity,
+                title,
+                remedy,
+                seen,
+            },
+        ) in &self.events
+        {
             if seen.is_within(EVENT_LISTED_S, now_s) {
                 problems.push(problem(id, (*severity, title, remedy), message, seen));
             }
         }
         let mut by_fault: BTreeMap<&str, Vec<&(Fault, Seen)>> = BTreeMap::new();
         for condition in self.conditions.values() {
-            by_fault.entry(condition.0.message).or_default().push(condition);
+            by_fault
+                .entry(condition.0.message)
+                .or_default()
+                .push(condition);
         }
         for conditions in by_fault.into_values() {
             let (fault, seen) = conditions[0];
-            let mut first = problem(id, (fault.severity, fault.title, fault.remedy), fault.message, seen);
+            let mut first = problem(
+                id,
+                (fault.severity, fault.title, fault.remedy),
+                fault.message,
+                seen,
+            );
             for (_, other) in conditions.iter().take(EXAMPLES_MAX).skip(1) {
                 first.detail += &format!("; {}", other.detail);
             }
             if conditions.len() > EXAMPLES_MAX {
                 first.detail += &format!("; and {} more", conditions.len() - EXAMPLES_MAX);
             }
-            problems.push(Problem { last_s: None, ..first });
+            problems.push(Problem {
+                last_s: None,
+                ..first
+            });
         }
         problems
     }
@@ -373,17 +465,29 @@ impl Problems {
 
 impl Discard {
     fn problem(&self, id: &Arc<str>, now_s: u64) -> Option<Problem> {
-        let Reason { fate, message, remedy, .. } = self.total.reason;
+        let Reason {
+            fate,
+            message,
+            remedy,
+            ..
+        } = self.total.reason;
         if message.is_empty() || !self.seen.is_within(listed_s(fate), now_s) {
             return None;
         }
         let (severity, title) = match fate {
-            Fate::Lost => (Severity::of_loss(now_s.saturating_sub(self.seen.last_s))?, "Data lost"),
+            Fate::Lost => (
+                Severity::of_loss(now_s.saturating_sub(self.seen.last_s))?,
+                "Data lost",
+            ),
             Fate::Refused => (Severity::Error, "Data refused"),
             Fate::Filtered => (Severity::Notice, "Data not used"),
         };
         let problem = problem(id, (severity, title, remedy), message, &self.seen);
-        Some(Problem { fate: Some(fate), items: self.listed_items, ..problem })
+        Some(Problem {
+            fate: Some(fate),
+            items: self.listed_items,
+            ..problem
+        })
     }
 }
 
@@ -401,17 +505,43 @@ fn problem(
     message: &str,
     seen: &Seen,
 ) -> Problem {
-    let detail =
-        if seen.detail.is_empty() { message.to_owned() } else { format!("{message}: {}", seen.detail) };
+    let detail = if seen.detail.is_empty() {
+        message.to_owned()
+    } else {
+        format!("{message}: {}", seen.detail)
+    };
     let (first_s, last_s) = (seen.first_s, Some(seen.last_s));
-    Problem { component: id.clone(), severity, title, detail, remedy, fate: None, items: 0, first_s, last_s }
+    Problem {
+        component: id.clone(),
+        severity,
+        title,
+        detail,
+        remedy,
+        fate: None,
+        items: 0,
+        first_s,
+        last_s,
+    }
 }
 
-fn log(account: &Account, Fault { severity, message, remedy, .. }: &Fault, detail: &str) {
+fn log(
+    account: &Account,
+    Fault {
+        severity,
+        message,
+        remedy,
+        ..
+    }: &Fault,
+    detail: &str,
+) {
     let component_id = component_id(account);
     match severity {
-        Severity::Error => tracing::error!(problem = false, component_id, detail, remedy, "{message}"),
-        Severity::Warning => tracing::warn!(problem = false, component_id, detail, remedy, "{message}"),
+        Severity::Error => {
+            tracing::error!(problem = false, component_id, detail, remedy, "{message}")
+        }
+        Severity::Warning => {
+            tracing::warn!(problem = false, component_id, detail, remedy, "{message}")
+        }
         Severity::Notice => tracing::info!(component_id, detail, "{message}"),
     }
 }
@@ -434,20 +564,30 @@ mod tests {
     use super::*;
     use crate::Flow;
 
-    const REJECTED: Reason = Reason::lost("rejected", "the endpoint rejects data", "Correct the data.");
+    const REJECTED: Reason =
+        Reason::lost("rejected", "the endpoint rejects data", "Correct the data.");
     const UNREADABLE: Fault = Fault::error("File unreadable", "cannot read a file", "Allow it.");
 
     #[test]
     fn a_loss_is_logged_once_a_minute_and_listed_for_a_day() {
         let (id, mut problems, start) = ("a".into(), Problems::default(), 1_000_000);
         let mut lose = |after_s, words| problems.discard(&id, &REJECTED, 2, words, start + after_s);
-        assert_eq!([lose(0, "a"), lose(59, "b"), lose(60, "too old")], [Some(2), None, Some(6)]);
+        assert_eq!(
+            [lose(0, "a"), lose(59, "b"), lose(60, "too old")],
+            [Some(2), None, Some(6)]
+        );
         let listed = |problems: &Problems, after_s| problems.list(&id, start + 60 + after_s).pop();
         let loss = listed(&problems, 0).unwrap();
-        assert_eq!((loss.severity, loss.title, loss.items), (Severity::Error, "Data lost", 6));
+        assert_eq!(
+            (loss.severity, loss.title, loss.items),
+            (Severity::Error, "Data lost", 6)
+        );
         assert_eq!((loss.first_s, loss.last_s), (start, Some(start + 60)));
         assert_eq!(loss.detail, "the endpoint rejects data: too old");
-        assert_eq!(listed(&problems, LOSS_LISTED_S - 1).unwrap().severity, Severity::Notice);
+        assert_eq!(
+            listed(&problems, LOSS_LISTED_S - 1).unwrap().severity,
+            Severity::Notice
+        );
         assert_eq!(listed(&problems, LOSS_LISTED_S), None);
 
         problems.discard(&id, &REJECTED, 1, "", start + 2 * LOSS_LISTED_S);
@@ -462,9 +602,15 @@ mod tests {
         for (index, condition) in conditions.iter().enumerate() {
             account.enter(|| condition.raise(&UNREADABLE, index));
         }
-        assert_eq!(account.problems()[0].detail, "cannot read a file: 0; 1; 2; and 2 more");
+        assert_eq!(
+            account.problems()[0].detail,
+            "cannot read a file: 0; 1; 2; and 2 more"
+        );
         assert!(conditions[0].clear() && !conditions[0].clear());
-        assert_eq!(account.problems()[0].detail, "cannot read a file: 1; 2; 3; and 1 more");
+        assert_eq!(
+            account.problems()[0].detail,
+            "cannot read a file: 1; 2; 3; and 1 more"
+        );
         drop(conditions);
         assert_eq!(account.problems(), []);
     }
@@ -473,11 +619,21 @@ mod tests {
     fn events_and_their_details_are_limited() {
         let account = Account::new("a".into(), Flow::Source);
         for index in 0..2 * ENTRIES_MAX {
-            account.enter(|| list_log_line(Severity::Warning, &index.to_string(), &"ä".repeat(5000)));
+            account
+                .enter(|| list_log_line(Severity::Warning, &index.to_string(), &"ä".repeat(5000)));
         }
         let problems = account.problems();
         assert_eq!(problems.len(), ENTRIES_MAX);
-        assert!(problems.iter().all(|problem| problem.detail.chars().count() < DETAIL_MAX + 10));
-        assert_eq!(account.lock_problems().list(account.id(), now_s() + EVENT_LISTED_S), []);
+        assert!(
+            problems
+                .iter()
+                .all(|problem| problem.detail.chars().count() < DETAIL_MAX + 10)
+        );
+        assert_eq!(
+            account
+                .lock_problems()
+                .list(account.id(), now_s() + EVENT_LISTED_S),
+            []
+        );
     }
 }

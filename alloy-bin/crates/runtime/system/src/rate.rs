@@ -14,7 +14,11 @@ pub(crate) struct Rate {
 
 impl Rate {
     pub(crate) fn new(now: Instant) -> Self {
-        Rate { began: now, items: 0, before: None }
+        Rate {
+            began: now,
+            items: 0,
+            before: None,
+        }
     }
 
     pub(crate) fn add(&mut self, items: u64, now: Instant) {
@@ -31,9 +35,17 @@ impl Rate {
     fn advance(&mut self, now: Instant) {
         let age = now.duration_since(self.began);
         if age >= 2 * WINDOW {
-            *self = Rate { began: now, items: 0, before: Some(0) };
+            *self = Rate {
+                began: now,
+                items: 0,
+                before: Some(0),
+            };
         } else if age >= WINDOW {
-            *self = Rate { began: self.began + WINDOW, items: 0, before: Some(self.items) };
+            *self = Rate {
+                began: self.began + WINDOW,
+                items: 0,
+                before: Some(self.items),
+            };
         }
     }
 }

@@ -63,22 +63,42 @@ pub struct Reason {
 impl Reason {
     /// Describes data that will never arrive. The loss is listed for a day.
     pub const fn lost(name: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Reason { fate: Fate::Lost, name, message, remedy }
+        Reason {
+            fate: Fate::Lost,
+            name,
+            message,
+            remedy,
+        }
     }
 
     /// Describes data that its sender keeps. The refusal is listed for a minute.
     pub const fn refused(name: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Reason { fate: Fate::Refused, name, message, remedy }
+        Reason {
+            fate: Fate::Refused,
+            name,
+            message,
+            remedy,
+        }
     }
 
     /// Describes data that the configuration drops, perhaps by mistake. This is listed as a notice.
     pub const fn unused(name: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Reason { fate: Fate::Filtered, name, message, remedy }
+        Reason {
+            fate: Fate::Filtered,
+            name,
+            message,
+            remedy,
+        }
     }
 
     /// Describes data that is dropped on purpose. It is only counted.
     pub const fn filtered(name: &'static str) -> Self {
-        Reason { fate: Fate::Filtered, name, message: "", remedy: "" }
+        Reason {
+            fate: Fate::Filtered,
+            name,
+            message: "",
+            remedy: "",
+        }
     }
 }
 
@@ -99,16 +119,31 @@ pub struct Fault {
 impl Fault {
     /// Describes a fault that makes data late or missing.
     pub const fn error(title: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Fault { severity: Severity::Error, title, message, remedy }
+        Fault {
+            severity: Severity::Error,
+            title,
+            message,
+            remedy,
+        }
     }
 
     /// Describes a fault that may affect data.
     pub const fn warning(title: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Fault { severity: Severity::Warning, title, message, remedy }
+        Fault {
+            severity: Severity::Warning,
+            title,
+            message,
+            remedy,
+        }
     }
 
     /// Describes a state that may be intended.
     pub const fn notice(title: &'static str, message: &'static str, remedy: &'static str) -> Self {
-        Fault { severity: Severity::Notice, title, message, remedy }
+        Fault {
+            severity: Severity::Notice,
+            title,
+            message,
+            remedy,
+        }
     }
 }

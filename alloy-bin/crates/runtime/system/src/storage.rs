@@ -44,15 +44,27 @@ const GROUP: u32 = 0o070;
 const SHARED_WITH_GROUP: u32 = 0o2050;
 
 /// Names of components begin with one of these, and so do the names of their folders.
-const NAMESPACES: [&str; 7] =
-    ["discovery.", "import.git.", "local.", "loki.", "otelcol.", "prometheus.", "remotecfg"];
+const NAMESPACES: [&str; 7] = [
+    "discovery.",
+    "import.git.",
+    "local.",
+    "loki.",
+    "otelcol.",
+    "prometheus.",
+    "remotecfg",
+];
 
 /// The most levels of folders: a component in a module in a module, its log, a signal.
 const DEPTH_MAX: usize = 16;
 
 /// Returns true if an agent has used this folder for its storage.
 pub fn was_used(path: &Path) -> bool {
-    let is_ours = |name: &str| name == LOCK || NAMESPACES.iter().any(|namespace| name.starts_with(namespace));
+    let is_ours = |name: &str| {
+        name == LOCK
+            || NAMESPACES
+                .iter()
+                .any(|namespace| name.starts_with(namespace))
+    };
     fs::read_dir(path)
         .into_iter()
         .flatten()
@@ -70,10 +82,16 @@ pub fn open(path: &Path) -> anyhow::Result<File> {
     let before = umask(Mode::from_raw_mode(withheld));
     umask(before | Mode::from_raw_mode(withheld));
     fs::create_dir_all(path).with_context(of)?;
-    let lock = File::options().create(true).append(true).open(path.join(LOCK)).with_context(of)?;
+    let lock = File::options()
+        .create(true)
+        .append(true)
+        .open(path.join(LOCK))
+        .with_context(of)?;
     match lock.try_lock() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => bail!("another agent is using {} (--storage.path)", path.display()),
+        Err(TryLockError::WouldBlock) => {
+            bail!("another agent is using {} (--storage.path)", path.display())
+        }
         Err(TryLockError::Error(error)) => {
             return Err(error).with_context(|| format!("cannot lock {}", path.display()));
         }
@@ -109,10 +127,13 @@ pub fn open(path: &Path) -> anyhow::Result<File> {
 /// format 1 then refuse it. `inside` is a path in the folder of `--storage.path`.
 pub fn raise_format(inside: &Path) -> anyhow::Result<()> {
     // The folder of an agent has its lock. Tests and other programs may use a part of it alone.
-    let Some(path) = inside.ancestors().find(|path| path.join(LOCK).exists()) else { return Ok(()) };
+    let Some(path) = inside.ancestors().find(|path| path.join(LOCK).exists()) else {
+        return Ok(());
+    };
     let file = path.join(FORMAT);
-    let text =
-        format!("{FORMAT_READ}\nThe agent refuses this folder if it reads only formats below this number.\n");
+    let text = format!(
+        "{FORMAT_READ}\nThe agent refuses this folder if it reads only formats below this number.\n"
+    );
     if fs::read_to_string(&file).is_ok_and(|found| found == text) {
         return Ok(());
     }
@@ -140,7 +161,10 @@ fn check_format(path: &Path) -> anyhow::Result<()> {
              folder; the data that waits in the old one is sent when the newer version runs again",
             path.display()
         ),
-        Err(_) => bail!("{} must begin with the format's number, but begins with {number:?}", file.display()),
+        Err(_) => bail!(
+            "{} must begin with the format's number, but begins with {number:?}",
+            file.display()
+        ),
     }
 }
 
@@ -166,24 +190,32 @@ pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> 
         write(&mut file)?;
         file.sync_all()
     });
-    written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
-        // If this fails as well, the next attempt overwrites the file.
-        let _ = fs::remove_file(&temporary);
-    })?;
+    written
+        .and_then(|()| fs::rename(&temporary, path))
+        .inspect_err(|_| {
+            // If this fails as well, the next attempt overwrites the file.
+            let _ = fs::remove_file(&temporary);
+        })?;
     // The new name is durable only after its folder is synced.
     File::open(folder)?.sync_all()
 }
 
 /// True if the disk is full, or the agent's quota is used up.
 fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 /// Returns the rights that only the agent's user gets in this folder. If the folder does not exist
 /// yet, its nearest existing parent decides.
 fn withheld(path: &Path) -> u32 {
-    let nearest = path.ancestors().find_map(|folder| fs::metadata(folder).ok());
-    let is_shared = nearest.is_some_and(|folder| folder.mode() & SHARED_WITH_GROUP == SHARED_WITH_GROUP);
+    let nearest = path
+        .ancestors()
+        .find_map(|folder| fs::metadata(folder).ok());
+    let is_shared =
+        nearest.is_some_and(|folder| folder.mode() & SHARED_WITH_GROUP == SHARED_WITH_GROUP);
     if is_shared { OTHERS } else { OTHERS | GROUP }
 }
 
@@ -192,10 +224,15 @@ fn withheld(path: &Path) -> u32 {
 /// access, because they belong to another user.
 fn withhold(path: &Path, rights: u32) -> Vec<PathBuf> {
     let mut left = Vec::new();
-    let Ok(entries) = fs::read_dir(path) else { return left };
-    let (own, foreign): (Vec<PathBuf>, Vec<PathBuf>) =
-        entries.flatten().map(|entry| entry.path()).partition(|entry| is_own(entry, DEPTH_MAX));
-    own.iter().for_each(|entry| withhold_below(entry, rights, DEPTH_MAX, &mut left));
+    let Ok(entries) = fs::read_dir(path) else {
+        return left;
+    };
+    let (own, foreign): (Vec<PathBuf>, Vec<PathBuf>) = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .partition(|entry| is_own(entry, DEPTH_MAX));
+    own.iter()
+        .for_each(|entry| withhold_below(entry, rights, DEPTH_MAX, &mut left));
     if foreign.iter().all(|entry| entry.ends_with("lost+found")) {
         // If the agent may not change the folder's mode, the modes of the files inside protect them.
         let _ = withhold_one(path, rights);
@@ -211,16 +248,29 @@ fn is_own(path: &Path, depth: usize) -> bool {
         || name.starts_with("cluster-members");
     let is_folder = || fs::symlink_metadata(path).is_ok_and(|entry| entry.is_dir());
     let is_module = || {
-        let mut entries = fs::read_dir(path).into_iter().flatten().flatten().peekable();
-        depth > 0 && entries.peek().is_some() && entries.all(|entry| is_own(&entry.path(), depth - 1))
+        let mut entries = fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .peekable();
+        depth > 0
+            && entries.peek().is_some()
+            && entries.all(|entry| is_own(&entry.path(), depth - 1))
     };
-    is_known || is_folder() && (NAMESPACES.iter().any(|namespace| name.starts_with(namespace)) || is_module())
+    is_known
+        || is_folder()
+            && (NAMESPACES
+                .iter()
+                .any(|namespace| name.starts_with(namespace))
+                || is_module())
 }
 
 /// Removes the rights from a folder's content before the folder itself. So a folder that has lost
 /// its rights has only protected content, and later starts can skip it.
 fn withhold_below(path: &Path, rights: u32, depth: usize, left: &mut Vec<PathBuf>) {
-    let Ok(entry) = fs::symlink_metadata(path) else { return };
+    let Ok(entry) = fs::symlink_metadata(path) else {
+        return;
+    };
     if entry.is_symlink() || entry.mode() & rights == 0 {
         return;
     }
@@ -239,7 +289,10 @@ fn withhold_below(path: &Path, rights: u32, depth: usize, left: &mut Vec<PathBuf
 fn withhold_one(path: &Path, rights: u32) -> io::Result<()> {
     // The file is opened first, so that nobody can replace it by a link in the meantime.
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits() as i32;
-    let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+    let file = OpenOptions::new()
+        .read(true)
+        .custom_flags(flags)
+        .open(path)?;
     let is_mine = |entry: &Metadata| entry.uid() == geteuid().as_raw();
     let entry = file.metadata()?;
     if entry.mode() & rights == 0 {
@@ -262,12 +315,18 @@ mod tests {
     /// Creates a storage folder as earlier versions did.
     fn storage() -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("prometheus.remote_write.default/wal/endpoint");
+        let log = folder
+            .path()
+            .join("prometheus.remote_write.default/wal/endpoint");
         let module = folder.path().join("import.pods/loki.source.file.app");
         for folder in [&log, &module] {
             fs::create_dir_all(folder).unwrap();
         }
-        for file in [log.join("CURSORS"), module.join("bookmarks.json"), folder.path().join(LOCK)] {
+        for file in [
+            log.join("CURSORS"),
+            module.join("bookmarks.json"),
+            folder.path().join(LOCK),
+        ] {
             fs::write(&file, "").unwrap();
             fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
         }
@@ -278,7 +337,10 @@ mod tests {
     }
 
     fn all(path: &Path) -> Vec<PathBuf> {
-        let below = fs::read_dir(path).into_iter().flatten().flat_map(|entry| all(&entry.unwrap().path()));
+        let below = fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flat_map(|entry| all(&entry.unwrap().path()));
         below.chain([path.to_owned()]).collect()
     }
 
@@ -288,7 +350,12 @@ mod tests {
         assert_eq!(withheld(folder.path()), 0o077);
         assert_eq!(withhold(folder.path(), 0o077), Vec::<PathBuf>::new());
         for path in all(folder.path()) {
-            assert_eq!(mode(&path), if path.is_dir() { 0o700 } else { 0o600 }, "{}", path.display());
+            assert_eq!(
+                mode(&path),
+                if path.is_dir() { 0o700 } else { 0o600 },
+                "{}",
+                path.display()
+            );
         }
     }
 
@@ -316,11 +383,17 @@ mod tests {
             fs::write(folder.path().join(FORMAT), text).unwrap();
             check_format(folder.path()).map_err(|error| error.to_string())
         };
-        assert!(check_format(folder.path()).is_ok(), "without the file, the folder has format 1");
+        assert!(
+            check_format(folder.path()).is_ok(),
+            "without the file, the folder has format 1"
+        );
         assert_eq!(check("1"), Ok(()));
         assert_eq!(check("1\r\nwritten by alloy 0.2.0\r\n"), Ok(()));
         let refused = check("3\n").unwrap_err();
-        assert!(refused.contains("it has format 3, and this version reads formats up to 2"), "{refused}");
+        assert!(
+            refused.contains("it has format 3, and this version reads formats up to 2"),
+            "{refused}"
+        );
         assert!(
             check("")
                 .unwrap_err()
@@ -332,7 +405,9 @@ mod tests {
     #[test]
     fn a_log_with_references_raises_the_format_of_its_folder() {
         let folder = storage();
-        let log = folder.path().join("prometheus.remote_write.default/wal/endpoint");
+        let log = folder
+            .path()
+            .join("prometheus.remote_write.default/wal/endpoint");
         raise_format(&log).unwrap();
         let text = fs::read_to_string(folder.path().join(FORMAT)).unwrap();
         assert!(text.starts_with("2\n"), "{text}");
@@ -351,7 +426,14 @@ mod tests {
         assert_eq!(withheld(folder.path()), 0o007);
         withhold(folder.path(), 0o007);
         assert_eq!(mode(folder.path()), 0o2770);
-        assert_eq!(mode(&folder.path().join("import.pods/loki.source.file.app/bookmarks.json")), 0o640);
+        assert_eq!(
+            mode(
+                &folder
+                    .path()
+                    .join("import.pods/loki.source.file.app/bookmarks.json")
+            ),
+            0o640
+        );
     }
 
     #[test]
@@ -364,6 +446,9 @@ mod tests {
         std::os::unix::fs::symlink(&others, folder.path().join("loki.source.file.link")).unwrap();
         withhold(folder.path(), 0o077);
         assert_eq!([mode(folder.path()), mode(&others)], [0o755, 0o755]);
-        assert_eq!(mode(&folder.path().join("prometheus.remote_write.default")), 0o700);
+        assert_eq!(
+            mode(&folder.path().join("prometheus.remote_write.default")),
+            0o700
+        );
     }
 }

@@ -14,7 +14,11 @@ const FORGIVEN_AFTER: Duration = Duration::from_secs(300);
 
 const BUG: &str = "This is a bug in the agent. Report it with the agent's log.";
 const PANICKED: Fault = Fault::error("Task failed", "a task has panicked", BUG);
-const ENDED: Fault = Fault::error("Task failed", "a background task has ended and is started again", BUG);
+const ENDED: Fault = Fault::error(
+    "Task failed",
+    "a background task has ended and is started again",
+    BUG,
+);
 
 /// Starts a task with the current account. Use it for work that ends, such as a request.
 pub fn spawn<F: Future<Output: Send + 'static> + Send + 'static>(work: F) -> JoinHandle<F::Output> {
@@ -22,7 +26,9 @@ pub fn spawn<F: Future<Output: Send + 'static> + Send + 'static>(work: F) -> Joi
 }
 
 /// Runs a function with the current account on a thread for blocking work.
-pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     let account = Account::current();
     tokio::task::spawn_blocking(move || account.enter(work))
 }
@@ -54,7 +60,11 @@ where
         loop {
             let (started, mut task) = (Instant::now(), tokio::task::JoinSet::new());
             task.spawn(inherit(work()));
-            if task.join_next().await.is_some_and(|ended| ended.is_err_and(|error| error.is_cancelled())) {
+            if task
+                .join_next()
+                .await
+                .is_some_and(|ended| ended.is_err_and(|error| error.is_cancelled()))
+            {
                 // The runtime ends.
                 return;
             }
@@ -71,7 +81,8 @@ pub fn report_panics() {
         print(panic);
         let (account, detail) = (Account::current(), panic.to_string().replace('\n', " "));
         // This thread may hold a lock of the account or of the agent's log.
-        let _ = std::thread::Builder::new().spawn(move || account.enter(|| report(&PANICKED, detail)));
+        let _ =
+            std::thread::Builder::new().spawn(move || account.enter(|| report(&PANICKED, detail)));
     }));
 }
 
@@ -84,9 +95,16 @@ pub struct Pauses {
 impl Pauses {
     /// Returns the pause after a run of this length.
     pub fn after_failure(&mut self, ran: Duration) -> Duration {
-        let earlier = if ran > FORGIVEN_AFTER { 0 } else { self.failures };
+        let earlier = if ran > FORGIVEN_AFTER {
+            0
+        } else {
+            self.failures
+        };
         self.failures = earlier.saturating_add(1);
-        PAUSE.start.saturating_mul(1 << earlier.min(16)).min(PAUSE.end)
+        PAUSE
+            .start
+            .saturating_mul(1 << earlier.min(16))
+            .min(PAUSE.end)
     }
 }
 
@@ -138,7 +156,11 @@ mod tests {
     #[tokio::test]
     async fn the_panic_of_an_essential_task_reaches_its_account() {
         let account = Account::new("a".into(), Flow::Source);
-        let panics = async { account.enter(|| spawn(essential(async { panic!("on purpose") }))).await };
+        let panics = async {
+            account
+                .enter(|| spawn(essential(async { panic!("on purpose") })))
+                .await
+        };
         let ((), result): (_, Result<(), _>) = tokio::join!(account.task_failed(), panics);
         assert!(result.unwrap_err().is_panic());
     }

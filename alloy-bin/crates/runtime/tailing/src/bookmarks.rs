@@ -88,7 +88,10 @@ impl Bookmarks {
         let result = match fs::read(&path) {
             Ok(text) => parse(&text),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Bookmarks { is_new: true, ..Bookmarks::default() });
+                return Ok(Bookmarks {
+                    is_new: true,
+                    ..Bookmarks::default()
+                });
             }
             Err(error) => Err(error.into()),
         };
@@ -98,7 +101,11 @@ impl Bookmarks {
             let _ = fs::rename(&path, folder.join(format!("{FILE}.damaged")));
         }
         let (files, is_shared) = result?;
-        Ok(Bookmarks { files, is_shared, ..Bookmarks::default() })
+        Ok(Bookmarks {
+            files,
+            is_shared,
+            ..Bookmarks::default()
+        })
     }
 
     /// Returns true if bookmarks were saved in that folder, readable or not. Blocks.
@@ -155,10 +162,19 @@ impl Bookmarks {
         if saved.is_some() || noted.is_some() {
             return newer(saved.map(|saved| &**saved), noted);
         }
-        let saved = self.files.values().filter(|bookmark| *bookmark.path == *path);
-        let noted = self.recovered.values().filter(|noted| noted.path_hash == hash);
+        let saved = self
+            .files
+            .values()
+            .filter(|bookmark| *bookmark.path == *path);
+        let noted = self
+            .recovered
+            .values()
+            .filter(|noted| noted.path_hash == hash);
         let saved = saved.max_by_key(|bookmark| (bookmark.followed_s, bookmark.position.offset));
-        newer(saved.map(|saved| &**saved), noted.max_by_key(|noted| noted.position.last_ns))
+        newer(
+            saved.map(|saved| &**saved),
+            noted.max_by_key(|noted| noted.position.last_ns),
+        )
     }
 
     /// Iterates over all bookmarks with their keys.
@@ -170,7 +186,10 @@ impl Bookmarks {
     /// position is saved only after that data is durable.
     pub fn set(&mut self, key: u64, bookmark: Bookmark) {
         self.recovered.remove(&key);
-        self.is_changed |= self.files.get(&key).is_none_or(|old| old.position != bookmark.position);
+        self.is_changed |= self
+            .files
+            .get(&key)
+            .is_none_or(|old| old.position != bookmark.position);
         match self.files.get_mut(&key).and_then(Arc::get_mut) {
             Some(old) => *old = bookmark,
             None => drop(self.files.insert(key, Arc::new(bookmark))),
@@ -203,8 +222,12 @@ impl Bookmarks {
                 Arc::make_mut(bookmark).followed_s = now_s;
             }
         }
-        self.files.retain(|_, bookmark| bookmark.followed_s + KEPT.as_secs() > now_s);
-        Some(Snapshot { files: self.files.clone(), is_shared: self.is_shared })
+        self.files
+            .retain(|_, bookmark| bookmark.followed_s + KEPT.as_secs() > now_s);
+        Some(Snapshot {
+            files: self.files.clone(),
+            is_shared: self.is_shared,
+        })
     }
 
     /// Handles a snapshot that could not be saved: the next snapshot contains its positions too.
@@ -215,8 +238,13 @@ impl Bookmarks {
 
 /// Returns the newer one of a saved position and a position from the journal.
 fn newer(saved: Option<&Bookmark>, noted: Option<&Noted>) -> Option<Position> {
-    let (saved, noted) = (saved.map(|saved| saved.position), noted.map(|noted| noted.position));
-    noted.filter(|noted| saved.is_none_or(|saved| saved.last_ns <= noted.last_ns)).or(saved)
+    let (saved, noted) = (
+        saved.map(|saved| saved.position),
+        noted.map(|noted| noted.position),
+    );
+    noted
+        .filter(|noted| saved.is_none_or(|saved| saved.last_ns <= noted.last_ns))
+        .or(saved)
 }
 
 /// Positions to save.
@@ -256,7 +284,11 @@ struct Entries<'a>(&'a Files);
 
 impl Serialize for Entries<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(|(key, bookmark)| Entry::of(*key, bookmark)))
+        serializer.collect_seq(
+            self.0
+                .iter()
+                .map(|(key, bookmark)| Entry::of(*key, bookmark)),
+        )
     }
 }
 
@@ -279,8 +311,12 @@ struct Entry<'a> {
 
 fn write(to: impl Write, snapshot: &Snapshot) -> io::Result<()> {
     let files = Entries(&snapshot.files);
-    let document =
-        Document { version: VERSION, checksum: checksum(&files), shared: snapshot.is_shared, files };
+    let document = Document {
+        version: VERSION,
+        checksum: checksum(&files),
+        shared: snapshot.is_shared,
+        files,
+    };
     Ok(serde_json::to_writer_pretty(to, &document)?)
 }
 
@@ -300,7 +336,10 @@ fn parse(text: &[u8]) -> Result<(Files, bool), LoadError> {
         return Err(LoadError::Damaged("the checksum is wrong".to_owned()));
     }
     let unsound = || LoadError::Damaged("a position makes no sense".to_owned());
-    let files = document.files.into_iter().map(|entry| entry.bookmark().ok_or_else(unsound));
+    let files = document
+        .files
+        .into_iter()
+        .map(|entry| entry.bookmark().ok_or_else(unsound));
     Ok((files.collect::<Result<_, _>>()?, document.shared))
 }
 
@@ -348,15 +387,25 @@ impl<'a> Entry<'a> {
         let key = u64::from_str_radix(&self.key, 16).ok()?;
         let hash = u64::from_str_radix(&self.fingerprint, 16).ok()?;
         let position = Position {
-            identity: Identity { device: 0, inode: self.inode },
-            fingerprint: Fingerprint { hash, bytes: self.fingerprint_bytes },
+            identity: Identity {
+                device: 0,
+                inode: self.inode,
+            },
+            fingerprint: Fingerprint {
+                hash,
+                bytes: self.fingerprint_bytes,
+            },
             preceding: None,
             offset: self.offset,
             last_ns: self.last_ns,
             intent: self.intent.map(|(to, base_ns)| Intent { to, base_ns }),
         };
         let position = position.with_device_or_preceding(self.device);
-        let bookmark = Bookmark { path: self.path.into(), position, followed_s: self.followed_s };
+        let bookmark = Bookmark {
+            path: self.path.into(),
+            position,
+            followed_s: self.followed_s,
+        };
         position.is_sound().then(|| (key, Arc::new(bookmark)))
     }
 }

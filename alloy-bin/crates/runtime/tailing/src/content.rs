@@ -73,10 +73,17 @@ impl Content {
 
     /// Returns the offset of the last line if that line has no end yet, looking back at most
     /// `bytes_max` bytes. Returns the size of the file if there is no such line.
-    pub(super) fn last_line_begin(&self, seen: &Seen, text: Text, bytes_max: usize) -> io::Result<u64> {
+    pub(super) fn last_line_begin(
+        &self,
+        seen: &Seen,
+        text: Text,
+        bytes_max: usize,
+    ) -> io::Result<u64> {
         // Finding the end of a compressed file means reading all of it. A compressed file is one of
         // the few that the user names explicitly, so it is read from the beginning.
-        let Content::Plain(file) = self else { return Ok(0) };
+        let Content::Plain(file) = self else {
+            return Ok(0);
+        };
         let size = text.whole_characters(seen.size);
         let from = text.whole_characters(size.saturating_sub(bytes_max as u64));
         let end = disk::read_range(file, from..size)?;
@@ -154,7 +161,12 @@ impl Opened {
             Some(format) => Content::Packed(Box::new(Packed::new(file, format)?)),
         };
         let head = content.read_head()?;
-        Ok(Opened { path: path.to_owned(), content, seen, head })
+        Ok(Opened {
+            path: path.to_owned(),
+            content,
+            seen,
+            head,
+        })
     }
 
     /// Returns true if this file may be a copy of `original` that is still being written, or whose
@@ -173,8 +185,8 @@ impl Opened {
     /// Returns true if the position may be in this file: the file is long enough and has the same
     /// bytes at its beginning and before the position.
     pub(super) fn holds(&mut self, position: &Position) -> io::Result<bool> {
-        let is_alike =
-            self.content.size(&self.seen) >= position.offset && position.fingerprint.matches(&self.head);
+        let is_alike = self.content.size(&self.seen) >= position.offset
+            && position.fingerprint.matches(&self.head);
         match position.preceding {
             Some(preceding) if is_alike => {
                 let before = self.content.read_before(position.offset)?;

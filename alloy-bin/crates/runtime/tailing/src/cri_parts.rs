@@ -13,11 +13,24 @@ pub(super) fn join_characters(lines: &mut [Bytes]) {
     // For stdout and stderr: the part that ends inside a character.
     let mut open: [Option<usize>; 2] = [None, None];
     for index in 0..lines.len() {
-        let Some(Head { stream, is_partial, bytes }) = head(&lines[index]) else { continue };
+        let Some(Head {
+            stream,
+            is_partial,
+            bytes,
+        }) = head(&lines[index])
+        else {
+            continue;
+        };
         if let Some(earlier) = open[stream].take() {
             let line = lines[index].clone();
-            let count = line[bytes..].iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();
-            lines[earlier] = [&lines[earlier], &line[bytes..bytes + count]].concat().into();
+            let count = line[bytes..]
+                .iter()
+                .take(3)
+                .take_while(|byte| **byte & 0xc0 == 0x80)
+                .count();
+            lines[earlier] = [&lines[earlier], &line[bytes..bytes + count]]
+                .concat()
+                .into();
             lines[index] = [&line[..bytes], &line[bytes + count..]].concat().into();
         }
         if is_partial && lines[index].last().is_some_and(|last| !last.is_ascii()) {
@@ -35,10 +48,21 @@ struct Head {
 
 fn head(line: &[u8]) -> Option<Head> {
     let mut fields = line.splitn(4, |byte| *byte == b' ');
-    let (_time, stream, tags, text) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
-    let stream = [b"stdout", b"stderr"].iter().position(|name| *name == stream)?;
+    let (_time, stream, tags, text) = (
+        fields.next()?,
+        fields.next()?,
+        fields.next()?,
+        fields.next()?,
+    );
+    let stream = [b"stdout", b"stderr"]
+        .iter()
+        .position(|name| *name == stream)?;
     let is_tagged = matches!(tags, [b'P' | b'F'] | [b'P' | b'F', b':', ..]);
-    is_tagged.then(|| Head { stream, is_partial: tags[0] == b'P', bytes: line.len() - text.len() })
+    is_tagged.then(|| Head {
+        stream,
+        is_partial: tags[0] == b'P',
+        bytes: line.len() - text.len(),
+    })
 }
 
 #[cfg(test)]
@@ -56,7 +80,16 @@ mod tests {
         ];
         let mut lines = lines.map(Bytes::from_static);
         join_characters(&mut lines);
-        let expected = ["t stdout P a€", "t stderr F \u{fffd}", "t stdout P bé", "t stdout F ", "\u{fffd}"];
-        assert_eq!(lines.map(|line| String::from_utf8_lossy(&line).into_owned()), expected);
+        let expected = [
+            "t stdout P a€",
+            "t stderr F \u{fffd}",
+            "t stdout P bé",
+            "t stdout F ",
+            "\u{fffd}",
+        ];
+        assert_eq!(
+            lines.map(|line| String::from_utf8_lossy(&line).into_owned()),
+            expected
+        );
     }
 }

@@ -47,11 +47,25 @@ pub(super) fn look_open(file: &File) -> io::Result<Seen> {
 
 fn seen(metadata: &Metadata) -> io::Result<Seen> {
     if !metadata.is_file() {
-        let kind = if metadata.is_dir() { "a directory" } else { "a pipe, a socket or a device" };
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("it is {kind}, not a regular file")));
+        let kind = if metadata.is_dir() {
+            "a directory"
+        } else {
+            "a pipe, a socket or a device"
+        };
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("it is {kind}, not a regular file"),
+        ));
     }
-    let identity = Identity { device: metadata.dev(), inode: metadata.ino() };
-    Ok(Seen { identity, size: metadata.len(), modified: metadata.modified()? })
+    let identity = Identity {
+        device: metadata.dev(),
+        inode: metadata.ino(),
+    };
+    Ok(Seen {
+        identity,
+        size: metadata.len(),
+        modified: metadata.modified()?,
+    })
 }
 
 /// Opens a regular file.
@@ -121,6 +135,11 @@ mod tests {
         assert!(error.to_string().contains("directory"), "{error}");
         let socket = folder.path().join("socket");
         let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-        assert!(open(&socket).unwrap_err().to_string().contains("not a regular file"));
+        assert!(
+            open(&socket)
+                .unwrap_err()
+                .to_string()
+                .contains("not a regular file")
+        );
     }
 }

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Begin, Bookmark, Bookmarks, Boot, Event, Journal, LegacyPositions, Metrics, Pool, Position, Recovery,
+    Begin, Bookmark, Bookmarks, Boot, Event, Journal, LegacyPositions, Metrics, Pool, Position,
+    Recovery,
 };
 use alloy_component::{Context, Fanout, Health, LogsReceiver};
 use alloy_formats::telemetry::{Collect, LogBatch, Page};
@@ -31,7 +32,9 @@ mod turns;
 
 use targets::{Named, sources};
 
-pub use arguments::{Arguments, Decompression, FileMatch, FileWatch, NewFiles, OnPositionsFileError};
+pub use arguments::{
+    Arguments, Decompression, FileMatch, FileWatch, NewFiles, OnPositionsFileError,
+};
 
 use relabelled::Relabelled;
 use tries::Tries;
@@ -65,17 +68,36 @@ struct Base {
 impl FollowedFiles {
     /// Prepares to follow files. Fails if the positions of another program cannot be read.
     pub fn new(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, storage, ownership, health, .. } = context;
+        let Context {
+            id,
+            storage,
+            ownership,
+            health,
+            ..
+        } = context;
         let legacy = Arc::new(targets::legacy(&id, &arguments, &storage)?);
-        let base = Base { id, storage, boot: Boot::current(), legacy, health, metrics: Arc::default() };
-        Ok(FollowedFiles { base, ownership, arguments: watch::Sender::new(Arc::new(arguments)) })
+        let base = Base {
+            id,
+            storage,
+            boot: Boot::current(),
+            legacy,
+            health,
+            metrics: Arc::default(),
+        };
+        Ok(FollowedFiles {
+            base,
+            ownership,
+            arguments: watch::Sender::new(Arc::new(arguments)),
+        })
     }
 
     /// Follows the files until `stop`.
     pub async fn run(&self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             let sharing = self.arguments.borrow().sharing;
-            let shard = self.ownership.shard_of_logs(&self.base.id, sharing, &self.base.storage);
+            let shard = self
+                .ownership
+                .shard_of_logs(&self.base.id, sharing, &self.base.storage);
             // This call returns early if the files are to be shared in another way, because the
             // keys then need another shard.
             drive(self.base.clone(), self.arguments.subscribe(), shard, &stop).await;
@@ -103,8 +125,9 @@ async fn drive(
 ) {
     let first = arguments.borrow_and_update().clone();
     let (folder, boot) = (base.storage.clone(), base.boot.clone());
-    let recovery =
-        finished(alloy_system::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await);
+    let recovery = finished(
+        alloy_system::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await,
+    );
     turns.restore(&recovery.bookmarks);
     let mut driver = Driver::new(base, first, recovery, turns.keeper()).await;
     turns.set_files(&driver.targets);
@@ -183,8 +206,17 @@ struct Driver {
 }
 
 impl Driver {
-    async fn new(base: Base, arguments: Arc<Arguments>, recovery: Recovery, keeper: Option<Keeper>) -> Self {
-        let Recovery { mut bookmarks, lost, journal } = recovery;
+    async fn new(
+        base: Base,
+        arguments: Arc<Arguments>,
+        recovery: Recovery,
+        keeper: Option<Keeper>,
+    ) -> Self {
+        let Recovery {
+            mut bookmarks,
+            lost,
+            journal,
+        } = recovery;
         bookmarks.set_shared(keeper.is_some());
         if let Some(error) = &lost {
             base.metrics.bookmark_errors.fetch_add(1, Relaxed);
@@ -204,9 +236,17 @@ impl Driver {
         let journal = journal.map(Arc::new);
         let (id, metrics) = (base.id.clone(), base.metrics.clone());
         let mut found = None;
-        let targets = sources(&base, &arguments, &mut found).await.unwrap_or_default();
+        let targets = sources(&base, &arguments, &mut found)
+            .await
+            .unwrap_or_default();
         let mut driver = Driver {
-            pool: Pool::new(id, arguments.pool_options(), fanout.clone(), metrics, journal.clone()),
+            pool: Pool::new(
+                id,
+                arguments.pool_options(),
+                fanout.clone(),
+                metrics,
+                journal.clone(),
+            ),
             first: targets.keys().copied().collect(),
             targets,
             found,
@@ -246,10 +286,15 @@ impl Driver {
         let new = &*self.arguments;
         let is_same_receiver = |(a, b): (&LogsReceiver, &LogsReceiver)| Arc::ptr_eq(a, b);
         let are_same_receivers = old.forward_to.len() == new.forward_to.len()
-            && old.forward_to.iter().zip(&new.forward_to).all(is_same_receiver);
+            && old
+                .forward_to
+                .iter()
+                .zip(&new.forward_to)
+                .all(is_same_receiver);
         if !are_same_receivers || old.file_watch != new.file_watch {
             self.fanout = Fanout::new(new.forward_to.clone());
-            self.pool.reconfigure(new.pool_options(), self.fanout.clone());
+            self.pool
+                .reconfigure(new.pool_options(), self.fanout.clone());
         }
         self.look().await;
         self.find_relabelled();
@@ -258,11 +303,15 @@ impl Driver {
     /// Updates the targets. Returns true if they have changed.
     async fn look(&mut self) -> bool {
         let sources = sources(&self.base, &self.arguments, &mut self.found).await;
-        sources.map(|sources| targets::replace(&mut self.targets, sources)).is_some()
+        sources
+            .map(|sources| targets::replace(&mut self.targets, sources))
+            .is_some()
     }
 
     fn handle_turn(&mut self, turn: Turn, turns: &impl Turns) {
-        let Some(turn) = self.hold_back(turn, turns) else { return };
+        let Some(turn) = self.hold_back(turn, turns) else {
+            return;
+        };
         match turn {
             Turn::Start { key, state, origin } => self.start(key, state, origin, turns),
             Turn::Stop { key } if self.targets.contains_key(&key) => self.pool.stop(key),
@@ -279,15 +328,27 @@ impl Driver {
             return turns.stopped(key, state);
         };
         let inherited = state.as_ref().map(Inherited::decode).unwrap_or_default();
-        let mut repeats: Vec<Position> =
-            inherited.batches.iter().filter_map(|batch| Position::decode(batch)).collect();
+        let mut repeats: Vec<Position> = inherited
+            .batches
+            .iter()
+            .filter_map(|batch| Position::decode(batch))
+            .collect();
         let custody = inherited.custody.as_deref().and_then(Position::decode);
-        let first = if repeats.is_empty() { custody } else { Some(repeats.remove(0)) };
+        let first = if repeats.is_empty() {
+            custody
+        } else {
+            Some(repeats.remove(0))
+        };
         if !inherited.batches.is_empty() && origin != Origin::Replica {
             // The previous owner still has its log, so lines that cannot be repeated need not be read again.
-            repeats.extend(custody.map(|custody| Position { intent: None, ..custody }));
+            repeats.extend(custody.map(|custody| Position {
+                intent: None,
+                ..custody
+            }));
         }
-        let Some(begin) = self.begin(key, &path, first) else { return turns.stopped(key, None) };
+        let Some(begin) = self.begin(key, &path, first) else {
+            return turns.stopped(key, None);
+        };
         if let (None, Begin::At(position)) = (self.followed.insert(key, path), begin) {
             // The position is saved although the file may have no new lines.
             self.note(key, position);
@@ -298,8 +359,19 @@ impl Driver {
             Begin::End => now_ns(),
         };
         let period = turns.begin(key, state.as_ref(), from_ns);
-        self.pool.start(key, source, begin, repeats, period.as_ref().map(|period| period.id));
-        self.pool.set_earlier_labels(key, period.map(|period| period.earlier_labels).unwrap_or_default());
+        self.pool.start(
+            key,
+            source,
+            begin,
+            repeats,
+            period.as_ref().map(|period| period.id),
+        );
+        self.pool.set_earlier_labels(
+            key,
+            period
+                .map(|period| period.earlier_labels)
+                .unwrap_or_default(),
+        );
     }
 
     /// Returns the place where reading a file begins, or `None` if the file is not to be read. The
@@ -307,7 +379,11 @@ impl Driver {
     /// restart: the node drops the lines after that position from its logs if they are not sent
     /// yet.
     fn begin(&self, key: u64, path: &str, inherited: Option<Position>) -> Option<Begin> {
-        let legacy = self.base.legacy.get(path).filter(|_| self.bookmarks.is_new());
+        let legacy = self
+            .base
+            .legacy
+            .get(path)
+            .filter(|_| self.bookmarks.is_new());
         match inherited.or_else(|| self.bookmarks.find(key, path)) {
             Some(position) => Some(Begin::At(position)),
             None if self.are_bookmarks_lost => match self.arguments.on_positions_file_error {
@@ -329,7 +405,11 @@ impl Driver {
 
     fn handle_event(&mut self, event: Event, turns: &impl Turns) {
         match event {
-            Event::Progress { key, position, sequence } => {
+            Event::Progress {
+                key,
+                position,
+                sequence,
+            } => {
                 self.note(key, position);
                 turns.progress(key, position, sequence);
             }
@@ -348,19 +428,33 @@ impl Driver {
                     }
                     (key, position)
                 }));
-                waited.into_iter().flatten().for_each(|turn| self.handle_turn(turn, turns));
+                waited
+                    .into_iter()
+                    .flatten()
+                    .for_each(|turn| self.handle_turn(turn, turns));
             }
         }
     }
 
-    fn handle_flushed(&mut self, flushed: Result<(u64, Option<Position>), JoinError>, turns: &impl Turns) {
+    fn handle_flushed(
+        &mut self,
+        flushed: Result<(u64, Option<Position>), JoinError>,
+        turns: &impl Turns,
+    ) {
         let (key, position) = finished(flushed);
         turns.stopped(key, position.map(|position| position.encode()));
     }
 
     fn note(&mut self, key: u64, position: Position) {
         if let Some(path) = self.followed.get(&key).cloned() {
-            self.bookmarks.set(key, Bookmark { path, position, followed_s: now_s() });
+            self.bookmarks.set(
+                key,
+                Bookmark {
+                    path,
+                    position,
+                    followed_s: now_s(),
+                },
+            );
         }
     }
 

@@ -26,12 +26,19 @@ impl Limits {
         // than one piece may be. So a batch that ends after a piece is cut in the same way again,
         // although the bytes after it are not read again.
         let line_bytes_max = line_bytes_max.max(8);
-        Limits { line_bytes_max, block_bytes: block_bytes.max(line_bytes_max + 2), line_end_wait: None }
+        Limits {
+            line_bytes_max,
+            block_bytes: block_bytes.max(line_bytes_max + 2),
+            line_end_wait: None,
+        }
     }
 
     /// Sets the time after which a last line without a line end is complete, if its file has not grown. Zero means never.
     pub fn with_line_end_wait(self, wait: Duration) -> Self {
-        Limits { line_end_wait: Some(wait).filter(|wait| !wait.is_zero()), ..self }
+        Limits {
+            line_end_wait: Some(wait).filter(|wait| !wait.is_zero()),
+            ..self
+        }
     }
 
     pub(super) fn line_end_wait(&self) -> Option<Duration> {
@@ -91,8 +98,20 @@ pub struct Extent {
 
 impl From<&Chunk> for Extent {
     fn from(chunk: &Chunk) -> Self {
-        let Chunk { from, to, base_ns, ref lines, cut } = *chunk;
-        Extent { from, to, base_ns, lines: lines.len(), cut }
+        let Chunk {
+            from,
+            to,
+            base_ns,
+            ref lines,
+            cut,
+        } = *chunk;
+        Extent {
+            from,
+            to,
+            base_ns,
+            lines: lines.len(),
+            cut,
+        }
     }
 }
 
@@ -207,7 +226,11 @@ impl Follower {
     /// Handles the current last bytes before the position, [`Preceding::BYTES`] of them.
     pub fn handle_preceding(&mut self, bytes: &[u8]) -> Growth {
         let preceding = Preceding::of(bytes);
-        if self.position.preceding.is_some_and(|known| Some(known) != preceding) {
+        if self
+            .position
+            .preceding
+            .is_some_and(|known| Some(known) != preceding)
+        {
             self.restart();
             return Growth::Truncated;
         }
@@ -236,7 +259,9 @@ impl Follower {
     /// Handles the offset of the first byte after the hole that is not NUL. `None` means that there
     /// is none, so that a program may still write into the hole.
     pub fn handle_hole(&mut self, behind: Option<u64>) {
-        let to = self.text.whole_characters(behind.unwrap_or(self.size).min(self.size));
+        let to = self
+            .text
+            .whole_characters(behind.unwrap_or(self.size).min(self.size));
         let hole = self.hole.take();
         if hole == Some(self.nuls_to) {
             self.nuls_to = self.nuls_to.max(to);
@@ -303,7 +328,10 @@ impl Follower {
             self.hole = Some(self.nuls_to).filter(|_| nuls == bytes.len());
             return None;
         }
-        let repeated = self.position.intent.filter(|intent| intent.to == from + bytes.len() as u64);
+        let repeated = self
+            .position
+            .intent
+            .filter(|intent| intent.to == from + bytes.len() as u64);
         // The range of a repeated batch ended where its last line did, with a line end or without
         // one.
         let is_full = !self.has_room_behind(bytes) && from + (bytes.len() as u64) < self.size;
@@ -319,10 +347,16 @@ impl Follower {
         let (mut cut, mut valid_lines) = (0, 0);
         let mut at = 0;
         while lines.len() < lines_max
-            && let Some(found) = self.text.next_line(&bytes[at..], self.limits.line_bytes_max, ending)
+            && let Some(found) =
+                self.text
+                    .next_line(&bytes[at..], self.limits.line_bytes_max, ending)
         {
             let taken = found.taken;
-            let found = if has_nuls { self.text.before_hole(&bytes[at..], found) } else { found };
+            let found = if has_nuls {
+                self.text.before_hole(&bytes[at..], found)
+            } else {
+                found
+            };
             if found.taken < taken && may_go_on && is_hole(&bytes[at + found.taken..]) {
                 // The program may have reserved space for the text that it is writing, so this may
                 // be the first half of a line.
@@ -345,7 +379,11 @@ impl Follower {
         }
         if lines.is_empty() {
             // No bytes mean that the file shrank between the two calls: the next size will show it.
-            self.tried = if bytes.is_empty() { self.size } else { from + bytes.len() as u64 };
+            self.tried = if bytes.is_empty() {
+                self.size
+            } else {
+                from + bytes.len() as u64
+            };
             return None;
         }
         self.text.all_to_utf8(&mut lines[valid_lines..]);
@@ -353,19 +391,31 @@ impl Follower {
             self.pass_nuls(from);
         }
         self.before_next = last_bytes(&self.before, &bytes[..at]);
-        let base_ns = repeated.map_or(now_ns.max(self.position.last_ns.saturating_add(1)), |r| r.base_ns);
+        let base_ns = repeated.map_or(now_ns.max(self.position.last_ns.saturating_add(1)), |r| {
+            r.base_ns
+        });
         let to = from + at as u64;
         self.position.intent = Some(Intent { to, base_ns });
-        Some(Chunk { from, to, base_ns, lines, cut })
+        Some(Chunk {
+            from,
+            to,
+            base_ns,
+            lines,
+            cut,
+        })
     }
 
     /// Moves the position to `to`, the end of the NUL bytes after it.
     pub fn pass_nuls(&mut self, to: u64) {
-        let passed = usize::try_from(to - self.position.offset).unwrap_or(usize::MAX).min(Preceding::BYTES);
+        let passed = usize::try_from(to - self.position.offset)
+            .unwrap_or(usize::MAX)
+            .min(Preceding::BYTES);
         self.before = last_bytes(&self.before, &[0; Preceding::BYTES][..passed]);
         if self.position.offset == 0 {
             // The old fingerprint also covered the bytes after the NUL bytes.
-            let covered = usize::try_from(to).unwrap_or(usize::MAX).min(Fingerprint::BYTES_MAX);
+            let covered = usize::try_from(to)
+                .unwrap_or(usize::MAX)
+                .min(Fingerprint::BYTES_MAX);
             self.position.fingerprint = Fingerprint::of(&[0; Fingerprint::BYTES_MAX][..covered]);
         }
         self.position.offset = to;

@@ -31,12 +31,16 @@ impl Fingerprint {
     /// Returns the fingerprint of a file that begins with `head`.
     pub fn of(head: &[u8]) -> Self {
         let head = &head[..head.len().min(Self::BYTES_MAX)];
-        Fingerprint { hash: XxHash64::oneshot(0, head), bytes: head.len() as u32 }
+        Fingerprint {
+            hash: XxHash64::oneshot(0, head),
+            bytes: head.len() as u32,
+        }
     }
 
     /// Returns true if a file that begins with `head` may be the one with this fingerprint.
     pub fn matches(self, head: &[u8]) -> bool {
-        head.get(..self.bytes as usize).is_some_and(|covered| Self::of(covered) == self)
+        head.get(..self.bytes as usize)
+            .is_some_and(|covered| Self::of(covered) == self)
     }
 }
 
@@ -77,7 +81,9 @@ impl Preceding {
 
     /// Decodes a saved number. `None` means that the number is a device.
     pub(super) fn decode(number: u64) -> Option<Self> {
-        NonZeroU64::new(number).filter(|_| (Self::MARK..2 * Self::MARK).contains(&number)).map(Preceding)
+        NonZeroU64::new(number)
+            .filter(|_| (Self::MARK..2 * Self::MARK).contains(&number))
+            .map(Preceding)
     }
 }
 

@@ -58,7 +58,8 @@ impl Boot {
     /// Creates a boot with that name: a UUID, or any other word of at most 64 characters.
     pub fn new(name: &str) -> Option<Self> {
         let name = name.trim();
-        let is_word = (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_word =
+            (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
         is_word.then(|| Boot(name.to_owned()))
     }
 
@@ -126,13 +127,17 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             read => read?,
         };
-        let Some(slots) = bytes.strip_prefix(&boot.header()) else { return Ok(Vec::new()) };
+        let Some(slots) = bytes.strip_prefix(&boot.header()) else {
+            return Ok(Vec::new());
+        };
         let mut newest: BTreeMap<u64, (u64, Noted)> = BTreeMap::new();
         for slot in slots.chunks(SLOT_BYTES).take(SLOTS_MAX as usize) {
             // The older half may belong to a file that had the slot before. That file's newest
             // position is not in this slot.
             let halves = slot.chunks_exact(HALF_BYTES).filter_map(decode);
-            let Some((sequence, noted)) = halves.max_by_key(|(sequence, _)| *sequence) else { continue };
+            let Some((sequence, noted)) = halves.max_by_key(|(sequence, _)| *sequence) else {
+                continue;
+            };
             let entry = newest.entry(noted.key).or_insert((sequence, noted));
             if sequence > entry.0 {
                 *entry = (sequence, noted);
@@ -146,19 +151,31 @@ impl Journal {
     ///
     /// # Errors
     /// Fails if the system reports an error; the old journal is then unchanged.
-    pub fn create(folder: &Path, boot: &Boot, noted: impl IntoIterator<Item = Noted>) -> io::Result<Self> {
+    pub fn create(
+        folder: &Path,
+        boot: &Boot,
+        noted: impl IntoIterator<Item = Noted>,
+    ) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let temporary = folder.join(format!("{FILE}.new"));
         let create = || {
             let file = File::create(&temporary)?;
             file.write_all_at(&boot.header(), 0)?;
             let (slots, free) = (BTreeMap::new(), Vec::new());
-            let mut inner = Inner { file, slots, free, len: 0, sequence: 1 };
+            let mut inner = Inner {
+                file,
+                slots,
+                free,
+                len: 0,
+                sequence: 1,
+            };
             for noted in noted {
                 inner.note(noted)?;
             }
             fs::rename(&temporary, folder.join(FILE))?;
-            Ok(Journal { inner: Mutex::new(inner) })
+            Ok(Journal {
+                inner: Mutex::new(inner),
+            })
         };
         create().inspect_err(|_| {
             // The incomplete file is removed, because the disk may be full. If this fails as well,
@@ -201,16 +218,26 @@ impl Inner {
                 Some(free) => place.insert(Slot { said: None, ..free }),
                 None if self.len < SLOTS_MAX => {
                     self.len += 1;
-                    place.insert(Slot { index: self.len - 1, half: 0, said: None })
+                    place.insert(Slot {
+                        index: self.len - 1,
+                        half: 0,
+                        said: None,
+                    })
                 }
-                None => return Err(io::Error::new(io::ErrorKind::QuotaExceeded, "all slots are taken")),
+                None => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::QuotaExceeded,
+                        "all slots are taken",
+                    ));
+                }
             },
         };
         let said = NonZeroU64::new(XxHash64::oneshot(0, &noted.position.encode()));
         if said.is_some() && slot.said == said {
             return Ok(());
         }
-        let at = (u64::from(slot.index) + 1) * SLOT_BYTES as u64 + u64::from(slot.half) * HALF_BYTES as u64;
+        let at = (u64::from(slot.index) + 1) * SLOT_BYTES as u64
+            + u64::from(slot.half) * HALF_BYTES as u64;
         self.file.write_all_at(&encode(self.sequence, &noted), at)?;
         // The state changes only after the write: a write that failed is repeated into the same
         // half, and the other half stays valid.
@@ -240,7 +267,14 @@ fn decode(half: &[u8]) -> Option<(u64, Noted)> {
     }
     let (sequence, key, path_hash) = (text.get_u64_le(), text.get_u64_le(), text.get_u64_le());
     let position = Position::decode(&text[..Position::ENCODED_BYTES])?;
-    Some((sequence, Noted { key, path_hash, position }))
+    Some((
+        sequence,
+        Noted {
+            key,
+            path_hash,
+            position,
+        },
+    ))
 }
 
 #[cfg(test)]
@@ -255,9 +289,21 @@ mod tests {
     }
 
     fn noted(key: u64, offset: u64) -> Noted {
-        let intent = (offset % 2 == 1).then_some(Intent { to: offset + 5, base_ns: 9 });
-        let position = Position { offset, last_ns: offset as i64, intent, ..Position::default() };
-        Noted { key, path_hash: path_hash("/a"), position }
+        let intent = (offset % 2 == 1).then_some(Intent {
+            to: offset + 5,
+            base_ns: 9,
+        });
+        let position = Position {
+            offset,
+            last_ns: offset as i64,
+            intent,
+            ..Position::default()
+        };
+        Noted {
+            key,
+            path_hash: path_hash("/a"),
+            position,
+        }
     }
 
     /// Creates an empty journal in a folder that may not exist yet.
@@ -268,7 +314,10 @@ mod tests {
     /// Returns the keys and offsets that the next process of this boot finds.
     fn found(folder: &Path) -> Vec<(u64, u64)> {
         let noted = Journal::load(folder, &boot()).unwrap();
-        noted.iter().map(|noted| (noted.key, noted.position.offset)).collect()
+        noted
+            .iter()
+            .map(|noted| (noted.key, noted.position.offset))
+            .collect()
     }
 
     #[test]
@@ -371,9 +420,13 @@ mod tests {
         for day in 0..50 {
             let keys = day * 3..day * 3 + 3;
             for offset in 0..20 {
-                keys.clone().for_each(|key| journal.note(noted(key, offset)).unwrap());
+                keys.clone()
+                    .for_each(|key| journal.note(noted(key, offset)).unwrap());
             }
-            assert_eq!(found(folder.path()), keys.clone().map(|key| (key, 19)).collect::<Vec<_>>());
+            assert_eq!(
+                found(folder.path()),
+                keys.clone().map(|key| (key, 19)).collect::<Vec<_>>()
+            );
             journal.release(keys);
         }
         assert_eq!(size(), 4 * SLOT_BYTES as u64);
@@ -382,7 +435,9 @@ mod tests {
             journal.note(noted(key, 1)).unwrap();
         }
         assert!(journal.note(noted(3, 1)).is_err());
-        journal.note(noted(2, 2)).expect("who has a slot is not affected");
+        journal
+            .note(noted(2, 2))
+            .expect("who has a slot is not affected");
     }
 
     #[test]
@@ -415,7 +470,10 @@ mod tests {
                 let half = at / HALF_BYTES * HALF_BYTES;
                 torn[half..half + cut].copy_from_slice(&whole[half..half + cut]);
                 fs::write(&path, &torn).unwrap();
-                let pairs: Vec<(u64, u64)> = expected.iter().map(|(key, offset)| (*key, *offset)).collect();
+                let pairs: Vec<(u64, u64)> = expected
+                    .iter()
+                    .map(|(key, offset)| (*key, *offset))
+                    .collect();
                 if torn == whole {
                     whole_ones.push((*key, *offset));
                 } else {
@@ -432,9 +490,20 @@ mod tests {
     #[test]
     fn a_write_that_lacks_what_was_there_before_is_whole() {
         let steps = "00 01 02 00 01 02 03 04 00 01 02 00 01 02";
-        let mut steps: Vec<(u64, u64)> =
-            steps.split(' ').map(|step| (0, step.parse().expect("a number"))).collect();
-        steps.extend([(1, 963), (2, 0), (0, 3), (2, 1), (1, 0), (2, 2), (0, 0), (1, 582)]);
+        let mut steps: Vec<(u64, u64)> = steps
+            .split(' ')
+            .map(|step| (0, step.parse().expect("a number")))
+            .collect();
+        steps.extend([
+            (1, 963),
+            (2, 0),
+            (0, 3),
+            (2, 1),
+            (1, 0),
+            (2, 2),
+            (0, 0),
+            (1, 582),
+        ]);
         assert_eq!(check_cut_writes(&steps, HALF_BYTES - 1), [(1, 582)]);
     }
 

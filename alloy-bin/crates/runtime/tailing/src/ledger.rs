@@ -60,14 +60,20 @@ impl Claims {
             hasher.write(value.as_bytes());
             hasher.write(&[0xff]);
         }
-        Claims { ledger, stream: hasher.finish(), path: Arc::clone(path) }
+        Claims {
+            ledger,
+            stream: hasher.finish(),
+            path: Arc::clone(path),
+        }
     }
 
     /// Asks for a file. `is_still_there` returns true if a path still leads to the file: a file
     /// with two names is not a rotated one, and is read under both names.
     pub(super) fn claim(&self, inode: u64, is_still_there: impl Fn(&Path) -> bool) -> Claim {
-        let other =
-            self.lock().get(&(self.stream, inode)).map(|entry| (entry.reader.clone(), entry.left_at.clone()));
+        let other = self
+            .lock()
+            .get(&(self.stream, inode))
+            .map(|entry| (entry.reader.clone(), entry.left_at.clone()));
         let claim = match other {
             Some((reader, _)) if reader == self.path => Claim::Granted,
             // The lock is not held during this call, because it looks at the disk.
@@ -76,7 +82,10 @@ impl Claims {
             Some((_, Some(position))) => Claim::ReadTo(*position),
             None => Claim::Granted,
         };
-        let entry = Entry { reader: self.path.clone(), left_at: None };
+        let entry = Entry {
+            reader: self.path.clone(),
+            left_at: None,
+        };
         self.lock().insert((self.stream, inode), entry);
         claim
     }
@@ -84,18 +93,31 @@ impl Claims {
     /// Remembers that the file was read up to this position under this path, unless a tail has
     /// already asked for the file.
     pub(super) fn remember(&self, position: Position) {
-        let entry = || Entry { reader: self.path.clone(), left_at: Some(Box::new(position)) };
-        self.lock().entry((self.stream, position.identity.inode)).or_insert_with(entry);
+        let entry = || Entry {
+            reader: self.path.clone(),
+            left_at: Some(Box::new(position)),
+        };
+        self.lock()
+            .entry((self.stream, position.identity.inode))
+            .or_insert_with(entry);
     }
 
     /// Records that this tail no longer reads the file.
     pub(super) fn leave(&self, position: Position) {
         let mut files = self.lock();
         let key = (self.stream, position.identity.inode);
-        if let Some(entry) = files.get_mut(&key).filter(|entry| entry.reader == self.path) {
+        if let Some(entry) = files
+            .get_mut(&key)
+            .filter(|entry| entry.reader == self.path)
+        {
             entry.left_at = Some(Box::new(position));
         }
-        if files.len() > LEFT_MAX && files.values().filter(|entry| entry.left_at.is_some()).count() > LEFT_MAX
+        if files.len() > LEFT_MAX
+            && files
+                .values()
+                .filter(|entry| entry.left_at.is_some())
+                .count()
+                > LEFT_MAX
         {
             files.retain(|other, entry| entry.left_at.is_none() || *other == key);
         }
@@ -103,6 +125,9 @@ impl Claims {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
         // Entries are never left half changed, so a poisoned lock does no harm.
-        self.ledger.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger
+            .files
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

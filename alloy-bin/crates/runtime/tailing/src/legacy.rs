@@ -43,7 +43,9 @@ pub fn legacy_positions(path: &Path) -> io::Result<LegacyPositions> {
         match offset.parse() {
             Ok(offset) => drop(positions.insert(path, offset)),
             Err(_) if path.starts_with('/') => {
-                return Err(io::Error::other(format!("the offset {offset:?} of {path} is no number")));
+                return Err(io::Error::other(format!(
+                    "the offset {offset:?} of {path} is no number"
+                )));
             }
             Err(_) => {}
         }
@@ -57,11 +59,13 @@ pub fn legacy_positions(path: &Path) -> io::Result<LegacyPositions> {
 /// Fails if the system reports an error or if the content has another format.
 pub fn legacy_entries(path: &Path) -> io::Result<BTreeMap<String, String>> {
     let bytes = std::fs::read(path)?;
-    let text =
-        std::str::from_utf8(&bytes).map_err(|error| io::Error::other(format!("it is not UTF-8: {error}")))?;
+    let text = std::str::from_utf8(&bytes)
+        .map_err(|error| io::Error::other(format!("it is not UTF-8: {error}")))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let is_empty =
-        text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#') || line == "---");
+    let is_empty = text
+        .lines()
+        .map(str::trim)
+        .all(|line| line.is_empty() || line.starts_with('#') || line == "---");
     if is_empty {
         return Ok(BTreeMap::new());
     }
@@ -97,8 +101,14 @@ mod tests {
         let text = "positions:\n  /var/log/a.log: \"1234\"\n  '/var/log/b c.log': \"0\"\n  \
                     cursor-journal: s=12;i=3\n";
         std::fs::write(&path, text).unwrap();
-        let expected = [("/var/log/a.log".to_owned(), 1234), ("/var/log/b c.log".to_owned(), 0)];
-        assert_eq!(legacy_positions(&path).unwrap(), LegacyPositions::from(expected));
+        let expected = [
+            ("/var/log/a.log".to_owned(), 1234),
+            ("/var/log/b c.log".to_owned(), 0),
+        ];
+        assert_eq!(
+            legacy_positions(&path).unwrap(),
+            LegacyPositions::from(expected)
+        );
         assert_eq!(legacy_entries(&path).unwrap()["cursor-journal"], "s=12;i=3");
         let alloys = "positions:\n  ? path: /var/log/a.log\n    labels: '{app=\"a\", job=\"b\"}'\n  : \"1234\"\n  \
                       ? path: /var/log/a.log\n    labels: '{}'\n  : \"99\"\n";
@@ -124,19 +134,35 @@ mod tests {
         assert_eq!(read(b"positions:\n  /a: \"12\"\n"), one);
         assert_eq!(read(b"\xef\xbb\xbfpositions:\r\n  /a: \"12\"\r\n"), one);
         assert_eq!(read(b"---\npositions:\n  /a: 12\n"), one);
-        for none in ["", "\n", "# nothing yet\n", "positions: {}\n", "positions:\n"] {
-            assert_eq!(read(none.as_bytes()), Ok(LegacyPositions::new()), "{none:?}");
+        for none in [
+            "",
+            "\n",
+            "# nothing yet\n",
+            "positions: {}\n",
+            "positions:\n",
+        ] {
+            assert_eq!(
+                read(none.as_bytes()),
+                Ok(LegacyPositions::new()),
+                "{none:?}"
+            );
         }
         let check = |text: &[u8], expected: &str| {
             let error = read(text).unwrap_err();
             assert!(error.contains(expected), "{error}");
         };
-        check(b"positions:\n  /a: twelve\n", "the offset \"twelve\" of /a is no number");
+        check(
+            b"positions:\n  /a: twelve\n",
+            "the offset \"twelve\" of /a is no number",
+        );
         check(b"positions:\n  /a: \"-12\"\n", "is no number");
         check(b"positions:\n  /caf\xe9: \"12\"\n", "not UTF-8");
         check(b"\xff\xfep\0o\0", "not UTF-8");
         check(b"server:\n", "no entry \"positions\"");
-        check(b"server:\n  http_listen_port: 9080\nclients:\n  - url: x\n", "no YAML file of positions");
+        check(
+            b"server:\n  http_listen_port: 9080\nclients:\n  - url: x\n",
+            "no YAML file of positions",
+        );
         check(b"positions: [\n", "no YAML file of positions");
         check(b"hello", "no YAML file of positions");
     }

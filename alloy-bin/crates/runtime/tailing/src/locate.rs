@@ -75,12 +75,20 @@ impl Search<'_> {
                 located => return located,
             }
         }
-        Err(io::Error::new(io::ErrorKind::ResourceBusy, "files are renamed faster than they can be found"))
+        Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "files are renamed faster than they can be found",
+        ))
     }
 
     /// Works like [`Search::locate`], but returns the error [`RENAMED`] after the first attempt.
     fn try_locate(self) -> io::Result<Located> {
-        let Search { path, format, position, .. } = self;
+        let Search {
+            path,
+            format,
+            position,
+            ..
+        } = self;
         // IMPORTANT: the file at the path is opened before the folders are listed. If another file
         // takes its place afterwards, that one is found when this one has been read.
         let mut at_path = match Opened::open(path, format) {
@@ -93,7 +101,10 @@ impl Search<'_> {
         };
         let inode_at_path = at_path.as_ref().map(|opened| opened.seen.identity.inode);
         if has_its_content && inode_at_path == Some(position.identity.inode) {
-            return Ok(Located { file: at_path, newer: VecDeque::new() });
+            return Ok(Located {
+                file: at_path,
+                newer: VecDeque::new(),
+            });
         }
         let mut places = rotated::chain(path);
         places.extend(self.led_to.map(PathBuf::from));
@@ -101,20 +112,30 @@ impl Search<'_> {
         let mut rotated = listing.files()?;
         rotated.retain(|file| Some(file.inode) != inode_at_path);
 
-        let (same, others): (Vec<_>, Vec<_>) =
-            rotated.iter().cloned().partition(|file| file.inode == position.identity.inode);
+        let (same, others): (Vec<_>, Vec<_>) = rotated
+            .iter()
+            .cloned()
+            .partition(|file| file.inode == position.identity.inode);
         let mut found = first_that_holds(position, same)?;
         // An editor may keep the old version of a long file under another name.
-        let is_edited = has_its_content && position.preceding.is_some() && position.offset > READ_AGAIN_BYTES;
+        let is_edited =
+            has_its_content && position.preceding.is_some() && position.offset > READ_AGAIN_BYTES;
         if is_edited && found.as_ref().is_some_and(|(file, _)| file.name.is_none()) {
-            return Ok(Located { file: at_path, newer: VecDeque::new() });
+            return Ok(Located {
+                file: at_path,
+                newer: VecDeque::new(),
+            });
         }
         // IMPORTANT: the name is checked after the listing, because a compressor may remove it at any moment.
-        let is_other = self.open.is_some_and(Content::has_name) && position.offset <= READ_AGAIN_BYTES;
+        let is_other =
+            self.open.is_some_and(Content::has_name) && position.offset <= READ_AGAIN_BYTES;
         if found.is_none() && !is_other && position.fingerprint.bytes > 0 {
             if has_its_content && position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES {
                 listing.confirm()?;
-                return Ok(Located { file: at_path, newer: VecDeque::new() });
+                return Ok(Located {
+                    file: at_path,
+                    newer: VecDeque::new(),
+                });
             }
             // The file may be a copy, or a compressed copy. If several files begin like it, the
             // newest one is used.
@@ -129,7 +150,8 @@ impl Search<'_> {
             // line was read.
             None => (
                 None,
-                read_after(position).map_or_else(Vec::new, |time| rotated::written_after(time, rotated)),
+                read_after(position)
+                    .map_or_else(Vec::new, |time| rotated::written_after(time, rotated)),
             ),
         };
         let mut newer = open_newer(newer, at_path.as_mut())?;
@@ -188,7 +210,10 @@ fn read_after(position: &Position) -> Option<SystemTime> {
 }
 
 /// Returns the first of the files that the position may be in.
-fn first_that_holds(position: &Position, files: Vec<Rotated>) -> io::Result<Option<(Rotated, Opened)>> {
+fn first_that_holds(
+    position: &Position,
+    files: Vec<Rotated>,
+) -> io::Result<Option<(Rotated, Opened)>> {
     for file in files {
         if let Some(mut opened) = open(&file)?
             && opened.holds(position)?
@@ -201,14 +226,19 @@ fn first_that_holds(position: &Position, files: Vec<Rotated>) -> io::Result<Opti
 
 /// Opens the newer files, at most as many as may wait. None of them is a copy of the lines at the path, because both
 /// would be read.
-fn open_newer(files: Vec<Rotated>, mut at_path: Option<&mut Opened>) -> io::Result<VecDeque<Opened>> {
+fn open_newer(
+    files: Vec<Rotated>,
+    mut at_path: Option<&mut Opened>,
+) -> io::Result<VecDeque<Opened>> {
     let mut newer = VecDeque::new();
     // An empty file may be a copy that has just begun. If the program still fills it, a later search finds it.
     for file in files.into_iter().filter(|file| !file.is_empty) {
         if newer.len() == LINE_MAX {
             break;
         }
-        let Some(mut opened) = open(&file)? else { continue };
+        let Some(mut opened) = open(&file)? else {
+            continue;
+        };
         if let Some(original) = at_path.as_deref_mut()
             && opened.may_become_copy_of(original)?
         {
@@ -230,7 +260,8 @@ fn has_changed(at_path: &mut Opened, newer: &VecDeque<Opened>) -> io::Result<boo
         return Ok(!head.starts_with(&at_path.head));
     }
     // A newer file may be a copy of bytes that were not compared, or may have followed it at the path.
-    let is_at_path = disk::look(&at_path.path).is_ok_and(|seen| seen.identity == at_path.seen.identity);
+    let is_at_path =
+        disk::look(&at_path.path).is_ok_and(|seen| seen.identity == at_path.seen.identity);
     Ok(head != at_path.head || !is_at_path)
 }
 
@@ -241,7 +272,11 @@ fn open(file: &Rotated) -> io::Result<Option<Opened>> {
         Ok(_) => Err(RENAMED.into()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(RENAMED.into()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            discard(&ROTATED_UNREADABLE, 0, format_args!("{}: {error}", file.path.display()));
+            discard(
+                &ROTATED_UNREADABLE,
+                0,
+                format_args!("{}: {error}", file.path.display()),
+            );
             Ok(None)
         }
         Err(error) => Err(error),

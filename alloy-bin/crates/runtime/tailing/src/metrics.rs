@@ -59,7 +59,10 @@ impl Metrics {
 
     /// Does the same as [`Metrics::files`] without a copy of each path.
     fn shared_files(&self) -> Vec<(Arc<Path>, Arc<FileMetrics>)> {
-        self.lock().iter().map(|(path, (_, file))| (Arc::clone(path), Arc::clone(file))).collect()
+        self.lock()
+            .iter()
+            .map(|(path, (_, file))| (Arc::clone(path), Arc::clone(file)))
+            .collect()
     }
 
     /// Returns the counters of a path. All tails of the path share them.

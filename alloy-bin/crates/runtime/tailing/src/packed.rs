@@ -24,8 +24,14 @@ impl Format {
     /// Splits off the suffix that rotation adds to the name of a compressed file. Returns the name
     /// without the suffix, and the format.
     pub(super) fn strip(name: &str) -> (&str, Option<Format>) {
-        let suffixes = [(".gz", Format::Gzip), (".bz2", Format::Bzip2), (".zst", Format::Zstd)];
-        let found = suffixes.iter().find_map(|(end, format)| Some((name.strip_suffix(end)?, Some(*format))));
+        let suffixes = [
+            (".gz", Format::Gzip),
+            (".bz2", Format::Bzip2),
+            (".zst", Format::Zstd),
+        ];
+        let found = suffixes
+            .iter()
+            .find_map(|(end, format)| Some((name.strip_suffix(end)?, Some(*format))));
         found.unwrap_or((name, None))
     }
 }
@@ -56,7 +62,14 @@ enum End {
 impl Packed {
     pub(super) fn new(file: File, format: Format) -> io::Result<Self> {
         let decoder = decoder(&file, format)?;
-        Ok(Packed { format, file, decoder, window: Vec::new(), window_at: 0, end: End::Open })
+        Ok(Packed {
+            format,
+            file,
+            decoder,
+            window: Vec::new(),
+            window_at: 0,
+            end: End::Open,
+        })
     }
 
     pub(super) fn file(&self) -> &File {
@@ -109,15 +122,25 @@ impl Packed {
             self.decode_piece();
         }
         let within = |at: u64| at.clamp(self.window_at, self.window_end()) - self.window_at;
-        Ok(Bytes::copy_from_slice(&self.window[within(range.start) as usize..within(range.end) as usize]))
+        Ok(Bytes::copy_from_slice(
+            &self.window[within(range.start) as usize..within(range.end) as usize],
+        ))
     }
 
     fn decode_piece(&mut self) {
         const PIECE_BYTES: u64 = 64 << 10;
-        match (&mut self.decoder).take(PIECE_BYTES).read_to_end(&mut self.window) {
+        match (&mut self.decoder)
+            .take(PIECE_BYTES)
+            .read_to_end(&mut self.window)
+        {
             Ok(0) => self.end = End::Complete,
             Ok(_) => {}
-            Err(error) => self.end = End::Torn { error: error.to_string(), is_said: false },
+            Err(error) => {
+                self.end = End::Torn {
+                    error: error.to_string(),
+                    is_said: false,
+                }
+            }
         }
     }
 
@@ -128,7 +151,12 @@ impl Packed {
 
 impl std::fmt::Debug for Packed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Packed { format, window_at, end, .. } = self;
+        let Packed {
+            format,
+            window_at,
+            end,
+            ..
+        } = self;
         f.debug_struct("Packed")
             .field("format", format)
             .field("window_at", window_at)
@@ -155,10 +183,14 @@ pub(super) fn pack(path: &std::path::Path, content: &[u8]) {
     let file = File::create(path).unwrap();
     match Format::strip(path.to_str().unwrap()).1 {
         Some(Format::Gzip) => {
-            flate2::write::GzEncoder::new(file, flate2::Compression::fast()).write_all(content).unwrap();
+            flate2::write::GzEncoder::new(file, flate2::Compression::fast())
+                .write_all(content)
+                .unwrap();
         }
         Some(Format::Bzip2) => {
-            bzip2::write::BzEncoder::new(file, bzip2::Compression::fast()).write_all(content).unwrap();
+            bzip2::write::BzEncoder::new(file, bzip2::Compression::fast())
+                .write_all(content)
+                .unwrap();
         }
         Some(Format::Zstd) => {
             zstd::stream::copy_encode(content, file, 1).unwrap();
@@ -181,14 +213,21 @@ mod tests {
     #[test]
     fn ranges_of_the_content_are_read_in_any_order() {
         let folder = tempfile::tempdir().unwrap();
-        let content: Vec<u8> = (0..300_000u32).flat_map(|number| number.to_le_bytes()).collect();
+        let content: Vec<u8> = (0..300_000u32)
+            .flat_map(|number| number.to_le_bytes())
+            .collect();
         for suffix in ["gz", "bz2", "zst"] {
             let path = folder.path().join(format!("app.log.1.{suffix}"));
             pack(&path, &content);
             let mut packed = packed(&path);
-            for range in
-                [0..10, 5..70_000, 69_000..1_000_000, 3..4, 1_199_990..1_300_000, 1_500_000..1_500_001]
-            {
+            for range in [
+                0..10,
+                5..70_000,
+                69_000..1_000_000,
+                3..4,
+                1_199_990..1_300_000,
+                1_500_000..1_500_001,
+            ] {
                 let end = content.len().min(range.end);
                 let expected = &content[end.min(range.start)..end];
                 let read = packed.read(range.start as u64..range.end as u64).unwrap();
@@ -203,8 +242,10 @@ mod tests {
     fn members_that_were_appended_are_read_too() {
         let folder = tempfile::tempdir().unwrap();
         for suffix in ["gz", "bz2", "zst"] {
-            let (one, two) =
-                (folder.path().join(format!("1.{suffix}")), folder.path().join(format!("2.{suffix}")));
+            let (one, two) = (
+                folder.path().join(format!("1.{suffix}")),
+                folder.path().join(format!("2.{suffix}")),
+            );
             pack(&one, b"one\n");
             pack(&two, b"two\n");
             let both = [std::fs::read(&one).unwrap(), std::fs::read(&two).unwrap()].concat();
@@ -216,7 +257,9 @@ mod tests {
     #[test]
     fn a_file_that_ends_too_early_gives_what_it_has_and_says_so_once() {
         let folder = tempfile::tempdir().unwrap();
-        let content: Vec<u8> = (0..100_000u32).flat_map(|number| (number * 7919).to_le_bytes()).collect();
+        let content: Vec<u8> = (0..100_000u32)
+            .flat_map(|number| (number * 7919).to_le_bytes())
+            .collect();
         for suffix in ["gz", "bz2", "zst"] {
             let path = folder.path().join(format!("app.log.1.{suffix}"));
             pack(&path, &content);
@@ -224,12 +267,21 @@ mod tests {
             std::fs::write(&path, &whole[..whole.len() / 2]).unwrap();
             let mut packed = packed(&path);
             let read = packed.read(0..content.len() as u64).unwrap();
-            assert!(read.len() < content.len() && content.starts_with(&read), "{suffix}");
-            assert!(!packed.is_complete() && packed.poll_trouble().is_some(), "{suffix}");
+            assert!(
+                read.len() < content.len() && content.starts_with(&read),
+                "{suffix}"
+            );
+            assert!(
+                !packed.is_complete() && packed.poll_trouble().is_some(),
+                "{suffix}"
+            );
             assert_eq!(packed.poll_trouble(), None, "{suffix}");
             std::fs::write(&path, &whole).unwrap();
             packed.rewind().unwrap();
-            assert!(packed.read(0..content.len() as u64).unwrap() == content, "{suffix}");
+            assert!(
+                packed.read(0..content.len() as u64).unwrap() == content,
+                "{suffix}"
+            );
         }
     }
 }

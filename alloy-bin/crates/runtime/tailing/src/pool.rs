@@ -212,7 +212,9 @@ impl Pool {
             return;
         }
         let now = Instant::now();
-        let Shared { options, metrics, .. } = &*self.shared;
+        let Shared {
+            options, metrics, ..
+        } = &*self.shared;
         let claims = Claims::new(Arc::clone(&self.ledger), &source.labels, &source.path);
         let (reading, metrics) = (Arc::clone(&self.reading), Arc::clone(metrics));
         let mut tail = Tail::new(begin, reading, now, claims, metrics);
@@ -241,7 +243,10 @@ impl Pool {
     /// Stops following a file after the current batch. [`Event::Stopped`] follows, even for an unknown key.
     pub fn stop(&mut self, key: u64) {
         let Some(file) = self.files.get_mut(&key) else {
-            self.stopped.push_back(Event::Stopped { key, position: None });
+            self.stopped.push_back(Event::Stopped {
+                key,
+                position: None,
+            });
             return;
         };
         file.leaving = Leaving::Now;
@@ -262,14 +267,24 @@ impl Pool {
 
     /// Returns true if the pool follows the key and is not about to stop.
     pub fn follows(&self, key: u64) -> bool {
-        self.files.get(&key).is_some_and(|file| file.leaving == Leaving::No)
+        self.files
+            .get(&key)
+            .is_some_and(|file| file.leaving == Leaving::No)
     }
 
     /// Uses these settings and receivers from now on. The new receivers also get batches that the old ones refuse.
     pub fn reconfigure(&mut self, options: PoolOptions, fanout: Fanout<LogBatch>) {
-        self.shared = Arc::new(Shared { options, fanout, ..Shared::clone(&self.shared) });
+        self.shared = Arc::new(Shared {
+            options,
+            fanout,
+            ..Shared::clone(&self.shared)
+        });
         self.reading = Arc::new(self.shared.options.reading);
-        for file in self.files.values().filter(|file| file.leaving != Leaving::Now) {
+        for file in self
+            .files
+            .values()
+            .filter(|file| file.leaving != Leaving::Now)
+        {
             file.stop.iter().for_each(CancellationToken::cancel);
         }
     }
@@ -320,7 +335,11 @@ impl Pool {
     }
 
     fn make_ready(&mut self, key: u64) {
-        if let Some(file) = self.files.get_mut(&key).filter(|file| file.tail.is_some() && !file.is_ready) {
+        if let Some(file) = self
+            .files
+            .get_mut(&key)
+            .filter(|file| file.tail.is_some() && !file.is_ready)
+        {
             file.is_ready = true;
             self.ready.push_back(key);
         }
@@ -328,10 +347,16 @@ impl Pool {
 
     fn start_readers(&mut self) {
         while self.readers.len() < READERS_MAX {
-            let Some(key) = self.ready.pop_front() else { return self.ready.shrink_to(READERS_MAX) };
-            let Some(file) = self.files.get_mut(&key) else { continue };
+            let Some(key) = self.ready.pop_front() else {
+                return self.ready.shrink_to(READERS_MAX);
+            };
+            let Some(file) = self.files.get_mut(&key) else {
+                continue;
+            };
             file.is_ready = false;
-            let Some(tail) = file.tail.take() else { continue };
+            let Some(tail) = file.tail.take() else {
+                continue;
+            };
             let reader = Reader {
                 key,
                 shared: Arc::clone(&self.shared),
@@ -346,19 +371,37 @@ impl Pool {
     }
 
     fn handle_done(&mut self, done: Option<Done>) {
-        let Some(Done { key, tail, outcome, was_finishing }) = done else { return };
-        let Some(file) = self.files.get_mut(&key) else { return };
+        let Some(Done {
+            key,
+            tail,
+            outcome,
+            was_finishing,
+        }) = done
+        else {
+            return;
+        };
+        let Some(file) = self.files.get_mut(&key) else {
+            return;
+        };
         let now = Instant::now();
         (file.tail, file.stop) = (Some(tail), None);
-        let PoolOptions { poll_min, poll_max, .. } = self.shared.options;
+        let PoolOptions {
+            poll_min, poll_max, ..
+        } = self.shared.options;
         let is_read = match file.leaving {
-            Leaving::WhenRead(end) => was_finishing && (now >= end || !matches!(outcome, Outcome::More)),
+            Leaving::WhenRead(end) => {
+                was_finishing && (now >= end || !matches!(outcome, Outcome::More))
+            }
             _ => false,
         };
         match outcome {
             Outcome::CaughtUp { has_read } => {
                 file.error.clear();
-                file.wait = if has_read { poll_min } else { (file.wait * 2).clamp(poll_min, poll_max) };
+                file.wait = if has_read {
+                    poll_min
+                } else {
+                    (file.wait * 2).clamp(poll_min, poll_max)
+                };
                 let due = now + file.wait;
                 self.look_at(key, due);
                 if !has_read || self.has_rested(key, 2 * poll_min) {
@@ -384,37 +427,62 @@ impl Pool {
     /// Handles a read error: reports it, and schedules the next attempt.
     fn handle_error(&mut self, key: u64, error: &io::Error) {
         self.shared.metrics.read_errors.fetch_add(1, Relaxed);
-        let Some(file) = self.files.get_mut(&key) else { return };
-        let fault = if error.kind() == io::ErrorKind::NotFound { &MISSING } else { &UNREADABLE };
-        let path = file.tail.as_ref().map(|tail| tail.path().display().to_string()).unwrap_or_default();
+        let Some(file) = self.files.get_mut(&key) else {
+            return;
+        };
+        let fault = if error.kind() == io::ErrorKind::NotFound {
+            &MISSING
+        } else {
+            &UNREADABLE
+        };
+        let path = file
+            .tail
+            .as_ref()
+            .map(|tail| tail.path().display().to_string())
+            .unwrap_or_default();
         file.error.raise(fault, format_args!("{path}: {error}"));
-        file.wait = (file.wait * 2).clamp(self.shared.options.poll_min, self.shared.options.poll_max);
+        file.wait =
+            (file.wait * 2).clamp(self.shared.options.poll_min, self.shared.options.poll_max);
         let due = Instant::now() + file.wait;
         self.look_at(key, due);
     }
 
     /// Removes a file that the pool is to stop following, unless a reader still uses it.
     fn leave(&mut self, key: u64) {
-        let Some(file) = self.files.get(&key) else { return };
+        let Some(file) = self.files.get(&key) else {
+            return;
+        };
         if file.leaving != Leaving::Now || file.tail.is_none() {
             return;
         }
-        let Some(file) = self.files.remove(&key) else { return };
+        let Some(file) = self.files.remove(&key) else {
+            return;
+        };
         self.due.remove(&(file.due, key));
         self.earlier_labels.remove(&key);
         if let (Some(watches), Some(watch)) = (&mut self.watches, file.watch) {
             watches.remove(watch, key);
         }
         if let Some(tail) = file.tail {
-            self.stopped.push_back(Event::Stopped { key, position: tail.position() });
+            self.stopped.push_back(Event::Stopped {
+                key,
+                position: tail.position(),
+            });
         }
     }
 
     /// Handles changes of watched files. `None` means that any of them may have changed.
     fn handle_changed(&mut self, changed: Option<BTreeSet<u64>>) {
-        let watched = || self.files.iter().filter(|(_, file)| file.watch.is_some()).map(|(key, _)| *key);
+        let watched = || {
+            self.files
+                .iter()
+                .filter(|(_, file)| file.watch.is_some())
+                .map(|(key, _)| *key)
+        };
         for key in changed.unwrap_or_else(|| watched().collect()) {
-            let Some(file) = self.files.get_mut(&key) else { continue };
+            let Some(file) = self.files.get_mut(&key) else {
+                continue;
+            };
             if let (Some(watches), Some(watch)) = (&mut self.watches, file.watch.take()) {
                 watches.remove(watch, key);
             }
@@ -426,12 +494,19 @@ impl Pool {
     /// Returns true if the file had not changed for that time before it was read to its end. At the start this holds
     /// for most of many files: if all stayed open until the next look, their memory would stay in pieces.
     fn has_rested(&self, key: u64, time: Duration) -> bool {
-        self.files.get(&key).and_then(|file| file.tail.as_ref()).is_some_and(|tail| tail.has_rested(time))
+        self.files
+            .get(&key)
+            .and_then(|file| file.tail.as_ref())
+            .is_some_and(|tail| tail.has_rested(time))
     }
 
     /// Closes a file that has been quiet for long enough: `crowded` if there are too many files to keep them open.
     fn close_if_quiet(&mut self, key: u64, now: Instant, crowded: Duration) {
-        let after = if self.files.len() > QUIET_OPEN_MAX { crowded } else { CLOSE_AFTER };
+        let after = if self.files.len() > QUIET_OPEN_MAX {
+            crowded
+        } else {
+            CLOSE_AFTER
+        };
         if let Some(tail) = self.files.get_mut(&key).and_then(|file| file.tail.as_mut()) {
             tail.close_if_quiet(now, after);
         }
@@ -446,7 +521,10 @@ impl Pool {
 
     /// Makes the readers ask the keeper before they read a batch and before they offer it.
     pub(crate) fn set_keeper(&mut self, keeper: Keeper) {
-        self.shared = Arc::new(Shared { keeper: Some(keeper), ..Shared::clone(&self.shared) });
+        self.shared = Arc::new(Shared {
+            keeper: Some(keeper),
+            ..Shared::clone(&self.shared)
+        });
     }
 
     /// Sets the labels of the batches that a file repeats, each with the time of the last batch that has them.
@@ -458,7 +536,9 @@ impl Pool {
 
     /// Returns the files whose last read has failed, with the errors.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = (u64, String)> {
-        self.files.iter().filter_map(|(key, file)| Some((*key, file.error.detail()?)))
+        self.files
+            .iter()
+            .filter_map(|(key, file)| Some((*key, file.error.detail()?)))
     }
 }
 

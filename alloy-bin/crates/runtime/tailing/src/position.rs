@@ -53,7 +53,11 @@ impl Position {
 
     /// Returns the beginning of that file.
     pub fn beginning(identity: Identity, last_ns: i64) -> Self {
-        Position { identity, last_ns, ..Position::default() }
+        Position {
+            identity,
+            last_ns,
+            ..Position::default()
+        }
     }
 
     /// Encodes the position in its compact form: 62 bytes, little endian, the version first.
@@ -79,29 +83,52 @@ impl Position {
             return None;
         }
         let (device, inode) = (encoded.get_u64_le(), encoded.get_u64_le());
-        let fingerprint = Fingerprint { hash: encoded.get_u64_le(), bytes: encoded.get_u32_le() };
+        let fingerprint = Fingerprint {
+            hash: encoded.get_u64_le(),
+            bytes: encoded.get_u32_le(),
+        };
         let offset = encoded.get_u64_le();
         let last_ns = encoded.get_i64_le();
         let has_intent = encoded.get_u8() == 1;
-        let intent = Intent { to: encoded.get_u64_le(), base_ns: encoded.get_i64_le() };
+        let intent = Intent {
+            to: encoded.get_u64_le(),
+            base_ns: encoded.get_i64_le(),
+        };
         let identity = Identity { device: 0, inode };
         let intent = has_intent.then_some(intent);
-        let position = Position { identity, fingerprint, preceding: None, offset, last_ns, intent };
-        position.is_sound().then_some(position.with_device_or_preceding(device))
+        let position = Position {
+            identity,
+            fingerprint,
+            preceding: None,
+            offset,
+            last_ns,
+            intent,
+        };
+        position
+            .is_sound()
+            .then_some(position.with_device_or_preceding(device))
     }
 
     /// Returns the number that is saved in the field of the device. Agents ignore the device of a
     /// saved position, because it differs between nodes. So the hash of the preceding bytes is
     /// saved there, and agents that do not support the hash can still read the position.
     pub(super) fn device_or_preceding(&self) -> u64 {
-        self.preceding.map_or(self.identity.device, Preceding::encode)
+        self.preceding
+            .map_or(self.identity.device, Preceding::encode)
     }
 
     /// Sets the fields that [`Position::device_or_preceding`] has encoded.
     pub(super) fn with_device_or_preceding(self, number: u64) -> Self {
         let preceding = Preceding::decode(number);
         let device = if preceding.is_some() { 0 } else { number };
-        Position { identity: Identity { device, ..self.identity }, preceding, ..self }
+        Position {
+            identity: Identity {
+                device,
+                ..self.identity
+            },
+            preceding,
+            ..self
+        }
     }
 
     /// Returns true if the parts are consistent: the fingerprint covers delivered bytes if there
@@ -121,16 +148,33 @@ mod tests {
     #[test]
     fn a_position_survives_its_encoding() {
         let plain = Position {
-            identity: Identity { device: 5, inode: 6 },
+            identity: Identity {
+                device: 5,
+                inode: 6,
+            },
             fingerprint: Fingerprint { hash: 7, bytes: 8 },
             preceding: None,
             offset: 9,
             last_ns: -10,
             intent: None,
         };
-        let underway = Position { intent: Some(Intent { to: 11, base_ns: 12 }), ..plain };
-        let identity = Identity { device: 0, inode: 6 };
-        let long = Position { identity, preceding: Preceding::of(&[7; 300]), offset: 2000, ..plain };
+        let underway = Position {
+            intent: Some(Intent {
+                to: 11,
+                base_ns: 12,
+            }),
+            ..plain
+        };
+        let identity = Identity {
+            device: 0,
+            inode: 6,
+        };
+        let long = Position {
+            identity,
+            preceding: Preceding::of(&[7; 300]),
+            offset: 2000,
+            ..plain
+        };
         assert!(long.preceding.is_some());
         for position in [plain, underway, long, Position::default()] {
             assert_eq!(Position::decode(&position.encode()), Some(position));
@@ -139,15 +183,37 @@ mod tests {
 
     #[test]
     fn what_is_no_position_is_refused() {
-        let good = Position { offset: 20, ..Position::default() };
+        let good = Position {
+            offset: 20,
+            ..Position::default()
+        };
         let check = |encoded: &[u8]| assert_eq!(Position::decode(encoded), None, "{encoded:?}");
         check(b"");
         check(&good.encode()[1..]);
         check(&[b"\x02", &good.encode()[1..]].concat());
-        check(&Position { fingerprint: Fingerprint { hash: 1, bytes: 21 }, ..good }.encode());
         check(
-            &Position { fingerprint: Fingerprint { hash: 1, bytes: 1025 }, ..Position::default() }.encode(),
+            &Position {
+                fingerprint: Fingerprint { hash: 1, bytes: 21 },
+                ..good
+            }
+            .encode(),
         );
-        check(&Position { intent: Some(Intent { to: 20, base_ns: 1 }), ..good }.encode());
+        check(
+            &Position {
+                fingerprint: Fingerprint {
+                    hash: 1,
+                    bytes: 1025,
+                },
+                ..Position::default()
+            }
+            .encode(),
+        );
+        check(
+            &Position {
+                intent: Some(Intent { to: 20, base_ns: 1 }),
+                ..good
+            }
+            .encode(),
+        );
     }
 }

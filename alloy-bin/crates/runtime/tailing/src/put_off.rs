@@ -18,8 +18,15 @@ const LAST_LINES: usize = 128;
 /// them, because the next block would then be the same one.
 pub(super) fn unfinished_in_full_block(chunk: &Chunk, ask: Ask<'_>) -> Option<Unfinished> {
     let first = chunk.lines.len().saturating_sub(LAST_LINES);
-    let unfinished = ask(&Chunk { lines: chunk.lines[first..].to_vec(), ..*chunk })?;
-    Some(Unfinished { from: first + unfinished.from, ..unfinished }).filter(|unfinished| unfinished.from > 0)
+    let unfinished = ask(&Chunk {
+        lines: chunk.lines[first..].to_vec(),
+        ..*chunk
+    })?;
+    Some(Unfinished {
+        from: first + unfinished.from,
+        ..unfinished
+    })
+    .filter(|unfinished| unfinished.from > 0)
 }
 
 /// Lines that stay in the file until later, because the next lines may continue them.
@@ -49,7 +56,9 @@ impl PutOff {
     ) -> Option<Chunk> {
         let count = unfinished.from;
         let (ending, now_ns) = (Ending::Open, chunk.base_ns);
-        let shorter = (count > 0).then(|| follower.handle_read_of(bytes, ending, now_ns, count)).flatten();
+        let shorter = (count > 0)
+            .then(|| follower.handle_read_of(bytes, ending, now_ns, count))
+            .flatten();
         let from = shorter.as_ref().map_or(chunk.from, |shorter| shorter.to);
         match put_off {
             Some(waiting) if waiting.from == from && waiting.has_waited(now) => {
@@ -57,7 +66,12 @@ impl PutOff {
                 return follower.handle_read_of(bytes, ending, now_ns, usize::MAX);
             }
             Some(waiting) if waiting.from == from => {}
-            _ => *put_off = Some(PutOff { from, until: now + unfinished.wait }),
+            _ => {
+                *put_off = Some(PutOff {
+                    from,
+                    until: now + unfinished.wait,
+                })
+            }
         }
         if shorter.is_none() {
             follower.handle_put_off(bytes);

@@ -94,7 +94,12 @@ impl Reader {
     pub(super) async fn read(self, tail: Tail) -> Option<Done> {
         let (key, was_finishing) = (self.key, self.is_finishing);
         let (tail, outcome) = self.turn(tail).await?;
-        Some(Done { key, tail, outcome, was_finishing })
+        Some(Done {
+            key,
+            tail,
+            outcome,
+            was_finishing,
+        })
     }
 
     async fn turn(&self, mut tail: Tail) -> Option<(Tail, Outcome)> {
@@ -136,13 +141,18 @@ impl Reader {
 
     /// Returns false if another member may have taken over the file.
     fn may_read(&self) -> bool {
-        self.shared.keeper.as_ref().is_none_or(|keeper| keeper.may_read(self.key))
+        self.shared
+            .keeper
+            .as_ref()
+            .is_none_or(|keeper| keeper.may_read(self.key))
     }
 
     /// Returns the labels of the batch with that time.
     fn labels_at(&self, base_ns: i64) -> &Labels {
         let mut earlier = self.earlier_labels.as_deref().unwrap_or_default().iter();
-        earlier.find(|(until_ns, _)| base_ns <= *until_ns).map_or(&self.labels, |(_, labels)| labels)
+        earlier
+            .find(|(until_ns, _)| base_ns <= *until_ns)
+            .map_or(&self.labels, |(_, labels)| labels)
     }
 
     /// Runs one step of the tail once there is room for its block. Returns `None` if the runtime is shutting
@@ -181,15 +191,25 @@ impl Reader {
             };
             // Most receivers handle each line separately. For them no batch is created just to ask.
             let unfinished = |chunk: &Chunk| {
-                let batch = shared.fanout.joins().then(|| batch(key, &labels, chunk.clone()))?;
+                let batch = shared
+                    .fanout
+                    .joins()
+                    .then(|| batch(key, &labels, chunk.clone()))?;
                 shared.fanout.unfinished(&batch)
             };
-            let ask: Option<Ask<'_>> = if is_finishing { None } else { Some(&unfinished) };
+            let ask: Option<Ask<'_>> = if is_finishing {
+                None
+            } else {
+                Some(&unfinished)
+            };
             let step = match next.and_then(|_| tail.step(now, now_ns(), ask)) {
                 Ok(Step::Idle) if is_finishing => tail.last_step(now_ns()),
                 step => step,
             };
-            if matches!(step, Ok(Step::Batch(_))) && tail.sequence() == 0 && shared.fanout.remembers() {
+            if matches!(step, Ok(Step::Batch(_)))
+                && tail.sequence() == 0
+                && shared.fanout.remembers()
+            {
                 // If this fails, some lines may get other times than before, which is no reason to
                 // wait.
                 if let Ok(Some(earlier)) = tail.read_earlier() {
@@ -221,7 +241,11 @@ impl Reader {
             let _ = self
                 .shared
                 .events
-                .send(Event::Progress { key: self.key, position, sequence: tail.sequence() })
+                .send(Event::Progress {
+                    key: self.key,
+                    position,
+                    sequence: tail.sequence(),
+                })
                 .await;
         }
     }
@@ -233,7 +257,10 @@ impl Reader {
             keeper.count_bytes(self.key, chunk.to.saturating_sub(chunk.from));
         }
         let origin = self.origin(tail, &chunk);
-        let batch = LogBatch { origin, ..batch(self.key, self.labels_at(chunk.base_ns), chunk) };
+        let batch = LogBatch {
+            origin,
+            ..batch(self.key, self.labels_at(chunk.base_ns), chunk)
+        };
         let said = AtomicBool::new(false);
         let refused = |error: &alloy_component::ConsumeError| {
             self.shared.metrics.refused.fetch_add(1, Relaxed);
@@ -302,9 +329,15 @@ impl Shared {
     /// Writes the position of the file to the journal. An error here does not stop the delivery:
     /// without the entry, some lines would only be sent again after a crash.
     fn note(&self, key: u64, tail: &Tail) {
-        let (Some(journal), Some(position)) = (&self.journal, tail.position()) else { return };
+        let (Some(journal), Some(position)) = (&self.journal, tail.position()) else {
+            return;
+        };
         let path_hash = path_hash(&path_to_text(tail.path()));
-        if let Err(error) = journal.note(Noted { key, path_hash, position }) {
+        if let Err(error) = journal.note(Noted {
+            key,
+            path_hash,
+            position,
+        }) {
             self.metrics.bookmark_errors.fetch_add(1, Relaxed);
             if !self.is_journal_failure_said.swap(true, Relaxed) {
                 tracing::error!(component_id = %self.id, %error, "cannot note positions, a crash would send lines again");
@@ -327,10 +360,27 @@ const SET_BACK_NS: i64 = 60_000_000_000;
 
 fn batch(key: u64, labels: &Labels, chunk: Chunk) -> LogBatch {
     let entry = |(line, timestamp_ns)| LogEntry::new(timestamp_ns, line);
-    let entries = chunk.lines.into_iter().zip(chunk.base_ns..).map(entry).collect();
-    let streams = vec![LogStream { labels: labels.clone(), entries }];
+    let entries = chunk
+        .lines
+        .into_iter()
+        .zip(chunk.base_ns..)
+        .map(entry)
+        .collect();
+    let streams = vec![LogStream {
+        labels: labels.clone(),
+        entries,
+    }];
     // The timestamps of a file never go back. After the clock was set back, they are not the current time.
     let now_ns = now_ns();
-    let taken_ns = if chunk.base_ns.saturating_sub(now_ns) > SET_BACK_NS { now_ns } else { chunk.base_ns };
-    LogBatch { streams, lane: key, taken_ns, origin: None }
+    let taken_ns = if chunk.base_ns.saturating_sub(now_ns) > SET_BACK_NS {
+        now_ns
+    } else {
+        chunk.base_ns
+    };
+    LogBatch {
+        streams,
+        lane: key,
+        taken_ns,
+        origin: None,
+    }
 }

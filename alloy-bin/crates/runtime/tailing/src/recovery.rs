@@ -30,7 +30,11 @@ impl Recovery {
             bookmarks.recover(Journal::load(folder, boot)?);
             Journal::create(folder, boot, bookmarks.recovered())
         });
-        Recovery { bookmarks, lost, journal: journal.transpose() }
+        Recovery {
+            bookmarks,
+            lost,
+            journal: journal.transpose(),
+        }
     }
 }
 
@@ -46,7 +50,11 @@ mod tests {
     const KEY: u64 = 7;
 
     fn at(offset: u64) -> Position {
-        Position { offset, last_ns: offset as i64, ..Position::default() }
+        Position {
+            offset,
+            last_ns: offset as i64,
+            ..Position::default()
+        }
     }
 
     /// One process with a component that follows one file.
@@ -59,23 +67,43 @@ mod tests {
         fn begin(folder: &TempDir, boot: Option<&str>) -> Self {
             let recovery = Recovery::open(folder.path(), boot.and_then(Boot::new).as_ref());
             assert!(recovery.lost.is_none(), "{:?}", recovery.lost);
-            AgentRun { bookmarks: recovery.bookmarks, journal: recovery.journal.unwrap() }
+            AgentRun {
+                bookmarks: recovery.bookmarks,
+                journal: recovery.journal.unwrap(),
+            }
         }
 
         fn note(&self, offset: u64) {
-            let noted = Noted { key: KEY, path_hash: path_hash("/a"), position: at(offset) };
-            self.journal.as_ref().expect("the boot is known").note(noted).unwrap();
+            let noted = Noted {
+                key: KEY,
+                path_hash: path_hash("/a"),
+                position: at(offset),
+            };
+            self.journal
+                .as_ref()
+                .expect("the boot is known")
+                .note(noted)
+                .unwrap();
         }
 
         fn save(&mut self, folder: &TempDir, offset: u64) {
-            self.bookmarks.set(KEY, Bookmark { path: "/a".into(), position: at(offset), followed_s: 1 });
+            self.bookmarks.set(
+                KEY,
+                Bookmark {
+                    path: "/a".into(),
+                    position: at(offset),
+                    followed_s: 1,
+                },
+            );
             if let Some(snapshot) = self.bookmarks.poll_save(1) {
                 snapshot.save(folder.path()).unwrap();
             }
         }
 
         fn offset(&self) -> Option<u64> {
-            self.bookmarks.find(KEY, "/a").map(|position| position.offset)
+            self.bookmarks
+                .find(KEY, "/a")
+                .map(|position| position.offset)
         }
     }
 
@@ -87,7 +115,11 @@ mod tests {
         life.note(10);
         life.save(&folder, 10);
         life.note(20);
-        assert_eq!(AgentRun::begin(&folder, None).offset(), Some(10), "the kernel names no boot");
+        assert_eq!(
+            AgentRun::begin(&folder, None).offset(),
+            Some(10),
+            "the kernel names no boot"
+        );
         assert_eq!(AgentRun::begin(&folder, Some("one")).offset(), Some(20));
         assert_eq!(
             AgentRun::begin(&folder, Some("one")).offset(),
@@ -95,7 +127,11 @@ mod tests {
             "also after a crash before the first save"
         );
         assert_eq!(AgentRun::begin(&folder, Some("two")).offset(), Some(10));
-        assert_eq!(AgentRun::begin(&folder, Some("one")).offset(), Some(10), "back from another machine");
+        assert_eq!(
+            AgentRun::begin(&folder, Some("one")).offset(),
+            Some(10),
+            "back from another machine"
+        );
     }
 
     #[test]

@@ -48,7 +48,11 @@ impl Room {
 
     pub(super) fn new(bytes_max: usize) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
-        Room { free: Arc::new(Semaphore::new(bytes_max)), bytes_max, threads }
+        Room {
+            free: Arc::new(Semaphore::new(bytes_max)),
+            bytes_max,
+            threads,
+        }
     }
 
     /// Runs a task that blocks, once a thread is free for it.
@@ -66,19 +70,34 @@ impl Room {
 
     /// Takes room for that many bytes, or returns `None` if there is not enough now.
     pub(super) fn try_take(&self, bytes: u64) -> Option<Taken> {
-        let permit = self.free.clone().try_acquire_many_owned(self.permits(bytes)).ok()?;
-        Some(Taken { _bytes: Some(permit) })
+        let permit = self
+            .free
+            .clone()
+            .try_acquire_many_owned(self.permits(bytes))
+            .ok()?;
+        Some(Taken {
+            _bytes: Some(permit),
+        })
     }
 
     /// Waits until there is room for that many bytes.
     pub(super) async fn take(&self, bytes: u64) -> Taken {
         // The semaphore is never closed.
-        Taken { _bytes: self.free.clone().acquire_many_owned(self.permits(bytes)).await.ok() }
+        Taken {
+            _bytes: self
+                .free
+                .clone()
+                .acquire_many_owned(self.permits(bytes))
+                .await
+                .ok(),
+        }
     }
 
     /// A block that is larger than all the room gets all of it.
     fn permits(&self, bytes: u64) -> u32 {
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.bytes_max);
+        let bytes = usize::try_from(bytes)
+            .unwrap_or(usize::MAX)
+            .min(self.bytes_max);
         u32::try_from(bytes).unwrap_or(u32::MAX)
     }
 }
@@ -113,6 +132,10 @@ mod tests {
         tokio::task::yield_now().await;
         let begun = tokio::time::Instant::now();
         room.run(async {}).await;
-        assert!((PATIENCE..2 * PATIENCE).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+        assert!(
+            (PATIENCE..2 * PATIENCE).contains(&begun.elapsed()),
+            "{:?}",
+            begun.elapsed()
+        );
     }
 }

@@ -48,14 +48,26 @@ pub(super) fn chain(path: &Path) -> Vec<PathBuf> {
 /// Returns the subfolders of the folders that contain these paths. Rotation may have moved files
 /// there (`olddir` of logrotate, or a folder for each month).
 pub(super) fn folders_below(paths: &[PathBuf]) -> Vec<PathBuf> {
-    let entries = |path: &PathBuf| std::fs::read_dir(folder_of(path)).into_iter().flatten().flatten();
-    let folders =
-        paths.iter().flat_map(entries).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    folders.map(|entry| entry.path()).take(FOLDERS_MAX).collect()
+    let entries = |path: &PathBuf| {
+        std::fs::read_dir(folder_of(path))
+            .into_iter()
+            .flatten()
+            .flatten()
+    };
+    let folders = paths
+        .iter()
+        .flat_map(entries)
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    folders
+        .map(|entry| entry.path())
+        .take(FOLDERS_MAX)
+        .collect()
 }
 
 fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 /// The entries of the folders of some paths: those whose names show that they were rotated from one of the paths, and
@@ -94,15 +106,25 @@ impl<'a> Listing<'a> {
             for entry in folder {
                 let entry = entry?;
                 let other = entry.file_name();
-                let name = own.zip(other.to_str()).and_then(|(own, other)| RotatedName::parse(own, other));
+                let name = own
+                    .zip(other.to_str())
+                    .and_then(|(own, other)| RotatedName::parse(own, other));
                 if name.is_some() || entry.ino() == inode {
-                    entries.push(Entry { path: entry.path(), inode: entry.ino(), name });
+                    entries.push(Entry {
+                        path: entry.path(),
+                        inode: entry.ino(),
+                        name,
+                    });
                 }
             }
         }
         entries.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         entries.dedup_by(|one, other| one.path == other.path);
-        Ok(Listing { paths, inode, entries })
+        Ok(Listing {
+            paths,
+            inode,
+            entries,
+        })
     }
 
     /// Returns the files. While a file is being compressed it exists twice; then the uncompressed one is returned.
@@ -129,7 +151,11 @@ impl<'a> Listing<'a> {
                 _ => {}
             }
         }
-        let bare = |file: &Rotated| file.path.to_str().map(|path| Format::strip(path).0.to_owned());
+        let bare = |file: &Rotated| {
+            file.path
+                .to_str()
+                .map(|path| Format::strip(path).0.to_owned())
+        };
         found.sort_by_cached_key(|file| (bare(file), file.format.is_some()));
         found.dedup_by(|later, first| bare(later).is_some_and(|name| bare(first) == Some(name)));
         // Two of the paths may be in the same folder.
@@ -148,8 +174,15 @@ impl<'a> Listing<'a> {
 
 /// Returns the files that were rotated after this one, oldest first.
 pub(super) fn newer_than(found: &Rotated, all: Vec<Rotated>) -> Vec<Rotated> {
-    let Some(name) = &found.name else { return written_after(found.written, all) };
-    let alike = |other: &Rotated| other.name.as_ref().is_some_and(|other| other.is_alike(name));
+    let Some(name) = &found.name else {
+        return written_after(found.written, all);
+    };
+    let alike = |other: &Rotated| {
+        other
+            .name
+            .as_ref()
+            .is_some_and(|other| other.is_alike(name))
+    };
     let mut alike = sorted(all.into_iter().filter(alike).collect());
     match alike.iter().position(|other| other.path == found.path) {
         Some(at) => alike.split_off(at + 1),
@@ -160,7 +193,9 @@ pub(super) fn newer_than(found: &Rotated, all: Vec<Rotated>) -> Vec<Rotated> {
 /// Returns the files that were written after that time, oldest first. Only files with unambiguous
 /// names are included: `app-8080.log` may belong to another program.
 pub(super) fn written_after(time: SystemTime, mut all: Vec<Rotated>) -> Vec<Rotated> {
-    all.retain(|file| file.written > time && file.name.as_ref().is_some_and(RotatedName::is_certain));
+    all.retain(|file| {
+        file.written > time && file.name.as_ref().is_some_and(RotatedName::is_certain)
+    });
     let names: Vec<_> = all.iter().filter_map(|file| file.name.as_ref()).collect();
     if names.windows(2).all(|pair| pair[0].is_alike(pair[1])) {
         return sorted(all);
@@ -176,11 +211,19 @@ fn sorted(files: Vec<Rotated>) -> Vec<Rotated> {
     // creation, after which the program may still have written to the file before it.
     let is_plain = |file: &Rotated| file.format.is_none() && !file.is_empty;
     let plain = files.iter().filter(|file| is_plain(file)).count();
-    let time = |file: &Rotated| Some(file.written).filter(|_| is_plain(file) || plain < 2 && !file.is_empty);
-    let names: Vec<_> = files.iter().filter_map(|file| Some((file.name.as_ref()?, time(file)))).collect();
+    let time = |file: &Rotated| {
+        Some(file.written).filter(|_| is_plain(file) || plain < 2 && !file.is_empty)
+    };
+    let names: Vec<_> = files
+        .iter()
+        .filter_map(|file| Some((file.name.as_ref()?, time(file))))
+        .collect();
     let order = oldest_first(&names);
     let mut files: Vec<_> = files.into_iter().map(Some).collect();
-    order.into_iter().filter_map(|index| files[index].take()).collect()
+    order
+        .into_iter()
+        .filter_map(|index| files[index].take())
+        .collect()
 }
 
 /// Sorts the files by the time of their last write, the newest first.

@@ -58,7 +58,10 @@ impl RotatedName {
     /// Parses `other`. Returns `None` unless it was made from `name`, and perhaps compressed.
     pub(super) fn parse(name: &str, other: &str) -> Option<Self> {
         let (other, format) = Format::strip(other);
-        Self::parse_bare(name, other).map(|name| RotatedName { is_compressed: format.is_some(), ..name })
+        Self::parse_bare(name, other).map(|name| RotatedName {
+            is_compressed: format.is_some(),
+            ..name
+        })
     }
 
     fn parse_bare(name: &str, other: &str) -> Option<Self> {
@@ -72,7 +75,9 @@ impl RotatedName {
         if let Some(added) = other.strip_prefix(name) {
             return Self::of(added, Place::End, name);
         }
-        let between = other.strip_prefix(stem).and_then(|rest| rest.strip_suffix(extension));
+        let between = other
+            .strip_prefix(stem)
+            .and_then(|rest| rest.strip_suffix(extension));
         if let Some(added) = between.filter(|_| !extension.is_empty()) {
             return Self::of(added, Place::BeforeExtension, stem);
         }
@@ -142,13 +147,17 @@ fn numbers(text: &str) -> Option<(Vec<u64>, bool)> {
 fn month(word: &str) -> Option<u64> {
     let word = word.to_ascii_lowercase();
     let is_name = |name: &&str| *name == word || name[..3] == *word;
-    MONTHS.iter().position(is_name).map(|index| index as u64 + 1)
+    MONTHS
+        .iter()
+        .position(is_name)
+        .map(|index| index as u64 + 1)
 }
 
 /// Adds a number. A date is split into its three numbers and the digits after it: `20260131`,
 /// `31012026`, `260131`, `20260131235959`.
 fn split_date(digits: &str, is_first: bool, numbers: &mut Vec<u64>) -> Option<()> {
-    let number = |range: std::ops::Range<usize>| digits.get(range).and_then(|digits| digits.parse().ok());
+    let number =
+        |range: std::ops::Range<usize>| digits.get(range).and_then(|digits| digits.parse().ok());
     let is_day = |day: u64, month: u64| (1..=31).contains(&day) && (1..=12).contains(&month);
     let widths = match digits.len() {
         _ if !is_first => None,
@@ -158,7 +167,9 @@ fn split_date(digits: &str, is_first: bool, numbers: &mut Vec<u64>) -> Option<()
             let has_year_behind = digits.len() != 10 && YEARS.contains(&number(4..8)?);
             let (one, two) = (number(0..2)?, number(2..4)?);
             let year_last = has_year_behind && (is_day(one, two) || is_day(two, one));
-            year_first.then_some([4, 2, 2]).or(year_last.then_some([2, 2, 4]))
+            year_first
+                .then_some([4, 2, 2])
+                .or(year_last.then_some([2, 2, 4]))
         }
         _ => None,
     };
@@ -210,7 +221,10 @@ impl Reading {
         match self {
             Reading::Date(places, is_last_down) => {
                 if numbers.len() >= 3 {
-                    places.iter().enumerate().for_each(|(to, from)| key[to] = i128::from(numbers[*from]));
+                    places
+                        .iter()
+                        .enumerate()
+                        .for_each(|(to, from)| key[to] = i128::from(numbers[*from]));
                 }
                 if is_last_down && numbers.len() == 4 {
                     key[3] = -key[3];
@@ -230,28 +244,42 @@ const MONTH_DAY_YEAR: [usize; 3] = [2, 0, 1];
 /// Returns the possible interpretations, the most usual first.
 fn readings(names: &[(&RotatedName, Option<SystemTime>)]) -> Vec<Reading> {
     if !names.iter().any(|(name, _)| name.is_date) {
-        let are_short =
-            names.iter().all(|(name, _)| name.is_short) && names.iter().any(|(name, _)| name.numbers[0] < 10);
-        return [Reading::Down, Reading::Up].into_iter().chain(are_short.then_some(Reading::Ring)).collect();
+        let are_short = names.iter().all(|(name, _)| name.is_short)
+            && names.iter().any(|(name, _)| name.numbers[0] < 10);
+        return [Reading::Down, Reading::Up]
+            .into_iter()
+            .chain(are_short.then_some(Reading::Ring))
+            .collect();
     }
     let numbers = || names.iter().map(|(name, _)| &name.numbers[..]);
-    let all = |is: &dyn Fn(&[u64]) -> bool| numbers().all(|numbers| numbers.len() >= 3 && is(numbers));
+    let all =
+        |is: &dyn Fn(&[u64]) -> bool| numbers().all(|numbers| numbers.len() >= 3 && is(numbers));
     let can_be = |places: &[usize; 3]| {
         let [year, month, day] = *places;
         let is_year = |number: u64| number < 100 || YEARS.contains(&number);
         all(&|numbers| {
-            is_year(numbers[year]) && (1..=12).contains(&numbers[month]) && (1..=31).contains(&numbers[day])
+            is_year(numbers[year])
+                && (1..=12).contains(&numbers[month])
+                && (1..=31).contains(&numbers[day])
         })
     };
-    let mut dates: Vec<_> =
-        [YEAR_MONTH_DAY, DAY_MONTH_YEAR, MONTH_DAY_YEAR].into_iter().filter(can_be).collect();
+    let mut dates: Vec<_> = [YEAR_MONTH_DAY, DAY_MONTH_YEAR, MONTH_DAY_YEAR]
+        .into_iter()
+        .filter(can_be)
+        .collect();
     if dates.is_empty() {
         // The numbers are seconds since 1970, or times in another format.
         dates.push(YEAR_MONTH_DAY);
     }
     let have_index = numbers().any(|numbers| numbers.len() == 4);
-    let with = |is_last_down| dates.iter().map(move |places| Reading::Date(*places, is_last_down));
-    with(false).chain(with(true).filter(|_| have_index)).collect()
+    let with = |is_last_down| {
+        dates
+            .iter()
+            .map(move |places| Reading::Date(*places, is_last_down))
+    };
+    with(false)
+        .chain(with(true).filter(|_| have_index))
+        .collect()
 }
 
 /// Returns the indexes of names of the same form, sorted by age with the oldest file first. Files
@@ -261,21 +289,34 @@ pub(super) fn oldest_first(names: &[(&RotatedName, Option<SystemTime>)]) -> Vec<
         let mut order: Vec<usize> = (0..names.len()).collect();
         order.sort_by_cached_key(|index| (reading.key(&names[*index].0.numbers), names[*index].1));
         if reading == Reading::Ring {
-            let oldest =
-                order.iter().enumerate().filter_map(|(place, index)| Some((names[*index].1?, place))).min();
+            let oldest = order
+                .iter()
+                .enumerate()
+                .filter_map(|(place, index)| Some((names[*index].1?, place)))
+                .min();
             order.rotate_left(oldest.map_or(0, |(_, place)| place));
         }
         order
     };
     let contradictions = |order: &Vec<usize>| {
-        let timed: Vec<_> =
-            order.iter().map(|index| names[*index]).filter(|(_, time)| time.is_some()).collect();
+        let timed: Vec<_> = order
+            .iter()
+            .map(|index| names[*index])
+            .filter(|(_, time)| time.is_some())
+            .collect();
         // With `delaycompress`, a file is compressed after the last write to the next one.
         let is_delayed =
             |older: &RotatedName, newer: &RotatedName| older.is_compressed && !newer.is_compressed;
-        timed.windows(2).filter(|pair| pair[0].1 > pair[1].1 && !is_delayed(pair[0].0, pair[1].0)).count()
+        timed
+            .windows(2)
+            .filter(|pair| pair[0].1 > pair[1].1 && !is_delayed(pair[0].0, pair[1].0))
+            .count()
     };
-    readings(names).into_iter().map(order).min_by_key(contradictions).unwrap_or_default()
+    readings(names)
+        .into_iter()
+        .map(order)
+        .min_by_key(contradictions)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -290,84 +331,206 @@ mod tests {
         let parsed: Vec<RotatedName> = rotated
             .iter()
             .map(|other| {
-                RotatedName::parse(name, other).unwrap_or_else(|| panic!("{other} is not from {name}"))
+                RotatedName::parse(name, other)
+                    .unwrap_or_else(|| panic!("{other} is not from {name}"))
             })
             .collect();
-        assert!(parsed.iter().all(|other| other.is_alike(&parsed[0])), "{rotated:?}");
+        assert!(
+            parsed.iter().all(|other| other.is_alike(&parsed[0])),
+            "{rotated:?}"
+        );
         // The names are passed in a different order from the one in which the files were written.
         let times = |index: usize| SystemTime::UNIX_EPOCH + Duration::from_secs(index as u64);
         let mut shuffled: Vec<usize> = (0..rotated.len()).collect();
         shuffled.sort_by_key(|index| (index * 7 + 3) % 11);
-        let names: Vec<_> = shuffled.iter().map(|index| (&parsed[*index], Some(times(*index)))).collect();
-        let order: Vec<&str> =
-            oldest_first(&names).into_iter().map(|index| rotated[shuffled[index]]).collect();
+        let names: Vec<_> = shuffled
+            .iter()
+            .map(|index| (&parsed[*index], Some(times(*index))))
+            .collect();
+        let order: Vec<&str> = oldest_first(&names)
+            .into_iter()
+            .map(|index| rotated[shuffled[index]])
+            .collect();
         assert_eq!(order, rotated);
     }
 
     #[test]
     fn rotated_files_are_put_in_order_whatever_names_them() {
         // The names of logrotate, savelog, Docker and Python's `RotatingFileHandler`.
-        check("app.log", &["app.log.11", "app.log.10.gz", "app.log.9.gz", "app.log.2", "app.log.1"]);
+        check(
+            "app.log",
+            &[
+                "app.log.11",
+                "app.log.10.gz",
+                "app.log.9.gz",
+                "app.log.2",
+                "app.log.1",
+            ],
+        );
         check("messages", &["messages.2.bz2", "messages.1", "messages.0"]);
         check("app.log", &["app.10.log", "app.9.log", "app.1.log"]);
         // The names of logrotate with `dateext`, for each `dateformat`.
-        check("app.log", &["app.log-20251231", "app.log-20260101", "app.log-20260201.gz"]);
+        check(
+            "app.log",
+            &[
+                "app.log-20251231",
+                "app.log-20260101",
+                "app.log-20260201.gz",
+            ],
+        );
         check("app.log", &["app-20251231.log", "app-20260101.log"]);
         check(
             "app.log",
-            &["app.log-31-12-2025", "app.log-31-01-2026", "app.log-01-02-2026", "app.log-02-02-2026"],
+            &[
+                "app.log-31-12-2025",
+                "app.log-31-01-2026",
+                "app.log-01-02-2026",
+                "app.log-02-02-2026",
+            ],
         );
-        check("app.log", &["app.log-31122025", "app.log-31012026", "app.log-01022026"]);
-        check("app.log", &["app.log-12-31-2025", "app.log-01-30-2026", "app.log-02-01-2026"]);
-        check("app.log", &["app.log-311225", "app.log-310126", "app.log-010226"]);
-        check("app.log", &["app.log-1767225600", "app.log-1767225601"]);
-        check("app.log", &["app.log-20260101-235959", "app.log-20260102-000000"]);
-        check("app.log", &["app.log-2026010109", "app.log-2026010110"]);
-        check("app.log", &["app.log20251231", "app.log20260101"]);
-        check("app.log", &["app.log-51", "app.log-52", "app.log-01", "app.log-02"]);
-        // The names of logback and Spring Boot.
-        check("app.log", &["app.log.2025-12-31.0.gz", "app.log.2026-01-01.9.gz", "app.log.2026-01-01.10.gz"]);
-        check("app.log", &["app.2026-01-01.9.log", "app.2026-01-01.10.log", "app.2026-01-02.0.log"]);
-        // The names of log4j and log4j2, with numbers counting up and down.
-        check("app.log", &["app.log.2026-01-01-09", "app.log.2026-01-01-10"]);
-        check("app.log", &["app-01-31-2026-1.log.gz", "app-02-01-2026-1.log.gz", "app-02-01-2026-2.log.gz"]);
         check(
             "app.log",
-            &["app-2026-01-01-2.log", "app-2026-01-01-1.log", "app-2026-01-02-2.log", "app-2026-01-02-1.log"],
+            &["app.log-31122025", "app.log-31012026", "app.log-01022026"],
+        );
+        check(
+            "app.log",
+            &[
+                "app.log-12-31-2025",
+                "app.log-01-30-2026",
+                "app.log-02-01-2026",
+            ],
+        );
+        check(
+            "app.log",
+            &["app.log-311225", "app.log-310126", "app.log-010226"],
+        );
+        check("app.log", &["app.log-1767225600", "app.log-1767225601"]);
+        check(
+            "app.log",
+            &["app.log-20260101-235959", "app.log-20260102-000000"],
+        );
+        check("app.log", &["app.log-2026010109", "app.log-2026010110"]);
+        check("app.log", &["app.log20251231", "app.log20260101"]);
+        check(
+            "app.log",
+            &["app.log-51", "app.log-52", "app.log-01", "app.log-02"],
+        );
+        // The names of logback and Spring Boot.
+        check(
+            "app.log",
+            &[
+                "app.log.2025-12-31.0.gz",
+                "app.log.2026-01-01.9.gz",
+                "app.log.2026-01-01.10.gz",
+            ],
+        );
+        check(
+            "app.log",
+            &[
+                "app.2026-01-01.9.log",
+                "app.2026-01-01.10.log",
+                "app.2026-01-02.0.log",
+            ],
+        );
+        // The names of log4j and log4j2, with numbers counting up and down.
+        check(
+            "app.log",
+            &["app.log.2026-01-01-09", "app.log.2026-01-01-10"],
+        );
+        check(
+            "app.log",
+            &[
+                "app-01-31-2026-1.log.gz",
+                "app-02-01-2026-1.log.gz",
+                "app-02-01-2026-2.log.gz",
+            ],
+        );
+        check(
+            "app.log",
+            &[
+                "app-2026-01-01-2.log",
+                "app-2026-01-01-1.log",
+                "app-2026-01-02-2.log",
+                "app-2026-01-02-1.log",
+            ],
         );
         check("app.log", &["app.log.8", "app.log.9", "app.log.10"]);
-        check("app.log", &["app.log.31-Dec-2025", "app.log.01-Jan-2026", "app.log.02-Jan-2026"]);
+        check(
+            "app.log",
+            &[
+                "app.log.31-Dec-2025",
+                "app.log.01-Jan-2026",
+                "app.log.02-Jan-2026",
+            ],
+        );
         // The names of Python's `TimedRotatingFileHandler`, Go's lumberjack, the kubelet and
         // svlogd.
-        check("app.log", &["app.log.2026-01-01_09-59", "app.log.2026-01-01_10-00"]);
-        check("app.log", &["app-2026-01-01T09-30-00.000.log.gz", "app-2026-01-01T18-30-00.000.log"]);
-        check("0.log", &["0.log.20260101-101010.gz", "0.log.20260101-101020"]);
-        check("current", &["@4000000060b5a3c01d3d8a14.s", "@4000000060b5a3c11d3d8a14.u"]);
+        check(
+            "app.log",
+            &["app.log.2026-01-01_09-59", "app.log.2026-01-01_10-00"],
+        );
+        check(
+            "app.log",
+            &[
+                "app-2026-01-01T09-30-00.000.log.gz",
+                "app-2026-01-01T18-30-00.000.log",
+            ],
+        );
+        check(
+            "0.log",
+            &["0.log.20260101-101010.gz", "0.log.20260101-101020"],
+        );
+        check(
+            "current",
+            &["@4000000060b5a3c01d3d8a14.s", "@4000000060b5a3c11d3d8a14.u"],
+        );
         // Names that begin with the date, and hours that start again each day.
         check("app.log", &["2025-12-31-app.log", "2026-01-01-app.log"]);
-        check("app.log", &["app.log.22", "app.log.23", "app.log.00", "app.log.01"]);
+        check(
+            "app.log",
+            &["app.log.22", "app.log.23", "app.log.00", "app.log.01"],
+        );
     }
 
     #[test]
     fn names_tell_the_order_where_times_do_not() {
         let order = |names: &[&str]| {
-            let names: Vec<_> =
-                names.iter().map(|name| RotatedName::parse("a.log", name).expect("rotated")).collect();
-            let names: Vec<_> = names.iter().map(|name| (name, Some(SystemTime::UNIX_EPOCH))).collect();
+            let names: Vec<_> = names
+                .iter()
+                .map(|name| RotatedName::parse("a.log", name).expect("rotated"))
+                .collect();
+            let names: Vec<_> = names
+                .iter()
+                .map(|name| (name, Some(SystemTime::UNIX_EPOCH)))
+                .collect();
             oldest_first(&names)
         };
         assert_eq!(order(&["a.log.1", "a.log.10", "a.log.2"]), [1, 2, 0]);
-        assert_eq!(order(&["a.log.2026-01-01.9", "a.log.2026-01-01.10", "a.log.2025-01-01.11"]), [2, 0, 1]);
+        assert_eq!(
+            order(&[
+                "a.log.2026-01-01.9",
+                "a.log.2026-01-01.10",
+                "a.log.2025-01-01.11"
+            ]),
+            [2, 0, 1]
+        );
         assert_eq!(order(&["a.log-01-02-2026", "a.log-31-01-2026"]), [1, 0]);
     }
 
     #[test]
     fn other_files_are_not_taken_for_rotated_ones() {
-        let check =
-            |name: &str, other: &str| assert_eq!(RotatedName::parse(name, other), None, "{name} {other}");
-        for other in
-            ["app.log", "app.log.gz", "app.log.err", "app.log.", "app.log.1.", "app.log.1.xz", "app2.log"]
-        {
+        let check = |name: &str, other: &str| {
+            assert_eq!(RotatedName::parse(name, other), None, "{name} {other}")
+        };
+        for other in [
+            "app.log",
+            "app.log.gz",
+            "app.log.err",
+            "app.log.",
+            "app.log.1.",
+            "app.log.1.xz",
+            "app2.log",
+        ] {
             check("app.log", other);
         }
         for other in [

@@ -159,7 +159,9 @@ impl Open {
 
     /// Returns the position in the file before this one, as long as this one cannot be distinguished from others.
     fn previous_end(&self) -> Option<Position> {
-        let Begin::At(last) = self.previous else { return None };
+        let Begin::At(last) = self.previous else {
+            return None;
+        };
         (self.follower.position().is_ambiguous() && !last.is_ambiguous()).then_some(last)
     }
 }
@@ -233,13 +235,19 @@ impl Tail {
 
     /// Returns true if lines are put off or wait for their end, or if further files wait to be read.
     fn is_waiting(&self) -> bool {
-        self.state.open().is_some_and(|open| open.put_off.is_some() || open.unended.is_some())
+        self.state
+            .open()
+            .is_some_and(|open| open.put_off.is_some() || open.unended.is_some())
             || !self.pending.waiting.is_empty()
     }
 
     /// Returns true if the open file was read to its end and has not changed for that time.
     pub(super) fn has_rested(&self, time: Duration) -> bool {
-        let seen = self.state.open().and_then(|open| open.compared).filter(|_| self.read_up.is_some());
+        let seen = self
+            .state
+            .open()
+            .and_then(|open| open.compared)
+            .filter(|_| self.read_up.is_some());
         seen.is_some_and(|seen| seen.modified.elapsed().is_ok_and(|age| age >= time))
     }
 
@@ -284,8 +292,13 @@ impl Tail {
 
     fn try_open(&mut self, now: Instant) -> io::Result<u64> {
         self.open_if_none(now)?;
-        let Some(open) = self.state.open() else { return Ok(0) };
-        let rest = open.content.size(&open.content.look()?).saturating_sub(open.follower.position().offset);
+        let Some(open) = self.state.open() else {
+            return Ok(0);
+        };
+        let rest = open
+            .content
+            .size(&open.content.look()?)
+            .saturating_sub(open.follower.position().offset);
         Ok(rest.min(self.reading.limits.block_bytes() as u64))
     }
 
@@ -301,7 +314,10 @@ impl Tail {
     }
 
     fn close_if_stale<T>(&mut self, result: io::Result<T>) -> io::Result<T> {
-        if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StaleNetworkFileHandle) {
+        if result
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::StaleNetworkFileHandle)
+        {
             // The file server no longer knows the open file. It can be found again by its path or
             // by a rotated name.
             self.close();
@@ -323,7 +339,9 @@ impl Tail {
             self.say_trouble();
             let is_superseded = self.is_superseded()?;
             // The file was truncated or replaced, so the next one is opened.
-            let Some(open) = self.state.open_mut() else { continue };
+            let Some(open) = self.state.open_mut() else {
+                continue;
+            };
             let is_complete = open.content.is_complete();
             // A program that has opened two newer files no longer writes to this one.
             let is_finished = is_complete
@@ -333,7 +351,11 @@ impl Tail {
                 return Ok(self.idle(now));
             }
             let is_torn = open.content.is_torn();
-            let last = if is_torn { None } else { self.read(Ending::Final, now_ns, None)? };
+            let last = if is_torn {
+                None
+            } else {
+                self.read(Ending::Final, now_ns, None)?
+            };
             if let Some(chunk) = last {
                 return Ok(Step::Batch(chunk));
             }
@@ -349,10 +371,15 @@ impl Tail {
         if let Some(open) = self.state.open_mut() {
             if matches!(open.content, Content::Plain(_)) {
                 open.head = Bytes::new();
-                let wait =
-                    self.reading.limits.line_end_wait().filter(|_| open.follower.poll_rest().is_some());
+                let wait = self
+                    .reading
+                    .limits
+                    .line_end_wait()
+                    .filter(|_| open.follower.poll_rest().is_some());
                 open.unended = open.compared.zip(wait).map(|(seen, wait)| {
-                    open.unended.filter(|(size, _)| *size == seen.size).unwrap_or((seen.size, now + wait))
+                    open.unended
+                        .filter(|(size, _)| *size == seen.size)
+                        .unwrap_or((seen.size, now + wait))
                 });
             }
             self.read_up = open.compared.and_then(|seen| seen.digest());
@@ -361,9 +388,17 @@ impl Tail {
     }
 
     fn say_trouble(&mut self) {
-        if let Some(trouble) = self.state.open_mut().and_then(|open| open.content.poll_trouble()) {
+        if let Some(trouble) = self
+            .state
+            .open_mut()
+            .and_then(|open| open.content.poll_trouble())
+        {
             self.metrics.read_errors.fetch_add(1, Relaxed);
-            discard(&TRUNCATED, 0, format_args!("{}: {trouble}", self.claims.path.display()));
+            discard(
+                &TRUNCATED,
+                0,
+                format_args!("{}: {trouble}", self.claims.path.display()),
+            );
         }
     }
 
@@ -376,13 +411,18 @@ impl Tail {
         if self.state.is_closed() || disk::look(&self.claims.path).is_ok() {
             return Ok(Step::Idle);
         }
-        Ok(self.read(Ending::Final, now_ns, None)?.map_or(Step::Idle, Step::Batch))
+        Ok(self
+            .read(Ending::Final, now_ns, None)?
+            .map_or(Step::Idle, Step::Batch))
     }
 
     /// Handles a chunk that the receivers have accepted.
     pub fn handle_accepted(&mut self, chunk: impl Into<Extent>) {
         let chunk = chunk.into();
-        let open = self.state.open_mut().expect("a chunk comes from an open file, which stays open");
+        let open = self
+            .state
+            .open_mut()
+            .expect("a chunk comes from an open file, which stays open");
         open.follower.handle_accepted(chunk, &open.head);
         self.accepted += 1;
         self.is_reported = true;
@@ -390,8 +430,12 @@ impl Tail {
             self.metrics.cut_lines.fetch_add(chunk.cut as u64, Relaxed);
             report(&CUT, self.claims.path.display());
         }
-        self.file_metrics.read_bytes.fetch_add(chunk.to - chunk.from, Relaxed);
-        self.file_metrics.read_lines.fetch_add(chunk.lines as u64, Relaxed);
+        self.file_metrics
+            .read_bytes
+            .fetch_add(chunk.to - chunk.from, Relaxed);
+        self.file_metrics
+            .read_lines
+            .fetch_add(chunk.lines as u64, Relaxed);
     }
 }
 
@@ -399,7 +443,10 @@ impl Drop for Tail {
     fn drop(&mut self) {
         match self.state.open() {
             Some(open) => self.claims.leave(open.follower.position()),
-            None => self.position().into_iter().for_each(|position| self.claims.leave(position)),
+            None => self
+                .position()
+                .into_iter()
+                .for_each(|position| self.claims.leave(position)),
         }
         self.metrics.close(&self.claims.path);
     }

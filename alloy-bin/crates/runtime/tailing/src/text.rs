@@ -28,7 +28,8 @@ impl Encoding {
         match name.trim().to_ascii_lowercase().as_str() {
             "" => Some(Encoding::Marked),
             "utf-16" => Some(Encoding::Utf16),
-            name => encoding_rs::Encoding::for_label_no_replacement(name.as_bytes()).map(Encoding::Named),
+            name => encoding_rs::Encoding::for_label_no_replacement(name.as_bytes())
+                .map(Encoding::Named),
         }
     }
 
@@ -66,18 +67,33 @@ pub(super) struct NextLine {
 
 impl Text {
     /// Returns the first line of `rest`, if it is complete or too long.
-    pub(super) fn next_line(self, rest: &[u8], line_bytes_max: usize, ending: Ending) -> Option<NextLine> {
+    pub(super) fn next_line(
+        self,
+        rest: &[u8],
+        line_bytes_max: usize,
+        ending: Ending,
+    ) -> Option<NextLine> {
         // NOTE: in all multi-byte encodings except UTF-16, no byte of a longer character is equal
         // to a line feed.
         let unit = self.unit();
         let line_bytes_max = line_bytes_max / unit * unit;
         let begin = self.leading_nuls(rest);
         let rest = &rest[begin..];
-        let found =
-            |text, taken, is_cut| Some(NextLine { begin, text: begin + text, taken: begin + taken, is_cut });
+        let found = |text, taken, is_cut| {
+            Some(NextLine {
+                begin,
+                text: begin + text,
+                taken: begin + taken,
+                is_cut,
+            })
+        };
         let window = &rest[..rest.len().min(line_bytes_max + unit)];
         if let Some(end) = self.line_feed(window) {
-            let text = if self.ends_with(&window[..end], b'\r') { end - unit } else { end };
+            let text = if self.ends_with(&window[..end], b'\r') {
+                end - unit
+            } else {
+                end
+            };
             return found(text, end + unit, false);
         }
         if window.len() >= line_bytes_max + unit {
@@ -92,7 +108,10 @@ impl Text {
 
     /// Returns the number of bytes of the NUL characters at the beginning.
     pub(super) fn leading_nuls(self, bytes: &[u8]) -> usize {
-        let nuls = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len());
+        let nuls = bytes
+            .iter()
+            .position(|byte| *byte != 0)
+            .unwrap_or(bytes.len());
         nuls / self.unit() * self.unit()
     }
 
@@ -101,7 +120,12 @@ impl Text {
         match memchr::memmem::find(&bytes[line.begin..line.text], &HOLE) {
             Some(at) => {
                 let end = line.begin + at.next_multiple_of(self.unit());
-                NextLine { text: end, taken: end, is_cut: false, ..line }
+                NextLine {
+                    text: end,
+                    taken: end,
+                    is_cut: false,
+                    ..line
+                }
             }
             None => line,
         }
@@ -148,7 +172,9 @@ impl Text {
         if self.0 == UTF_8 {
             super::cri_parts::join_characters(lines);
         }
-        lines.iter_mut().for_each(|line| *line = self.to_utf8(std::mem::take(line)));
+        lines
+            .iter_mut()
+            .for_each(|line| *line = self.to_utf8(std::mem::take(line)));
     }
 
     /// Converts the line to UTF-8. Invalid bytes are replaced.
@@ -161,7 +187,11 @@ impl Text {
     }
 
     fn unit(self) -> usize {
-        if self.0 == UTF_16LE || self.0 == UTF_16BE { 2 } else { 1 }
+        if self.0 == UTF_16LE || self.0 == UTF_16BE {
+            2
+        } else {
+            1
+        }
     }
 
     fn ends_with(self, text: &[u8], character: u8) -> bool {
@@ -189,13 +219,20 @@ impl Text {
     /// bytes are not valid in this encoding.
     fn char_boundary(self, bytes: &[u8], end: usize) -> usize {
         if self.unit() == 2 {
-            let high = if self.0 == UTF_16BE { bytes[end - 2] } else { bytes[end - 1] };
+            let high = if self.0 == UTF_16BE {
+                bytes[end - 2]
+            } else {
+                bytes[end - 1]
+            };
             let is_first_of_two = (0xd8..0xdc).contains(&high);
             return if is_first_of_two { end - 2 } else { end };
         }
         let is_continuation = |at: &usize| bytes[*at] & 0xc0 == 0x80;
         match self.0 == UTF_8 {
-            true => (end.saturating_sub(3)..=end).rev().find(|at| !is_continuation(at)).unwrap_or(end),
+            true => (end.saturating_sub(3)..=end)
+                .rev()
+                .find(|at| !is_continuation(at))
+                .unwrap_or(end),
             false => end,
         }
     }
@@ -210,7 +247,11 @@ mod tests {
         let text = Encoding::by_name(encoding).expect("known").of_file(file);
         let (mut at, mut lines) = (0, Vec::new());
         while let Some(found) = text.next_line(&file[at..], line_bytes_max, Ending::Final) {
-            let begin = if at == 0 { text.mark_bytes(file) } else { at + found.begin };
+            let begin = if at == 0 {
+                text.mark_bytes(file)
+            } else {
+                at + found.begin
+            };
             let line = Bytes::copy_from_slice(&file[begin..at + found.text]);
             lines.push(String::from_utf8(text.to_utf8(line).to_vec()).expect("UTF-8"));
             at += found.taken;
@@ -227,10 +268,14 @@ mod tests {
         // U+0A0A and U+010A contain bytes that look like line feeds.
         let sample = "a\u{e9}\r\n\n\u{a0a}\u{10a}x\u{1f600}\nend";
         let expected = ["a\u{e9}", "", "\u{a0a}\u{10a}x\u{1f600}", "end"];
-        let (little, big) = (utf16(sample, u16::to_le_bytes), utf16(sample, u16::to_be_bytes));
+        let (little, big) = (
+            utf16(sample, u16::to_le_bytes),
+            utf16(sample, u16::to_be_bytes),
+        );
         let marked = |mark: &[u8], text: &[u8]| [mark, text].concat();
-        let check =
-            |encoding: &str, file: &[u8]| assert_eq!(lines(encoding, file, 64), expected, "{encoding:?}");
+        let check = |encoding: &str, file: &[u8]| {
+            assert_eq!(lines(encoding, file, 64), expected, "{encoding:?}")
+        };
         check("", sample.as_bytes());
         check("utf-8", &marked(b"\xef\xbb\xbf", sample.as_bytes()));
         check("UTF-16LE", &little);
@@ -240,7 +285,10 @@ mod tests {
         check("utf-16", &marked(b"\xff\xfe", &little));
         check("", &marked(b"\xff\xfe", &little));
         check("", &marked(b"\xfe\xff", &big));
-        assert_eq!(lines("iso-8859-1", b"a\xe9\r\n\xfc", 64), ["a\u{e9}", "\u{fc}"]);
+        assert_eq!(
+            lines("iso-8859-1", b"a\xe9\r\n\xfc", 64),
+            ["a\u{e9}", "\u{fc}"]
+        );
         assert_eq!(lines("windows-1252", b"\x80\n", 64), ["\u{20ac}"]);
         assert_eq!(
             lines("shift_jis", b"\x83\x65\x83\x58\x83\x67\nok\n", 64),
@@ -253,13 +301,27 @@ mod tests {
     fn long_lines_are_cut_between_characters() {
         let little = utf16("ab\u{1f600}c\n", u16::to_le_bytes);
         assert_eq!(lines("utf-16le", &little, 6), ["ab", "\u{1f600}c"]);
-        assert_eq!(lines("utf-16le", &little, 7), ["ab", "\u{1f600}c"], "an odd limit is the even one below");
-        assert_eq!(lines("utf-8", "1234567\u{e9}\nb".as_bytes(), 8), ["1234567", "\u{e9}", "b"]);
+        assert_eq!(
+            lines("utf-16le", &little, 7),
+            ["ab", "\u{1f600}c"],
+            "an odd limit is the even one below"
+        );
+        assert_eq!(
+            lines("utf-8", "1234567\u{e9}\nb".as_bytes(), 8),
+            ["1234567", "\u{e9}", "b"]
+        );
     }
 
     #[test]
     fn what_is_no_text_is_replaced() {
-        assert_eq!(lines("utf-8", b"\xff\xfe\nok\n", 64), ["\u{fffd}\u{fffd}", "ok"]);
-        assert_eq!(lines("utf-16le", b"a\0\n\0b", 64), ["a", "\u{fffd}"], "half a character at the end");
+        assert_eq!(
+            lines("utf-8", b"\xff\xfe\nok\n", 64),
+            ["\u{fffd}\u{fffd}", "ok"]
+        );
+        assert_eq!(
+            lines("utf-16le", b"a\0\n\0b", 64),
+            ["a", "\u{fffd}"],
+            "half a character at the end"
+        );
     }
 }

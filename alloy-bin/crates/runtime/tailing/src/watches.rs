@@ -19,7 +19,14 @@ use tokio::time::{Duration, Instant};
 /// File systems that report every change: ext, XFS, Btrfs, F2FS, ZFS, tmpfs. Network file systems
 /// do not, and overlays report only some. Writes through a memory mapping are not reported either.
 /// So all files are also checked from time to time.
-const LOCAL: [u64; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
+const LOCAL: [u64; 6] = [
+    0xef53,
+    0x5846_5342,
+    0x9123_683e,
+    0xf2f5_2010,
+    0x2fc1_2fc1,
+    0x0102_1994,
+];
 
 /// The interval at which the kernel is asked for changes. An event for each change of a busy folder
 /// would cost more.
@@ -52,9 +59,13 @@ impl Setter {
         if is_link || !LOCAL.contains(&kind) {
             return None;
         }
-        let changes =
-            WatchFlags::MODIFY | WatchFlags::ATTRIB | WatchFlags::MOVE_SELF | WatchFlags::DELETE_SELF;
-        inotify::add_watch(&self.0, path, changes | WatchFlags::ONESHOT).ok().and_then(Watch::new)
+        let changes = WatchFlags::MODIFY
+            | WatchFlags::ATTRIB
+            | WatchFlags::MOVE_SELF
+            | WatchFlags::DELETE_SELF;
+        inotify::add_watch(&self.0, path, changes | WatchFlags::ONESHOT)
+            .ok()
+            .and_then(Watch::new)
     }
 }
 
@@ -64,9 +75,15 @@ impl Watches {
     /// # Errors
     /// Fails if the system has no more inotify instances.
     pub(super) fn new() -> io::Result<Self> {
-        let inotify = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC)?;
+        let inotify =
+            inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC)?;
         let (keys, early) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Watches { inotify: Arc::new(inotify), keys, early, ask_at: Instant::now() })
+        Ok(Watches {
+            inotify: Arc::new(inotify),
+            keys,
+            early,
+            ask_at: Instant::now(),
+        })
     }
 
     pub(super) fn setter(&self) -> Setter {
@@ -92,7 +109,9 @@ impl Watches {
     }
 
     fn keys_of(&self, watch: Watch) -> impl Iterator<Item = u64> {
-        self.keys.range((watch, 0)..=(watch, u64::MAX)).map(|(_, key)| *key)
+        self.keys
+            .range((watch, 0)..=(watch, u64::MAX))
+            .map(|(_, key)| *key)
     }
 
     /// Discards the early changes. Call this when all watches that were set have been added here.
@@ -144,7 +163,9 @@ mod tests {
 
     /// Returns the files that have changed. Fails if there is no change for a while.
     async fn changed(watches: &mut Watches) -> Option<BTreeSet<u64>> {
-        tokio::time::timeout(Duration::from_secs(20), watches.changed()).await.expect("a change")
+        tokio::time::timeout(Duration::from_secs(20), watches.changed())
+            .await
+            .expect("a change")
     }
 
     /// Returns a folder in a tmpfs. In a container, `/tmp` is on an overlay, whose files are not watched.
@@ -161,15 +182,24 @@ mod tests {
         let setter = watches.setter();
         let watch = setter.set(&one).unwrap();
         assert!(watches.add(watch, 1));
-        assert!(watches.add(setter.set(&one).unwrap(), 11), "two may follow one file");
+        assert!(
+            watches.add(setter.set(&one).unwrap(), 11),
+            "two may follow one file"
+        );
         first.write_all(b"x").unwrap();
         first.write_all(b"y").unwrap();
         assert_eq!(changed(&mut watches).await, Some([1, 11].into()));
         assert!(watches.add(setter.set(&two).unwrap(), 2));
         first.write_all(b"z").unwrap();
         second.write_all(b"x").unwrap();
-        assert_eq!(changed(&mut watches).await, Some([2].into()), "the first one is not watched any more");
-        for change in [std::fs::rename, |from: &Path, _: &Path| std::fs::remove_file(from)] {
+        assert_eq!(
+            changed(&mut watches).await,
+            Some([2].into()),
+            "the first one is not watched any more"
+        );
+        for change in [std::fs::rename, |from: &Path, _: &Path| {
+            std::fs::remove_file(from)
+        }] {
             std::fs::write(&one, "").unwrap();
             assert!(watches.add(setter.set(&one).unwrap(), 1));
             change(&one, &two).unwrap();

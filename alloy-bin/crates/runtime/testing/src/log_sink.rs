@@ -39,7 +39,10 @@ impl LogSink {
 #[async_trait::async_trait]
 impl Consumer<LogBatch> for LogSink {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        self.taken.lock().expect("no test panics here").extend(texts(batch));
+        self.taken
+            .lock()
+            .expect("no test panics here")
+            .extend(texts(batch));
         self.changed.notify_one();
         Ok(())
     }
@@ -49,7 +52,10 @@ impl Consumer<LogBatch> for LogSink {
     }
 
     fn remember(&self, earlier: &LogBatch) {
-        self.earlier.lock().expect("no test panics here").extend(texts(earlier));
+        self.earlier
+            .lock()
+            .expect("no test panics here")
+            .extend(texts(earlier));
     }
 }
 

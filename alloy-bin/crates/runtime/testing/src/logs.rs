@@ -46,9 +46,19 @@ impl LogWriter {
     /// Creates the file, or appends to an existing one; the line numbers begin at 0.
     pub fn create(path: impl Into<PathBuf>) -> io::Result<LogWriter> {
         let path = path.into();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let file = open(&path)?;
-        Ok(LogWriter { path, name, file, next: 0, rotations: 0 })
+        Ok(LogWriter {
+            path,
+            name,
+            file,
+            next: 0,
+            rotations: 0,
+        })
     }
 
     /// The path of the file that is being written.
@@ -69,7 +79,10 @@ impl LogWriter {
     /// Appends `count` lines with one write, and returns their numbers.
     pub fn write_lines(&mut self, count: u64) -> io::Result<Range<u64>> {
         let numbers = self.next..self.next + count;
-        let text: String = numbers.clone().map(|number| self.line(number) + "\n").collect();
+        let text: String = numbers
+            .clone()
+            .map(|number| self.line(number) + "\n")
+            .collect();
         self.file.write_all(text.as_bytes())?;
         self.next = numbers.end;
         Ok(numbers)
@@ -121,7 +134,13 @@ mod tests {
         })
         .unwrap();
         assert_eq!(log.written(), 4);
-        assert_eq!(std::fs::read_to_string(rotated).unwrap(), "file=app.log seq=0\nfile=app.log seq=1\n");
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "file=app.log seq=2\nfile=app.log seq=3\n");
+        assert_eq!(
+            std::fs::read_to_string(rotated).unwrap(),
+            "file=app.log seq=0\nfile=app.log seq=1\n"
+        );
+        assert_eq!(
+            std::fs::read_to_string(&path).unwrap(),
+            "file=app.log seq=2\nfile=app.log seq=3\n"
+        );
     }
 }

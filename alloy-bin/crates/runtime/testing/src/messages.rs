@@ -87,11 +87,15 @@ impl WriteRequest2 {
         }
         let text = |reference: &u32| {
             let text = self.symbols.get(*reference as usize);
-            text.cloned().ok_or_else(|| format!("there is no symbol {reference}"))
+            text.cloned()
+                .ok_or_else(|| format!("there is no symbol {reference}"))
         };
         let labels = |references: &[u32]| -> Result<Vec<Label>, String> {
             let pairs = references.chunks(2).map(|pair| match pair {
-                [name, value] => Ok(Label { name: text(name)?, value: text(value)? }),
+                [name, value] => Ok(Label {
+                    name: text(name)?,
+                    value: text(value)?,
+                }),
                 _ => Err("a label has no value".to_owned()),
             });
             pairs.collect()
@@ -102,8 +106,16 @@ impl WriteRequest2 {
                 text(&metadata.unit_ref)?;
             }
             let exemplars = series.exemplars.iter().map(|exemplar| {
-                let Exemplar2 { labels_refs, value, timestamp } = exemplar;
-                Ok(Exemplar { labels: labels(labels_refs)?, value: *value, timestamp: *timestamp })
+                let Exemplar2 {
+                    labels_refs,
+                    value,
+                    timestamp,
+                } = exemplar;
+                Ok(Exemplar {
+                    labels: labels(labels_refs)?,
+                    value: *value,
+                    timestamp: *timestamp,
+                })
             });
             Ok(TimeSeries {
                 labels: labels(&series.labels_refs)?,
@@ -112,7 +124,10 @@ impl WriteRequest2 {
                 histograms: series.histograms.clone(),
             })
         });
-        Ok(WriteRequest { timeseries: series.collect::<Result<_, String>>()?, metadata: Vec::new() })
+        Ok(WriteRequest {
+            timeseries: series.collect::<Result<_, String>>()?,
+            metadata: Vec::new(),
+        })
     }
 }
 

@@ -10,14 +10,23 @@ pub fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();
     let source = sources.add("test.alloy", text.to_owned());
     let (file, diagnostics) = parse(&sources, source);
-    assert!(!diagnostics.has_errors(), "{}", diagnostics.render(&sources));
-    let header = Span { source, ..Span::default() };
-    decode_statements(&file.statements, header, &Scope::default()).map_err(|found| found.render(&sources))
+    assert!(
+        !diagnostics.has_errors(),
+        "{}",
+        diagnostics.render(&sources)
+    );
+    let header = Span {
+        source,
+        ..Span::default()
+    };
+    decode_statements(&file.statements, header, &Scope::default())
+        .map_err(|found| found.render(&sources))
 }
 
 /// Reads a message from JSON.
 pub fn message(signal: Signal, json: &str) -> OtlpBatch {
-    otlp_from_json(signal, json.as_bytes(), 1 << 20).unwrap_or_else(|error| panic!("{error}: {json}"))
+    otlp_from_json(signal, json.as_bytes(), 1 << 20)
+        .unwrap_or_else(|error| panic!("{error}: {json}"))
 }
 
 /// Returns a message with one span that has these fields, in JSON.

@@ -64,7 +64,12 @@ impl Start {
             ]);
         }
         let log = flags.folder.join(format!("{}.log", flags.name));
-        Start { program, arguments, address: flags.address, log }
+        Start {
+            program,
+            arguments,
+            address: flags.address,
+            log,
+        }
     }
 }
 
@@ -115,7 +120,10 @@ impl Process {
             }
             if Instant::now() > deadline {
                 self.kill()?;
-                bail!("{} did not end within {patience:?} of SIGTERM", self.start.address);
+                bail!(
+                    "{} did not end within {patience:?} of SIGTERM",
+                    self.start.address
+                );
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -149,7 +157,9 @@ impl Process {
     pub fn memory_bytes_max(&self) -> anyhow::Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let kib = line.and_then(|line| line.trim().strip_suffix(" kB")).context("no VmHWM")?;
+        let kib = line
+            .and_then(|line| line.trim().strip_suffix(" kB"))
+            .context("no VmHWM")?;
         Ok(kib.trim().parse::<u64>()? << 10)
     }
 
@@ -169,7 +179,12 @@ impl Drop for Process {
 }
 
 fn spawn(start: &Start) -> anyhow::Result<Child> {
-    let open = || -> io::Result<File> { OpenOptions::new().create(true).append(true).open(&start.log) };
+    let open = || -> io::Result<File> {
+        OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&start.log)
+    };
     let log = open().with_context(|| format!("cannot write {}", start.log.display()))?;
     Command::new(&start.program)
         .args(&start.arguments)
@@ -195,7 +210,11 @@ pub fn get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
     let status = head.split(' ').nth(1).unwrap_or_default();
-    anyhow::ensure!(status == "200", "{address}{path} answers with status {status}: {}", body.trim());
+    anyhow::ensure!(
+        status == "200",
+        "{address}{path} answers with status {status}: {}",
+        body.trim()
+    );
     Ok(body.to_owned())
 }
 
@@ -211,9 +230,13 @@ pub fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
     let begin = (std::process::id() as usize * 97 + begun) % PORTS.len();
     let ports = PORTS.cycle().skip(begin).take(PORTS.len());
     let addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-    let free =
-        addresses.filter(|address| TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok());
+    let free = addresses
+        .filter(|address| TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok());
     let found: Vec<SocketAddr> = free.take(count).collect();
-    anyhow::ensure!(found.len() == count, "only {} of {count} free ports on loopback", found.len());
+    anyhow::ensure!(
+        found.len() == count,
+        "only {} of {count} free ports on loopback",
+        found.len()
+    );
     Ok(found)
 }

@@ -15,7 +15,8 @@ impl Random {
 
     /// Takes the seed from this environment variable, or else `default`, and prints it.
     pub fn from_environment(variable: &str, default: u64) -> Self {
-        let seed = std::env::var(variable).map_or(default, |text| text.parse().expect("a seed is a number"));
+        let seed = std::env::var(variable)
+            .map_or(default, |text| text.parse().expect("a seed is a number"));
         println!("{variable}={seed} repeats this run");
         Random(seed)
     }

@@ -168,9 +168,9 @@ impl Receiver {
         let mut counts = self.endpoint.counts.subscribe();
         let outcome = tokio::time::timeout(within, counts.wait_for(reached)).await;
         match outcome {
-            Ok(reached) => {
-                Ok(*reached.expect("the endpoint, and with it the sender, lives as long as `self`"))
-            }
+            Ok(reached) => Ok(
+                *reached.expect("the endpoint, and with it the sender, lives as long as `self`")
+            ),
             Err(_) => Err(self.counts()),
         }
     }
@@ -182,7 +182,8 @@ impl Receiver {
 
     /// Discards everything that was received, and resets the counts.
     pub fn clear(&self) {
-        self.endpoint.change(|recorded| *recorded = Recorded::default());
+        self.endpoint
+            .change(|recorded| *recorded = Recorded::default());
     }
 }
 
@@ -196,14 +197,20 @@ impl Endpoint {
 
     fn next_answer(&self) -> Answer {
         let mut script = lock(&self.script);
-        script.next.pop_front().unwrap_or_else(|| script.standing.clone())
+        script
+            .next
+            .pop_front()
+            .unwrap_or_else(|| script.standing.clone())
     }
 
     /// Records the request if it is valid, and returns the answer: `status` for a valid request,
     /// otherwise 400.
     fn record(&self, path: &str, headers: &HeaderMap, body: &Bytes, status: u16) -> Response<Body> {
-        let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        if path == WRITE_PATH && content_type.is_some_and(|content_type| content_type.contains("v2.Request"))
+        let content_type = headers
+            .get(header::CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok());
+        if path == WRITE_PATH
+            && content_type.is_some_and(|content_type| content_type.contains("v2.Request"))
         {
             return self.record_newer(headers, body, status);
         }
@@ -257,14 +264,20 @@ impl Endpoint {
         };
         for (name, count) in [("samples", written), ("histograms", 0), ("exemplars", 0)] {
             let name = HeaderName::try_from(format!("x-prometheus-remote-write-{name}-written"));
-            response.headers_mut().insert(name.expect("a header's name"), HeaderValue::from(count));
+            response
+                .headers_mut()
+                .insert(name.expect("a header's name"), HeaderValue::from(count));
         }
         response
     }
 }
 
 impl Handler for Endpoint {
-    async fn handle(&self, _peer: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _peer: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         self.change(|recorded| recorded.counts.requests += 1);
         let script = self.next_answer();
         if script == Answer::HangUp {
@@ -287,14 +300,20 @@ impl Handler for Endpoint {
                 Err(HangUp)
             }
             Answer::WithoutEnd(status) => {
-                let response = if status < 300 { record(status) } else { answer(status, "") };
+                let response = if status < 300 {
+                    record(status)
+                } else {
+                    answer(status, "")
+                };
                 Ok(response.map(|_| Endless.boxed()))
             }
             Answer::Refuse(status) => Ok(answer(status, "refused by the script")),
             Answer::RefuseSaying(status, text) => Ok(answer(status, text)),
             Answer::RefuseFor(status, seconds) => {
                 let mut response = answer(status, "refused by the script");
-                response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+                response
+                    .headers_mut()
+                    .insert(header::RETRY_AFTER, HeaderValue::from(seconds));
                 Ok(response)
             }
             Answer::Hang => std::future::pending().await,
@@ -332,20 +351,30 @@ fn check_newer_headers(headers: &HeaderMap) -> Result<(), String> {
 }
 
 fn check_header(headers: &HeaderMap, name: &str, expected: &str) -> Result<(), String> {
-    let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+    let value = headers
+        .get(name)
+        .map(HeaderValue::as_bytes)
+        .unwrap_or_default();
     if value.eq_ignore_ascii_case(expected.as_bytes()) {
         return Ok(());
     }
-    Err(format!("header {name} is {:?} and not {expected:?}", String::from_utf8_lossy(value)))
+    Err(format!(
+        "header {name} is {:?} and not {expected:?}",
+        String::from_utf8_lossy(value)
+    ))
 }
 
 fn decode<M: Message + Default>(body: &[u8]) -> Result<M, String> {
-    let plain = snap::raw::Decoder::new().decompress_vec(body).map_err(|error| error.to_string())?;
+    let plain = snap::raw::Decoder::new()
+        .decompress_vec(body)
+        .map_err(|error| error.to_string())?;
     M::decode(plain.as_slice()).map_err(|error| error.to_string())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("who holds the lock does not panic, unless a test's own look does")
+    mutex
+        .lock()
+        .expect("who holds the lock does not panic, unless a test's own look does")
 }
 
 #[cfg(test)]

@@ -114,14 +114,20 @@ impl Recorded {
         &'r self,
         labels: &'r [(&'r str, &'r str)],
     ) -> impl Iterator<Item = (&'r Labels, &'r SeriesRecord)> {
-        self.series
-            .iter()
-            .filter(move |(series, _)| labels.iter().all(|(name, value)| series.get(name) == Some(value)))
+        self.series.iter().filter(move |(series, _)| {
+            labels
+                .iter()
+                .all(|(name, value)| series.get(name) == Some(value))
+        })
     }
 
     /// Records a request, or returns the rule that it breaks.
     pub(super) fn record_write(&mut self, request: WriteRequest) -> Result<(), String> {
-        let series = request.timeseries.into_iter().map(checked_series).collect::<Result<_, String>>()?;
+        let series = request
+            .timeseries
+            .into_iter()
+            .map(checked_series)
+            .collect::<Result<_, String>>()?;
         self.counts.metadata += request.metadata.len() as u64;
         self.record_series(series);
         Ok(())
@@ -132,7 +138,10 @@ impl Recorded {
         let mut newest = HashMap::new();
         for series in &request.timeseries {
             let labels = checked_labels(&series.labels)?;
-            let stored = self.series.get(&labels).and_then(|record| record.arrivals.last());
+            let stored = self
+                .series
+                .get(&labels)
+                .and_then(|record| record.arrivals.last());
             let stored = stored.map_or((i64::MIN, 0), |last| (last.timestamp_ms, last.value_bits));
             let last = newest.entry(labels).or_insert(stored);
             for sample in &series.samples {
@@ -151,22 +160,33 @@ impl Recorded {
 
     /// Records the valid series, as receivers of remote-write 2.0 do. Returns their number of
     /// samples, and the rule that the other series break.
-    pub(super) fn record_write_2(&mut self, request: &WriteRequest2) -> (usize, Result<(), String>) {
+    pub(super) fn record_write_2(
+        &mut self,
+        request: &WriteRequest2,
+    ) -> (usize, Result<(), String>) {
         let series = match request.resolved() {
             Ok(resolved) => resolved.timeseries,
             Err(complaint) => return (0, Err(complaint)),
         };
-        let (sound, broken): (Vec<_>, Vec<_>) =
-            series.into_iter().map(checked_series).partition(Result::is_ok);
+        let (sound, broken): (Vec<_>, Vec<_>) = series
+            .into_iter()
+            .map(checked_series)
+            .partition(Result::is_ok);
         let sound: Vec<_> = sound.into_iter().flatten().collect();
         let written = sound.iter().map(|(_, samples)| samples.len()).sum();
         if written > 0 {
-            let described = request.timeseries.iter().filter(|series| series.metadata.is_some());
+            let described = request
+                .timeseries
+                .iter()
+                .filter(|series| series.metadata.is_some());
             self.counts.metadata += described.count() as u64;
             self.counts.newer_requests += 1;
             self.record_series(sound);
         }
-        (written, broken.into_iter().find_map(Result::err).map_or(Ok(()), Err))
+        (
+            written,
+            broken.into_iter().find_map(Result::err).map_or(Ok(()), Err),
+        )
     }
 
     fn record_series(&mut self, series: Vec<(Labels, Vec<Sample>)>) {
@@ -204,7 +224,10 @@ impl Recorded {
                     .and_then(|seconds_ns| seconds_ns.checked_add(timestamp.nanos.into()))
                     .filter(|_| (0..1_000_000_000).contains(&timestamp.nanos))
                     .ok_or_else(|| format!("{timestamp:?} is no timestamp"))?;
-                lines.push(LineArrival { timestamp_ns, line: entry.line.into() });
+                lines.push(LineArrival {
+                    timestamp_ns,
+                    line: entry.line.into(),
+                });
             }
             streams.push((stream.labels, lines));
         }
@@ -235,7 +258,10 @@ impl SeriesRecord {
     fn add(&mut self, arrival: SampleArrival, counts: &mut Counts) {
         counts.samples += 1;
         // Samples normally arrive in order, so the search for an equal timestamp is rare.
-        if self.newest_ms.is_some_and(|newest| arrival.timestamp_ms <= newest) {
+        if self
+            .newest_ms
+            .is_some_and(|newest| arrival.timestamp_ms <= newest)
+        {
             let same_time = |other: &&SampleArrival| other.timestamp_ms == arrival.timestamp_ms;
             match self.arrivals.iter().rev().find(same_time) {
                 Some(other) => {
@@ -255,10 +281,13 @@ impl StreamRecord {
         counts.lines += 1;
         let hash = twox_hash::XxHash64::oneshot(0, arrival.line.as_bytes());
         counts.doubled_lines += u64::from(!self.seen.insert(hash));
-        let hash = twox_hash::XxHash64::oneshot(arrival.timestamp_ns as u64, arrival.line.as_bytes());
+        let hash =
+            twox_hash::XxHash64::oneshot(arrival.timestamp_ns as u64, arrival.line.as_bytes());
         counts.repeated_lines += u64::from(!self.seen_at.insert(hash));
-        counts.out_of_order_lines +=
-            u64::from(self.newest_ns.is_some_and(|newest| arrival.timestamp_ns < newest));
+        counts.out_of_order_lines += u64::from(
+            self.newest_ns
+                .is_some_and(|newest| arrival.timestamp_ns < newest),
+        );
         self.newest_ns = self.newest_ns.max(Some(arrival.timestamp_ns));
         self.arrivals.push(arrival);
     }
@@ -272,10 +301,16 @@ fn checked_series(series: TimeSeries) -> Result<(Labels, Vec<Sample>), String> {
 /// value, and a metric name.
 fn checked_labels(labels: &[super::messages::Label]) -> Result<Labels, String> {
     let sorted = labels.windows(2).all(|pair| pair[0].name < pair[1].name);
-    let filled = labels.iter().all(|label| !label.name.is_empty() && !label.value.is_empty());
+    let filled = labels
+        .iter()
+        .all(|label| !label.name.is_empty() && !label.value.is_empty());
     let named = labels.iter().any(|label| label.name == "__name__");
     if !(sorted && filled && named) {
-        return Err(format!("labels are not sorted, repeated, empty or without a metric name: {labels:?}"));
+        return Err(format!(
+            "labels are not sorted, repeated, empty or without a metric name: {labels:?}"
+        ));
     }
-    Ok(Labels::new(labels.iter().map(|label| (&label.name, &label.value))))
+    Ok(Labels::new(
+        labels.iter().map(|label| (&label.name, &label.value)),
+    ))
 }

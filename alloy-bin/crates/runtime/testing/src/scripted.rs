@@ -29,7 +29,10 @@ impl Scripted {
     /// Starts the server on the loopback address.
     pub async fn start(lines: impl IntoIterator<Item = Line>) -> io::Result<Self> {
         let lines = Mutex::new(lines.into_iter().collect());
-        let script = Arc::new(Script { lines, mistakes: Mutex::default() });
+        let script = Arc::new(Script {
+            lines,
+            mistakes: Mutex::default(),
+        });
         let server = Server::start(([127, 0, 0, 1], 0).into(), script.clone()).await?;
         Ok(Scripted { server, script })
     }
@@ -41,18 +44,35 @@ impl Scripted {
 
     /// The requests that did not match the script.
     pub fn mistakes(&self) -> Vec<String> {
-        self.script.mistakes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.script
+            .mistakes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
 impl Handler for Script {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         let asked = request.uri().to_string();
-        let next = self.lines.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
-        let Some((expected, status, text)) = next else { return std::future::pending().await };
+        let next = self
+            .lines
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop_front();
+        let Some((expected, status, text)) = next else {
+            return std::future::pending().await;
+        };
         if !asked.contains(expected) {
             let mistake = format!("{asked} instead of {expected}");
-            self.mistakes.lock().unwrap_or_else(PoisonError::into_inner).push(mistake);
+            self.mistakes
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(mistake);
         }
         Ok(answer(status, text))
     }

@@ -56,7 +56,11 @@ impl<H: Handler> Server<H> {
         let listener = listen(address)?;
         let address = listener.local_addr()?;
         let running = Mutex::new(Some(run(listener, Arc::clone(&handler))));
-        Ok(Server { handler, address, running })
+        Ok(Server {
+            handler,
+            address,
+            running,
+        })
     }
 
     /// The handler that answers the requests.
@@ -101,7 +105,11 @@ impl<H: Handler> Server<H> {
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     const BACKLOG: u32 = 1024;
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
     socket.set_reuseaddr(true)?;
     if address.ip().is_unspecified() {
         // Nobody else can reach it.
@@ -114,7 +122,10 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 fn run<H: Handler>(listener: TcpListener, handler: Arc<H>) -> Running {
     let stopped = CancellationToken::new();
     let stop = stopped.clone().drop_guard();
-    Running { stop, task: tokio::spawn(accept(listener, handler, stopped)) }
+    Running {
+        stop,
+        task: tokio::spawn(accept(listener, handler, stopped)),
+    }
 }
 
 async fn accept<H: Handler>(listener: TcpListener, handler: Arc<H>, stopped: CancellationToken) {

@@ -94,9 +94,16 @@ impl Targets {
     }
 
     /// Starts `targets` targets on this address, each with `gauges` gauges on its page.
-    pub async fn start_at(address: SocketAddr, targets: usize, gauges: usize) -> io::Result<Targets> {
+    pub async fn start_at(
+        address: SocketAddr,
+        targets: usize,
+        gauges: usize,
+    ) -> io::Result<Targets> {
         let states = (0..targets).map(|_| State::default()).collect();
-        let pages = Arc::new(Pages { gauges, targets: Mutex::new(states) });
+        let pages = Arc::new(Pages {
+            gauges,
+            targets: Mutex::new(states),
+        });
         let server = Server::start(address, Arc::clone(&pages)).await?;
         Ok(Targets { server, pages })
     }
@@ -124,7 +131,12 @@ impl Targets {
             ("__metrics_path__", path(index)),
             ("instance", format!("target-{index}")),
         ];
-        Target(pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        Target(
+            pairs
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
+        )
     }
 
     /// All targets as a list in the agent's configuration language, for `targets = ...`.
@@ -159,7 +171,11 @@ impl Targets {
 
     /// Number of scrapes of each target so far.
     pub fn scrape_counts(&self) -> Vec<usize> {
-        self.pages.lock().iter().map(|state| state.scrapes.len()).collect()
+        self.pages
+            .lock()
+            .iter()
+            .map(|state| state.scrapes.len())
+            .collect()
     }
 
     /// Closes the port and all connections.
@@ -175,7 +191,9 @@ impl Targets {
 
 impl Pages {
     fn lock(&self) -> MutexGuard<'_, Vec<State>> {
-        self.targets.lock().expect("who holds the lock panics only for an index that does not exist")
+        self.targets
+            .lock()
+            .expect("who holds the lock panics only for an index that does not exist")
     }
 
     fn page(&self, index: usize, scrape_number: usize) -> String {
@@ -187,15 +205,22 @@ impl Pages {
         )
         .expect("a String takes every write");
         for gauge in 0..self.gauges {
-            writeln!(page, "test_gauge{{target=\"{index}\",index=\"{gauge}\"}} {gauge}")
-                .expect("a String takes every write");
+            writeln!(
+                page,
+                "test_gauge{{target=\"{index}\",index=\"{gauge}\"}} {gauge}"
+            )
+            .expect("a String takes every write");
         }
         page
     }
 }
 
 impl Handler for Pages {
-    async fn handle(&self, peer: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
+    async fn handle(
+        &self,
+        peer: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
         let Some(index) = index_of(request.uri().path()) else {
             return Ok(answer(404, "there is no such target"));
         };
@@ -204,7 +229,10 @@ impl Handler for Pages {
             let Some(state) = targets.get_mut(index) else {
                 return Ok(answer(404, "there is no such target"));
             };
-            state.scrapes.push(Scrape { arrived_unix_ms: now_unix_ms(), peer });
+            state.scrapes.push(Scrape {
+                arrived_unix_ms: now_unix_ms(),
+                peer,
+            });
             (state.behaviour, state.scrapes.len())
         };
         let page = || self.page(index, scrape_number);
@@ -217,7 +245,9 @@ impl Handler for Pages {
                 Ok(text(page()))
             }
             Behaviour::Status(status) => Ok(answer(status, "failed by the script")),
-            Behaviour::Garbage => Ok(text(b"test_scrapes_total{{{ \xff\xfe\0 = \"\n<html>".as_slice())),
+            Behaviour::Garbage => Ok(text(
+                b"test_scrapes_total{{{ \xff\xfe\0 = \"\n<html>".as_slice(),
+            )),
             Behaviour::Endless => Ok(text("").map(|_| Endless::new().boxed())),
             Behaviour::Stall(bytes) => {
                 let first = Bytes::from(b"test_endless 1\n".repeat(bytes / 15 + 1)).slice(..bytes);
@@ -226,7 +256,10 @@ impl Handler for Pages {
             Behaviour::Hang => std::future::pending().await,
             Behaviour::HangUp => Err(HangUp),
             Behaviour::HangUpOn(agent)
-                if request.headers().get("x-agent").is_some_and(|name| name == agent) =>
+                if request
+                    .headers()
+                    .get("x-agent")
+                    .is_some_and(|name| name == agent) =>
             {
                 Err(HangUp)
             }
@@ -240,12 +273,17 @@ fn path(index: usize) -> String {
 }
 
 fn index_of(path: &str) -> Option<usize> {
-    path.strip_prefix("/t/")?.strip_suffix("/metrics")?.parse().ok()
+    path.strip_prefix("/t/")?
+        .strip_suffix("/metrics")?
+        .parse()
+        .ok()
 }
 
 fn with_type(page: impl Into<Bytes>, content_type: &'static str) -> Response<Body> {
     let mut response = answer(200, page);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
@@ -256,14 +294,21 @@ fn text(page: impl Into<Bytes>) -> Response<Body> {
 /// In OpenMetrics, the family name of a counter has no suffix.
 fn open_metrics(page: String) -> Response<Body> {
     let page = page.replace("# TYPE test_scrapes_total ", "# TYPE test_scrapes ") + "# EOF\n";
-    with_type(page, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+    with_type(
+        page,
+        "application/openmetrics-text; version=1.0.0; charset=utf-8",
+    )
 }
 
 fn gzip(page: String) -> Response<Body> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let compressed = encoder.write_all(page.as_bytes()).and_then(|()| encoder.finish());
+    let compressed = encoder
+        .write_all(page.as_bytes())
+        .and_then(|()| encoder.finish());
     let mut response = text(compressed.expect("a Vec takes every write"));
-    response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     response
 }
 
@@ -280,7 +325,10 @@ impl Endless {
         /// infinite.
         const CHUNKS: u32 = 128 * 1024;
         let line = b"test_endless 1\n";
-        Endless { chunk: line.repeat(CHUNK_BYTES / line.len()).into(), chunks_left: CHUNKS }
+        Endless {
+            chunk: line.repeat(CHUNK_BYTES / line.len()).into(),
+            chunks_left: CHUNKS,
+        }
     }
 }
 
@@ -292,7 +340,9 @@ impl hyper::body::Body for Endless {
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some(left) = self.chunks_left.checked_sub(1) else { return Poll::Ready(None) };
+        let Some(left) = self.chunks_left.checked_sub(1) else {
+            return Poll::Ready(None);
+        };
         self.chunks_left = left;
         Poll::Ready(Some(Ok(Frame::data(self.chunk.clone()))))
     }
@@ -309,7 +359,9 @@ impl hyper::body::Body for Stalled {
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.take().map_or(Poll::Pending, |first| Poll::Ready(Some(Ok(Frame::data(first)))))
+        self.0.take().map_or(Poll::Pending, |first| {
+            Poll::Ready(Some(Ok(Frame::data(first))))
+        })
     }
 }
 

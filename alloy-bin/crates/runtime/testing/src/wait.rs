@@ -12,7 +12,11 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Blocks the thread until the condition holds.
 #[track_caller]
-pub fn until<'a>(what: &str, agents: impl IntoIterator<Item = &'a Process>, mut holds: impl FnMut() -> bool) {
+pub fn until<'a>(
+    what: &str,
+    agents: impl IntoIterator<Item = &'a Process>,
+    mut holds: impl FnMut() -> bool,
+) {
     let started = std::time::Instant::now();
     while !holds() {
         if started.elapsed() > PATIENCE {
@@ -58,7 +62,10 @@ fn pause(waited: Duration) -> Duration {
 
 #[track_caller]
 fn give_up<'a>(what: &str, agents: impl IntoIterator<Item = &'a Process>) -> ! {
-    let logs: Vec<String> = agents.into_iter().map(|agent| agent.last_words(30)).collect();
+    let logs: Vec<String> = agents
+        .into_iter()
+        .map(|agent| agent.last_words(30))
+        .collect();
     panic!("not within {PATIENCE:?}: {what}\n{}", logs.join("\n---\n"));
 }
 

@@ -44,7 +44,8 @@ impl Attribute {
             let finds = |value: Option<&AnyValue<'_>>, may_be_empty| {
                 value.is_some_and(|value| self.wanted.has(value, may_be_empty))
             };
-            finds(span.resource.get(&self.key), true) || finds(span.attributes.get(&self.key), false)
+            finds(span.resource.get(&self.key), true)
+                || finds(span.attributes.get(&self.key), false)
         });
         is_found != self.is_inverted
     }
@@ -56,14 +57,23 @@ impl Wanted {
         let value = value.scalar();
         match self {
             Wanted::Integer { min, max } => {
-                let value = if let Scalar::Int(value) = value { value } else { 0 };
+                let value = if let Scalar::Int(value) = value {
+                    value
+                } else {
+                    0
+                };
                 (*min..=*max).contains(&value)
             }
             Wanted::Bool(wanted) => matches!(value, Scalar::Bool(true)) == *wanted,
             Wanted::Texts(wanted) => matches!(value, Scalar::Text(text) if wanted.contains(text)),
             Wanted::Patterns(patterns) => {
-                let text = if let Scalar::Text(text) = value { text } else { "" };
-                (may_be_empty || !text.is_empty()) && patterns.iter().any(|pattern| pattern.is_match(text))
+                let text = if let Scalar::Text(text) = value {
+                    text
+                } else {
+                    ""
+                };
+                (may_be_empty || !text.is_empty())
+                    && patterns.iter().any(|pattern| pattern.is_match(text))
             }
         }
     }

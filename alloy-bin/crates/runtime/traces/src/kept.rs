@@ -31,7 +31,10 @@ pub struct Record {
 impl Default for Record {
     /// Returns the record of spans that are in no log.
     fn default() -> Self {
-        Record { end: 0, hold: Arc::new(()) }
+        Record {
+            end: 0,
+            hold: Arc::new(()),
+        }
     }
 }
 
@@ -54,7 +57,10 @@ impl Kept {
 /// Returns the marks for the decisions that another member has sent.
 pub fn marks_of(entries: &[Entry]) -> Vec<u8> {
     let mut marks = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.state != State::Undecided) {
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.state != State::Undecided)
+    {
         put_mark(&mut marks, entry.state, entry.id, 0);
     }
     marks
@@ -72,6 +78,10 @@ pub(crate) fn read_marks(marks: &[u8]) -> impl Iterator<Item = (State, TraceId, 
     marks.chunks_exact(MARK_BYTES).filter_map(|mark| {
         let (state, rest) = mark.split_first()?;
         let (id, end) = rest.split_at(16);
-        Some((State::of(*state)?, TraceId::of(id), u64::from_le_bytes(end.try_into().ok()?)))
+        Some((
+            State::of(*state)?,
+            TraceId::of(id),
+            u64::from_le_bytes(end.try_into().ok()?),
+        ))
     })
 }

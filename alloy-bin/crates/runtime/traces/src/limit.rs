@@ -18,12 +18,19 @@ impl Limit {
     /// Creates a limit. Without a burst, it is twice the rate.
     pub fn new(per_second: u64, burst: Option<u64>) -> Self {
         let burst = burst.unwrap_or(per_second.saturating_mul(2)) as f64;
-        Limit { per_second: per_second as f64, burst, room: burst, last: None }
+        Limit {
+            per_second: per_second as f64,
+            burst,
+            room: burst,
+            last: None,
+        }
     }
 
     /// Returns true if there is room for `wanted`, and uses it.
     pub(crate) fn takes(&mut self, now: Instant, wanted: u64) -> bool {
-        let passed = self.last.map_or(0.0, |last| now.saturating_duration_since(last).as_secs_f64());
+        let passed = self.last.map_or(0.0, |last| {
+            now.saturating_duration_since(last).as_secs_f64()
+        });
         self.last = Some(now);
         self.room = (self.room + passed * self.per_second).min(self.burst);
         let wanted = wanted as f64;
@@ -58,7 +65,12 @@ pub struct Part {
 impl Composite {
     /// Creates the policy from its parts, in their order.
     pub fn new(spans_max: u64, parts: Vec<Part>) -> Self {
-        Composite { spans_max, parts, began: None, second: 0 }
+        Composite {
+            spans_max,
+            parts,
+            began: None,
+            second: 0,
+        }
     }
 
     pub(crate) fn holds(
@@ -67,7 +79,9 @@ impl Composite {
         now: Instant,
         report: &mut Report<'_>,
     ) -> Result<bool, Fault> {
-        let second = now.saturating_duration_since(*self.began.get_or_insert(now)).as_secs();
+        let second = now
+            .saturating_duration_since(*self.began.get_or_insert(now))
+            .as_secs();
         if second != self.second {
             self.second = second;
             self.parts.iter_mut().for_each(|part| part.spans = 0);

@@ -29,7 +29,9 @@ pub enum State {
 
 impl State {
     pub(crate) fn of(number: u8) -> Option<Self> {
-        [State::Undecided, State::Sampled, State::NotSampled].get(usize::from(number)).copied()
+        [State::Undecided, State::Sampled, State::NotSampled]
+            .get(usize::from(number))
+            .copied()
     }
 }
 
@@ -70,7 +72,11 @@ pub(crate) struct Moved<'m> {
 pub(crate) fn put_moved(out: &mut Vec<u8>, moved: &Moved<'_>) {
     out.push(moved.state as u8);
     out.extend(moved.id.0);
-    out.extend(u32::try_from(moved.age.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
+    out.extend(
+        u32::try_from(moved.age.as_millis())
+            .unwrap_or(u32::MAX)
+            .to_le_bytes(),
+    );
     out.extend((moved.spans.len() as u32).to_le_bytes());
     out.extend_from_slice(moved.spans);
 }
@@ -91,8 +97,14 @@ pub fn read_moved(message: &Bytes) -> Result<Vec<Entry>, String> {
         if rest.len() < length {
             return Err("an entry ends too early".to_owned());
         }
-        let spans = check_otlp(Signal::Traces, rest.split_to(length)).map_err(|error| error.to_string())?;
-        all.push(Entry { id, state, age, spans });
+        let spans =
+            check_otlp(Signal::Traces, rest.split_to(length)).map_err(|error| error.to_string())?;
+        all.push(Entry {
+            id,
+            state,
+            age,
+            spans,
+        });
     }
     Ok(all)
 }

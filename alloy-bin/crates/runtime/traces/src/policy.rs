@@ -81,7 +81,12 @@ pub struct Trace<'t> {
 
 impl Rule {
     /// Returns true if the condition holds.
-    pub fn holds(&mut self, trace: &Trace<'_>, now: Instant, report: &mut Report<'_>) -> Result<bool, Fault> {
+    pub fn holds(
+        &mut self,
+        trace: &Trace<'_>,
+        now: Instant,
+        report: &mut Report<'_>,
+    ) -> Result<bool, Fault> {
         let spans = trace.spans;
         Ok(match self {
             Rule::Always => true,
@@ -96,8 +101,9 @@ impl Rule {
             Rule::Spans(limit) => limit.takes(now, spans.items.into()),
             Rule::Bytes(limit) => limit.takes(now, spans.body.len() as u64),
             Rule::TraceState { key, values } => any(spans, |span| {
-                value_of(span.trace_state(), key)
-                    .is_some_and(|value| !value.is_empty() && values.iter().any(|wanted| wanted == value))
+                value_of(span.trace_state(), key).is_some_and(|value| {
+                    !value.is_empty() && values.iter().any(|wanted| wanted == value)
+                })
             }),
             Rule::TraceFlags => any(spans, |span| span.trace_flags() & 1 == 1),
             Rule::Ottl(conditions) => holds(spans, conditions, report)?,
@@ -137,15 +143,24 @@ fn latency_ms(spans: &OtlpBatch) -> i64 {
 
 /// Returns the value under a key of a W3C trace state, such as `vendor=value,other=value`.
 fn value_of<'s>(state: &'s str, key: &str) -> Option<&'s str> {
-    let mut members = state.split(',').map(str::trim).filter(|member| !member.is_empty());
-    members.find_map(|member| member.split_once('=').filter(|(name, _)| *name == key)).map(|(_, value)| value)
+    let mut members = state
+        .split(',')
+        .map(str::trim)
+        .filter(|member| !member.is_empty());
+    members
+        .find_map(|member| member.split_once('=').filter(|(name, _)| *name == key))
+        .map(|(_, value)| value)
 }
 
 /// Returns the largest hash of an ID that is sampled with this percentage.
 pub fn trace_id_threshold(percentage: f64) -> u64 {
     let ratio = percentage / 100.0;
     // The conversion limits the result to the range of the type.
-    if ratio >= 1.0 { u64::MAX } else { (ratio * u64::MAX as f64) as u64 }
+    if ratio >= 1.0 {
+        u64::MAX
+    } else {
+        (ratio * u64::MAX as f64) as u64
+    }
 }
 
 /// Returns the hash that the OpenTelemetry Collector uses: FNV-1a with 64 bits.

@@ -18,7 +18,12 @@ pub(crate) struct RecentIds {
 
 impl RecentIds {
     pub(crate) fn new(max: usize) -> Self {
-        RecentIds { max, last_use: HashMap::new(), uses: VecDeque::new(), next: 0 }
+        RecentIds {
+            max,
+            last_use: HashMap::new(),
+            uses: VecDeque::new(),
+            next: 0,
+        }
     }
 
     /// Changes the largest number of IDs.
@@ -54,12 +59,20 @@ impl RecentIds {
 
     /// Returns all IDs, the one that was used last at the end.
     pub(crate) fn iter(&self) -> impl Iterator<Item = TraceId> {
-        self.uses.iter().filter(|(number, id)| self.last_use.get(id) == Some(number)).map(|(_, id)| *id)
+        self.uses
+            .iter()
+            .filter(|(number, id)| self.last_use.get(id) == Some(number))
+            .map(|(_, id)| *id)
     }
 
     /// Removes and returns the IDs for which `is_wanted` returns true.
     pub(crate) fn take(&mut self, is_wanted: impl Fn(TraceId) -> bool) -> Vec<TraceId> {
-        let ids: Vec<TraceId> = self.last_use.keys().copied().filter(|id| is_wanted(*id)).collect();
+        let ids: Vec<TraceId> = self
+            .last_use
+            .keys()
+            .copied()
+            .filter(|id| is_wanted(*id))
+            .collect();
         ids.iter().for_each(|id| {
             self.last_use.remove(id);
         });
@@ -68,7 +81,9 @@ impl RecentIds {
 
     fn shrink(&mut self) {
         while self.last_use.len() > self.max {
-            let Some((number, id)) = self.uses.pop_front() else { return };
+            let Some((number, id)) = self.uses.pop_front() else {
+                return;
+            };
             if self.last_use.get(&id) == Some(&number) {
                 self.last_use.remove(&id);
             }
@@ -76,7 +91,8 @@ impl RecentIds {
         // Uses that no longer count take at most as much room as those that do.
         if self.uses.len() > 2 * self.last_use.len() + 16 {
             let last_use = &self.last_use;
-            self.uses.retain(|(number, id)| last_use.get(id) == Some(number));
+            self.uses
+                .retain(|(number, id)| last_use.get(id) == Some(number));
         }
     }
 }
@@ -96,7 +112,10 @@ mod tests {
         recent.add(id(2));
         assert!(recent.finds(id(1)));
         recent.add(id(3));
-        assert_eq!([1, 2, 3].map(|number| recent.finds(id(number))), [true, false, true]);
+        assert_eq!(
+            [1, 2, 3].map(|number| recent.finds(id(number))),
+            [true, false, true]
+        );
         recent.set_max(1);
         assert_eq!([1, 3].map(|number| recent.finds(id(number))), [false, true]);
         assert_eq!(recent.take(|found| found == id(3)), [id(3)]);

@@ -41,7 +41,10 @@ pub(crate) struct Claim<'r> {
 
 impl Default for Repeats {
     fn default() -> Self {
-        Repeats { salt: random(), hashes: Mutex::default() }
+        Repeats {
+            salt: random(),
+            hashes: Mutex::default(),
+        }
     }
 }
 
@@ -49,14 +52,19 @@ impl Repeats {
     /// Returns the spans that were not taken before, and claims them. Returns `None` if one of them has another claim.
     pub(crate) fn claim(&self, spans: &OtlpBatch, now: Instant) -> Option<(OtlpBatch, Claim<'_>)> {
         let all = hash_otlp_spans(spans);
-        let mut claim = Claim { repeats: self, spans: Vec::with_capacity(all.len()) };
+        let mut claim = Claim {
+            repeats: self,
+            spans: Vec::with_capacity(all.len()),
+        };
         let mut is_new = vec![true; all.len()];
         let mut hashes = self.hashes();
         hashes.rotate(now);
         hashes.claims += 1;
         let number = hashes.claims;
         for (hash, is_new) in all.into_iter().zip(&mut is_new) {
-            let Some(hash) = hash.map(|hash| hash ^ self.salt) else { continue };
+            let Some(hash) = hash.map(|hash| hash ^ self.salt) else {
+                continue;
+            };
             if hashes.taken.iter().any(|taken| taken.contains(&hash)) {
                 *is_new = false;
             } else if *hashes.claimed.entry(hash).or_insert(number) == number {
@@ -108,7 +116,9 @@ impl Drop for Claim<'_> {
 pub(crate) fn without_duplicates(spans: &OtlpBatch) -> OtlpBatch {
     let mut seen = HashSet::new();
     let hashes = hash_otlp_spans(spans).into_iter();
-    let is_first: Vec<bool> = hashes.map(|hash| hash.is_none_or(|hash| seen.insert(hash))).collect();
+    let is_first: Vec<bool> = hashes
+        .map(|hash| hash.is_none_or(|hash| seen.insert(hash)))
+        .collect();
     select(spans, &is_first)
 }
 
@@ -119,7 +129,9 @@ fn select(spans: &OtlpBatch, is_wanted: &[bool]) -> OtlpBatch {
     }
     let mut is_wanted = is_wanted.iter().copied();
     let parts = group_otlp(spans, |_, _| is_wanted.next().unwrap_or(true));
-    let wanted = parts.into_iter().find_map(|(is_wanted, part)| is_wanted.then_some(part));
+    let wanted = parts
+        .into_iter()
+        .find_map(|(is_wanted, part)| is_wanted.then_some(part));
     wanted.unwrap_or_else(|| OtlpBatch::new(spans.signal, Bytes::new(), 0))
 }
 
@@ -129,7 +141,9 @@ struct Folded(u64);
 
 impl Hasher for Folded {
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+        bytes
+            .iter()
+            .for_each(|byte| self.write_u64(u64::from(*byte)));
     }
 
     fn write_u64(&mut self, key: u64) {
@@ -149,8 +163,14 @@ mod tests {
     use alloy_otlp_core::otlp_from_json;
 
     fn spans(ids: &[u64]) -> OtlpBatch {
-        let spans: Vec<String> = ids.iter().map(|id| format!(r#"{{"spanId":"{id:016x}"}}"#)).collect();
-        let text = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#, spans.join(","));
+        let spans: Vec<String> = ids
+            .iter()
+            .map(|id| format!(r#"{{"spanId":"{id:016x}"}}"#))
+            .collect();
+        let text = format!(
+            r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
+            spans.join(",")
+        );
         otlp_from_json(Signal::Traces, text.as_bytes(), 1 << 20).expect("valid")
     }
 
@@ -165,13 +185,23 @@ mod tests {
     fn a_span_is_taken_once_in_whatever_message_it_comes() {
         let (repeats, now) = (Repeats::default(), Instant::now());
         assert_eq!(take(&repeats, &[1, 2], now), Some(2));
-        let (new, claim) = repeats.claim(&spans(&[3, 2, 4]), now).expect("nothing is claimed");
+        let (new, claim) = repeats
+            .claim(&spans(&[3, 2, 4]), now)
+            .expect("nothing is claimed");
         assert_eq!(new.body, spans(&[3, 4]).body);
-        assert_eq!(take(&repeats, &[5, 4], now), None, "it is not known yet whether span 4 is taken");
+        assert_eq!(
+            take(&repeats, &[5, 4], now),
+            None,
+            "it is not known yet whether span 4 is taken"
+        );
         drop(claim);
         assert_eq!(take(&repeats, &[1, 3, 4, 5], now), Some(3));
         assert_eq!(take(&repeats, &[5, 4], now), Some(0));
-        assert_eq!([0, 1].map(|_| take(&repeats, &[0, 0], now)), [Some(2); 2], "spans without an ID differ");
+        assert_eq!(
+            [0, 1].map(|_| take(&repeats, &[0, 0], now)),
+            [Some(2); 2],
+            "spans without an ID differ"
+        );
     }
 
     #[test]

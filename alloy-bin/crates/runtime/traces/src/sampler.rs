@@ -100,7 +100,11 @@ impl TailSampler {
         self.limits = limits;
         let before = std::mem::replace(&mut self.policies, with_figures(policies));
         for (policy, figures) in before {
-            if let Some((_, new)) = self.policies.iter_mut().find(|(new, _)| new.name == policy.name) {
+            if let Some((_, new)) = self
+                .policies
+                .iter_mut()
+                .find(|(new, _)| new.name == policy.name)
+            {
                 *new = figures;
             }
         }
@@ -114,7 +118,11 @@ impl TailSampler {
     /// Returns true if a message of this size exceeds the limit of bytes by at most a quarter. This reserve is for
     /// messages that another component has taken already.
     pub fn has_reserve(&self, bytes: usize) -> bool {
-        self.bytes + bytes <= self.limits.bytes_max.saturating_add(self.limits.bytes_max / 4)
+        self.bytes + bytes
+            <= self
+                .limits
+                .bytes_max
+                .saturating_add(self.limits.bytes_max / 4)
     }
 
     /// A message always fits if there is nothing else.
@@ -146,7 +154,14 @@ impl TailSampler {
         }
     }
 
-    fn add_part(&mut self, now: Instant, since: Instant, id: TraceId, part: OtlpBatch, record: &Record) {
+    fn add_part(
+        &mut self,
+        now: Instant,
+        since: Instant,
+        id: TraceId,
+        part: OtlpBatch,
+        record: &Record,
+    ) {
         if self.sampled.finds(id) {
             self.figures.late_spans[0] += u64::from(part.items);
             return self.send(id, part, vec![record.clone()]);
@@ -159,7 +174,14 @@ impl TailSampler {
     }
 
     /// Adds spans of a trace under decision.
-    fn keep_part(&mut self, now: Instant, since: Instant, id: TraceId, part: OtlpBatch, record: &Record) {
+    fn keep_part(
+        &mut self,
+        now: Instant,
+        since: Instant,
+        id: TraceId,
+        part: OtlpBatch,
+        record: &Record,
+    ) {
         let wait = self.limits.wait;
         let trace = self.undecided.entry(id).or_insert_with(|| {
             self.figures.traces += 1;
@@ -167,12 +189,21 @@ impl TailSampler {
             let deadline = since + wait;
             self.deadlines.insert((deadline, id));
             let parts = Vec::with_capacity(1);
-            Undecided { parts, spans: 0, bytes: TRACE_BYTES, since, deadline, may_have_duplicates: false }
+            Undecided {
+                parts,
+                spans: 0,
+                bytes: TRACE_BYTES,
+                since,
+                deadline,
+                may_have_duplicates: false,
+            }
         });
         trace.since = trace.since.min(since);
         let mut deadline = trace.deadline.min(trace.since + wait);
         if let Some(wait) = self.limits.wait_after_root
-            && any(&part, |span| span.parent_span_id().iter().all(|byte| *byte == 0))
+            && any(&part, |span| {
+                span.parent_span_id().iter().all(|byte| *byte == 0)
+            })
         {
             deadline = deadline.min(now + wait);
         }
@@ -187,8 +218,16 @@ impl TailSampler {
         trace.spans = trace.spans.saturating_add(part.items);
         trace.bytes += part.body.len();
         self.bytes += part.body.len();
-        trace.parts.push(Part { spans: part.body, items: part.items, record: record.clone() });
-        if self.limits.trace_bytes_max.is_some_and(|max| trace.bytes - TRACE_BYTES > max) {
+        trace.parts.push(Part {
+            spans: part.body,
+            items: part.items,
+            record: record.clone(),
+        });
+        if self
+            .limits
+            .trace_bytes_max
+            .is_some_and(|max| trace.bytes - TRACE_BYTES > max)
+        {
             self.figures.too_large += 1;
             if let Some(trace) = self.remove(id) {
                 self.leave_out(id, trace.spans);
@@ -198,7 +237,12 @@ impl TailSampler {
 
     /// Decides on traces whose time has come, at most on `most` of them. Returns true if there are more.
     pub fn decide(&mut self, now: Instant, most: usize, report: &mut Report<'_>) -> bool {
-        let is_due = |sampler: &Self| sampler.deadlines.first().is_some_and(|(deadline, _)| *deadline <= now);
+        let is_due = |sampler: &Self| {
+            sampler
+                .deadlines
+                .first()
+                .is_some_and(|(deadline, _)| *deadline <= now)
+        };
         for _ in 0..most {
             if !is_due(self) {
                 return false;
@@ -238,26 +282,42 @@ impl TailSampler {
     /// follow the decision.
     pub fn sampled_marks(&self) -> Vec<u8> {
         let mut marks = Vec::new();
-        self.sampled.iter().for_each(|id| kept::put_mark(&mut marks, State::Sampled, id, 0));
+        self.sampled
+            .iter()
+            .for_each(|id| kept::put_mark(&mut marks, State::Sampled, id, 0));
         marks
     }
 
     /// Decides on none of the present traces before `until`, unless room is needed.
     pub fn postpone(&mut self, until: Instant) {
         self.postponed_until = self.postponed_until.max(Some(until));
-        while let Some((_, id)) = self.deadlines.first().copied().filter(|(deadline, _)| *deadline < until) {
+        while let Some((_, id)) = self
+            .deadlines
+            .first()
+            .copied()
+            .filter(|(deadline, _)| *deadline < until)
+        {
             self.set_deadline(id, until);
         }
     }
 
     fn set_deadline(&mut self, id: TraceId, deadline: Instant) {
-        let trace = self.undecided.get_mut(&id).expect("each deadline belongs to a trace under decision");
-        self.deadlines.remove(&(std::mem::replace(&mut trace.deadline, deadline), id));
+        let trace = self
+            .undecided
+            .get_mut(&id)
+            .expect("each deadline belongs to a trace under decision");
+        self.deadlines
+            .remove(&(std::mem::replace(&mut trace.deadline, deadline), id));
         self.deadlines.insert((deadline, id));
     }
 
     /// Asks the policies about a trace that stays under decision.
-    fn judge_undecided(&mut self, id: TraceId, now: Instant, report: &mut Report<'_>) -> Option<Outcome> {
+    fn judge_undecided(
+        &mut self,
+        id: TraceId,
+        now: Instant,
+        report: &mut Report<'_>,
+    ) -> Option<Outcome> {
         let spans = self.undecided.get(&id)?.joined();
         Some(self.judge(&Trace { id, spans: &spans }, now, report))
     }
@@ -273,8 +333,12 @@ impl TailSampler {
 
     /// Decides on the trace whose turn is next. Returns false if there is none.
     fn decide_first(&mut self, now: Instant, report: &mut Report<'_>) -> bool {
-        let Some((_, id)) = self.deadlines.first().copied() else { return false };
-        let Some(trace) = self.remove(id) else { return false };
+        let Some((_, id)) = self.deadlines.first().copied() else {
+            return false;
+        };
+        let Some(trace) = self.remove(id) else {
+            return false;
+        };
         let (spans, records) = trace.into_spans();
         let outcome = self.judge(&Trace { id, spans: &spans }, now, report);
         self.settle(id, outcome, spans, records);
@@ -335,7 +399,10 @@ impl TailSampler {
     fn send(&mut self, id: TraceId, spans: OtlpBatch, records: Vec<Record>) {
         self.bytes += spans.body.len();
         self.outgoing_bytes += spans.body.len();
-        let mut kept = Kept { records, marks: Vec::new() };
+        let mut kept = Kept {
+            records,
+            marks: Vec::new(),
+        };
         kept::put_mark(&mut kept.marks, State::Sampled, id, self.log_end);
         self.outgoing.push_back((spans, kept));
     }
@@ -373,7 +440,9 @@ impl TailSampler {
 
     /// Removes a part of the spans of a trace, and the trace if there are no others.
     fn remove_parts(&mut self, id: TraceId, is_gone: impl Fn(&Part) -> bool) {
-        let Some(trace) = self.undecided.get_mut(&id) else { return };
+        let Some(trace) = self.undecided.get_mut(&id) else {
+            return;
+        };
         for part in trace.parts.extract_if(.., |part| is_gone(part)) {
             trace.spans -= part.items;
             trace.bytes -= part.spans.len();
@@ -408,7 +477,9 @@ impl TailSampler {
 
     /// Returns the counters of the policies, by name.
     pub fn policy_figures(&self) -> impl Iterator<Item = (&str, &PolicyMetrics)> {
-        self.policies.iter().map(|(policy, figures)| (policy.name.as_str(), figures))
+        self.policies
+            .iter()
+            .map(|(policy, figures)| (policy.name.as_str(), figures))
     }
 }
 
@@ -420,19 +491,29 @@ impl Undecided {
         }
         let parts: Vec<&[u8]> = self.parts.iter().map(|part| &*part.spans).collect();
         let spans = OtlpBatch::new(Signal::Traces, parts.concat().into(), self.spans);
-        if self.may_have_duplicates { without_duplicates(&spans) } else { spans }
+        if self.may_have_duplicates {
+            without_duplicates(&spans)
+        } else {
+            spans
+        }
     }
 
     /// Returns all spans, and the records of the log that have them.
     fn into_spans(self) -> (OtlpBatch, Vec<Record>) {
-        (self.joined(), self.parts.into_iter().map(|part| part.record).collect())
+        (
+            self.joined(),
+            self.parts.into_iter().map(|part| part.record).collect(),
+        )
     }
 }
 
 /// Policies that drop traces come first, as in the OpenTelemetry Collector.
 fn with_figures(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyMetrics)> {
     policies.sort_by_key(|policy| !policy.drops);
-    policies.into_iter().map(|policy| (policy, PolicyMetrics::default())).collect()
+    policies
+        .into_iter()
+        .map(|policy| (policy, PolicyMetrics::default()))
+        .collect()
 }
 
 mod absent;

@@ -20,7 +20,9 @@ use crate::{Moving, TraceId, WasOwner};
 use alloy_component::{Attempt, ConsumeError, Consumer, Context, OtelConsumer};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp_core::{check_otlp, group_otlp, otlp_part};
-use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered};
+use alloy_ownership::{
+    Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
+};
 
 /// The size above which the spans for a member are sent in several requests.
 const REQUEST_BYTES: usize = 4 << 20;
@@ -93,7 +95,11 @@ struct Here {
 }
 
 /// Returns the input of a component that needs whole traces. If the members share them, it leads to their owners.
-pub fn input(context: &Context, sharing: Sharing, owner: Arc<impl Owner>) -> (OtelConsumer, Option<Shared>) {
+pub fn input(
+    context: &Context,
+    sharing: Sharing,
+    owner: Arc<impl Owner>,
+) -> (OtelConsumer, Option<Shared>) {
     if sharing == Sharing::Alone {
         return (owner, None);
     }
@@ -113,7 +119,10 @@ impl Shared {
             metrics: SharingMetrics::default(),
         });
         let recipient = Arc::downgrade(&here);
-        Shared { relay: ownership.relay(&id, recipient), here }
+        Shared {
+            relay: ownership.relay(&id, recipient),
+            here,
+        }
     }
 
     /// Until `stop`: after each change in the cluster, sends what belongs to traces to their new owners.
@@ -145,7 +154,9 @@ impl Shared {
         let gone: HashSet<String> = gone.map(|(name, _)| name.to_owned()).collect();
         if !gone.is_empty() {
             self.here.owner.handle_failure(Box::new(move |id| {
-                before.owner(id.key()).is_some_and(|index| gone.contains(before.name(index)))
+                before
+                    .owner(id.key())
+                    .is_some_and(|index| gone.contains(before.name(index)))
             }));
         }
     }
@@ -167,7 +178,10 @@ impl Shared {
         let moving = self.here.owner.take_moving(&|id| route.owner(id.key()));
         for moving in moving {
             let member = route.name(moving.member);
-            let sent = self.relay.send(member, &[&[MOVED][..], &moving.content].concat()).await;
+            let sent = self
+                .relay
+                .send(member, &[&[MOVED][..], &moving.content].concat())
+                .await;
             if let Err(error) = &sent {
                 tracing::debug!(component_id = &*self.here.id, member, %error, "traces stay here for now");
             }
@@ -181,7 +195,11 @@ impl Shared {
     }
 
     /// Offers a part to its owner. If it is not taken, it is returned with the reason.
-    async fn offer(self, member: Option<String>, part: OtlpBatch) -> Result<(), (OtlpBatch, Refusal)> {
+    async fn offer(
+        self,
+        member: Option<String>,
+        part: OtlpBatch,
+    ) -> Result<(), (OtlpBatch, Refusal)> {
         let Some(member) = member else {
             let taken = self.here.take(&part).await;
             return taken.map_err(|error| (part, Refusal::Here(error)));
@@ -189,7 +207,10 @@ impl Shared {
         let request = [&[SPANS][..], &part.body].concat();
         match self.relay.send(&member, &request).await {
             Ok(()) => {
-                self.here.metrics.sent.fetch_add(part.items.into(), Ordering::Relaxed);
+                self.here
+                    .metrics
+                    .sent
+                    .fetch_add(part.items.into(), Ordering::Relaxed);
                 Ok(())
             }
             Err(error) => Err((part, Refusal::There(member, error))),
@@ -208,9 +229,10 @@ impl Refusal {
     fn error(self, id: &str) -> Option<ConsumeError> {
         match self {
             Refusal::Here(error) => Some(error),
-            Refusal::There(member, Undelivered::Refused(reason)) => {
-                Some(ConsumeError::Full { by: format!("{id} on {member}"), reason })
-            }
+            Refusal::There(member, Undelivered::Refused(reason)) => Some(ConsumeError::Full {
+                by: format!("{id} on {member}"),
+                reason,
+            }),
             Refusal::There(..) => None,
         }
     }
@@ -238,7 +260,10 @@ impl Consumer<OtlpBatch> for Shared {
                 match result.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
                     Ok(()) => is_partly_taken = true,
                     Err((part, reason)) => {
-                        self.here.metrics.repeated.fetch_add(part.items.into(), Ordering::Relaxed);
+                        self.here
+                            .metrics
+                            .repeated
+                            .fetch_add(part.items.into(), Ordering::Relaxed);
                         rest.push(part);
                         refusal = refusal.or(reason.error(&self.here.id));
                     }
@@ -273,7 +298,10 @@ fn by_owner(route: &Route, batch: &OtlpBatch) -> Vec<(Option<usize>, OtlpBatch)>
         while let Some(part) = rest.pop() {
             if owner.is_some() && part.body.len() > REQUEST_BYTES && part.items > 1 {
                 let half = part.items / 2;
-                rest.extend([otlp_part(&part, half, part.items), otlp_part(&part, 0, half)]);
+                rest.extend([
+                    otlp_part(&part, half, part.items),
+                    otlp_part(&part, 0, half),
+                ]);
             } else {
                 // A span that is too large for a request stays here.
                 let owner = owner.filter(|_| part.body.len() < REQUEST_BYTES_MAX);
@@ -289,13 +317,18 @@ impl Here {
     async fn take(&self, spans: &OtlpBatch) -> Result<(), ConsumeError> {
         let Some((new, claim)) = self.repeats.claim(spans, Instant::now()) else {
             let reason = "the same spans have come before and still wait for room".to_owned();
-            return Err(ConsumeError::Full { by: self.id.to_string(), reason });
+            return Err(ConsumeError::Full {
+                by: self.id.to_string(),
+                reason,
+            });
         };
         if new.items > 0 {
             self.owner.consume(&new).await?;
         }
         claim.taken();
-        self.metrics.recognized.fetch_add((spans.items - new.items).into(), Ordering::Relaxed);
+        self.metrics
+            .recognized
+            .fetch_add((spans.items - new.items).into(), Ordering::Relaxed);
         Ok(())
     }
 }
@@ -309,10 +342,12 @@ impl Recipient for Here {
         }
         match content.first() {
             Some(&SPANS) => {
-                let spans =
-                    check_otlp(Signal::Traces, content.slice(1..)).map_err(|error| error.to_string())?;
+                let spans = check_otlp(Signal::Traces, content.slice(1..))
+                    .map_err(|error| error.to_string())?;
                 self.take(&spans).await.map_err(|error| error.to_string())?;
-                self.metrics.received.fetch_add(spans.items.into(), Ordering::Relaxed);
+                self.metrics
+                    .received
+                    .fetch_add(spans.items.into(), Ordering::Relaxed);
                 Ok(())
             }
             Some(&MOVED) => self.owner.adopt(content.slice(1..)).await,

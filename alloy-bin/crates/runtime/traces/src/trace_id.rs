@@ -15,7 +15,9 @@ impl TraceId {
 
     /// Returns the key that decides which member owns the trace.
     pub fn key(self) -> u64 {
-        let half = |from: usize| u64::from_be_bytes(self.0[from..from + 8].try_into().expect("eight bytes"));
+        let half = |from: usize| {
+            u64::from_be_bytes(self.0[from..from + 8].try_into().expect("eight bytes"))
+        };
         // Some tracers set the first half to zero or to the time.
         half(0).rotate_left(32) ^ half(8)
     }

@@ -39,12 +39,20 @@ pub struct Diagnostic {
 impl Diagnostic {
     /// Creates an error without a hint.
     pub fn error(span: Span, message: impl Into<String>) -> Diagnostic {
-        Diagnostic { severity: Severity::Error, span, message: message.into(), hint: None }
+        Diagnostic {
+            severity: Severity::Error,
+            span,
+            message: message.into(),
+            hint: None,
+        }
     }
 
     /// Creates a warning without a hint.
     pub fn warning(span: Span, message: impl Into<String>) -> Diagnostic {
-        Diagnostic { severity: Severity::Warning, ..Diagnostic::error(span, message) }
+        Diagnostic {
+            severity: Severity::Warning,
+            ..Diagnostic::error(span, message)
+        }
     }
 
     /// Returns the message with a hint, if there is one.
@@ -88,24 +96,34 @@ impl Diagnostics {
 
     /// Returns true if the configuration cannot be used.
     pub fn has_errors(&self) -> bool {
-        self.list.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
+        self.list
+            .iter()
+            .any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     /// Returns the errors alone, or `Ok` if there are only warnings.
     pub fn into_result(self) -> Result<(), Diagnostics> {
         let errors = self.errors();
-        if errors.is_empty() { Ok(()) } else { Err(errors) }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(errors)
+        }
     }
 
     /// Returns the errors without the warnings.
     pub fn errors(&self) -> Diagnostics {
         let is_error = |diagnostic: &&Diagnostic| diagnostic.severity == Severity::Error;
-        Diagnostics { list: self.iter().filter(is_error).cloned().collect() }
+        Diagnostics {
+            list: self.iter().filter(is_error).cloned().collect(),
+        }
     }
 
     /// Removes and returns all messages after the first `length` ones.
     pub fn split_off(&mut self, length: usize) -> Diagnostics {
-        Diagnostics { list: self.list.split_off(length) }
+        Diagnostics {
+            list: self.list.split_off(length),
+        }
     }
 
     /// Returns the messages in the order in which they were found.
@@ -117,7 +135,9 @@ impl Diagnostics {
     /// it.
     pub(super) fn keep_first_of_each_line(&mut self, sources: &Sources) {
         self.list.sort_by_key(|diagnostic| diagnostic.span.start);
-        self.list.dedup_by_key(|diagnostic| sources.line_of(diagnostic.span.source, diagnostic.span.start));
+        self.list.dedup_by_key(|diagnostic| {
+            sources.line_of(diagnostic.span.source, diagnostic.span.start)
+        });
     }
 
     /// Returns the human-readable text of all messages, ordered by position. It ends with a line
@@ -126,14 +146,17 @@ impl Diagnostics {
     pub fn render(&self, sources: &Sources) -> String {
         // If there are too many messages, warnings are left out first.
         let mut sorted: Vec<&Diagnostic> = self.list.iter().collect();
-        sorted.sort_by_key(|diagnostic| (diagnostic.severity == Severity::Warning, diagnostic.span));
+        sorted
+            .sort_by_key(|diagnostic| (diagnostic.severity == Severity::Warning, diagnostic.span));
         let mut first: Vec<&Diagnostic> = sorted.iter().copied().take(SHOWN_MAX).collect();
         first.sort_by_key(|diagnostic| diagnostic.span);
         let mut shown: BTreeMap<SourceId, Hidden<'_>> = BTreeMap::new();
         let mut texts = Vec::new();
         for diagnostic in first {
             let source = diagnostic.span.source;
-            let text = shown.entry(source).or_insert_with(|| Hidden::new(sources, source));
+            let text = shown
+                .entry(source)
+                .or_insert_with(|| Hidden::new(sources, source));
             let text = render_one(diagnostic, sources, &text.for_message(diagnostic));
             texts.push(crate::without_password(&text));
         }
@@ -146,7 +169,9 @@ impl Diagnostics {
 
 impl From<Diagnostic> for Diagnostics {
     fn from(diagnostic: Diagnostic) -> Self {
-        Diagnostics { list: vec![diagnostic] }
+        Diagnostics {
+            list: vec![diagnostic],
+        }
     }
 }
 
@@ -175,7 +200,12 @@ const COLUMNS_MAX: usize = 240;
 /// Returns the text of one message. `text` is the source text with secrets hidden; lines and bytes
 /// have the same positions as in the source.
 fn render_one(diagnostic: &Diagnostic, sources: &Sources, text: &str) -> String {
-    let Diagnostic { severity, span, message, hint } = diagnostic;
+    let Diagnostic {
+        severity,
+        span,
+        message,
+        hint,
+    } = diagnostic;
     let mut out = format!("{severity:?}: {}: {message}\n\n", sources.location(*span));
 
     let first = sources.line_of(span.source, span.start);
@@ -197,14 +227,20 @@ fn render_one(diagnostic: &Diagnostic, sources: &Sources, text: &str) -> String 
         }
     });
     for number in from..=to {
-        let Some((start, line)) = sources.line(span.source, number) else { break };
+        let Some((start, line)) = sources.line(span.source, number) else {
+            break;
+        };
         if last - first >= SPAN_LINES_MAX && number == first + 2 {
             out += &format!("{:digits$} | | ...\n", "");
         }
         if last - first >= SPAN_LINES_MAX && number > first + 1 && number + 1 < last {
             continue;
         }
-        let bar = if first < number && number <= last { "| " } else { art };
+        let bar = if first < number && number <= last {
+            "| "
+        } else {
+            art
+        };
         let visible = text[start..start + line.len()].replace('\t', TAB);
         let visible: String = visible.chars().skip(cut).take(COLUMNS_MAX).collect();
         out += &format!("{:>digits$} | {bar}{visible}\n", number + 1);
@@ -212,8 +248,15 @@ fn render_one(diagnostic: &Diagnostic, sources: &Sources, text: &str) -> String 
         if number == first {
             let column_first = column(span.start - start);
             if first == last {
-                let length = column(span.end.saturating_sub(start)).saturating_sub(column_first).max(1);
-                out += &format!("{:digits$} | {:column_first$}{}\n", "", "", "^".repeat(length));
+                let length = column(span.end.saturating_sub(start))
+                    .saturating_sub(column_first)
+                    .max(1);
+                out += &format!(
+                    "{:digits$} | {:column_first$}{}\n",
+                    "",
+                    "",
+                    "^".repeat(length)
+                );
             } else {
                 out += &format!("{:digits$} |  _{}^\n", "", "_".repeat(column_first));
             }
@@ -239,5 +282,8 @@ fn last_visible_line(span: &Span, sources: &Sources) -> usize {
 /// Returns the width of the first `bytes` bytes of a line on the screen.
 fn width(line: &str, bytes: usize) -> usize {
     let bytes = line.floor_char_boundary(bytes.min(line.len()));
-    line[..bytes].chars().map(|c| if c == '\t' { TAB.len() } else { 1 }).sum()
+    line[..bytes]
+        .chars()
+        .map(|c| if c == '\t' { TAB.len() } else { 1 })
+        .sum()
 }

@@ -23,7 +23,10 @@ pub fn format(sources: &Sources, source: SourceId) -> Result<String, Diagnostics
     for index in 0..pieces.len() {
         lines.add(&pieces[index..]);
     }
-    lines.align(|line| line.key_width, |line, width| line.key_padding = width);
+    lines.align(
+        |line| line.key_width,
+        |line, width| line.key_padding = width,
+    );
     lines.align(Line::code_width, |line, width| line.padding = width);
     Ok(lines.lines.iter().map(Line::render).collect())
 }
@@ -67,7 +70,11 @@ fn weave<'a>(text: &'a str, tokens: &[Token], comments: &[Comment]) -> Vec<Piece
         let comma = pieces.pop_if(|last| closes_here && last.kind == Some(TokenKind::Comma));
         // The comma may have been on a separate line.
         let line_ends = line_ends + comma.map_or(0, |comma| comma.line_ends);
-        pieces.push(Piece { kind, text: &text[span.start..span.end], line_ends });
+        pieces.push(Piece {
+            kind,
+            text: &text[span.start..span.end],
+            line_ends,
+        });
     }
     pieces
 }
@@ -104,7 +111,11 @@ impl Line {
         let mut out = "\t".repeat(if self.blank { 0 } else { self.indent });
         match self.key_width {
             Some(width) => {
-                let at = self.code.char_indices().nth(width).map_or(self.code.len(), |(at, _)| at);
+                let at = self
+                    .code
+                    .char_indices()
+                    .nth(width)
+                    .map_or(self.code.len(), |(at, _)| at);
                 out += &self.code[..at];
                 out += &" ".repeat(self.key_padding);
                 out += &self.code[at..];
@@ -153,7 +164,10 @@ impl Lines {
     /// Writes the first of the remaining pieces.
     fn add(&mut self, pieces: &[Piece<'_>]) {
         let piece = &pieces[0];
-        let closed = piece.kind.filter(|kind| kind.closes()).and_then(|_| self.brackets.pop());
+        let closed = piece
+            .kind
+            .filter(|kind| kind.closes())
+            .and_then(|_| self.brackets.pop());
         let breaks = self.break_before(pieces, closed.as_ref());
         let is_trailing = breaks == 0 && piece.is_line_comment() && !self.line().code.is_empty();
         if breaks > 0 {
@@ -177,7 +191,11 @@ impl Lines {
             let indent = line.indent;
             let line = self.lines.len() - 1;
             if kind.opens() {
-                self.brackets.push(Bracket { kind: self.bracket(kind), line, indent });
+                self.brackets.push(Bracket {
+                    kind: self.bracket(kind),
+                    line,
+                    indent,
+                });
             } else if closed.is_some_and(|bracket| bracket.line < line) {
                 self.line().ends_run = true;
             }
@@ -207,7 +225,9 @@ impl Lines {
         if after_open && closed.is_some() {
             return 0;
         }
-        let inside = closed.or(self.brackets.last()).map_or(BracketKind::Block, |bracket| bracket.kind);
+        let inside = closed
+            .or(self.brackets.last())
+            .map_or(BracketKind::Block, |bracket| bracket.kind);
         let after_block_open = after_open && inside == BracketKind::Block;
         if after_block_open && !(piece.is_line_comment() && piece.line_ends == 0) {
             return 1;
@@ -218,8 +238,10 @@ impl Lines {
         if piece.kind.is_none() || self.after_comment {
             return piece.line_ends.min(2);
         }
-        let goes_on =
-            matches!(last, TokenKind::Assign | TokenKind::Dot | TokenKind::Not | TokenKind::Operator(_));
+        let goes_on = matches!(
+            last,
+            TokenKind::Assign | TokenKind::Dot | TokenKind::Not | TokenKind::Operator(_)
+        );
         match inside {
             _ if goes_on => 0,
             BracketKind::Group => 0,
@@ -238,12 +260,22 @@ impl Lines {
         let is_inside = innermost == Some(self.lines.len().wrapping_sub(1));
         self.line().ends_run |= goes_on || is_inside;
         if breaks > 1 {
-            self.lines.push(Line { blank: true, ..Line::default() });
+            self.lines.push(Line {
+                blank: true,
+                ..Line::default()
+            });
         }
         let inside = self.brackets.last().map_or(0, |bracket| bracket.indent + 1);
         let indent = closed.map_or(inside + usize::from(goes_on), |bracket| bracket.indent);
-        let is_element = self.brackets.last().is_some_and(|bracket| bracket.kind == BracketKind::List);
-        self.lines.push(Line { indent, is_element, ..Line::default() });
+        let is_element = self
+            .brackets
+            .last()
+            .is_some_and(|bracket| bracket.kind == BracketKind::List);
+        self.lines.push(Line {
+            indent,
+            is_element,
+            ..Line::default()
+        });
     }
 
     fn space_before(&self, piece: &Piece<'_>, closed: Option<&Bracket>) -> bool {
@@ -256,9 +288,11 @@ impl Lines {
         if closed.is_some_and(|bracket| bracket.kind == BracketKind::Block) {
             return true;
         }
-        let is_suffix = matches!(kind, TokenKind::OpenParen | TokenKind::OpenBracket) && last.ends_operand();
+        let is_suffix =
+            matches!(kind, TokenKind::OpenParen | TokenKind::OpenBracket) && last.ends_operand();
         let glued_left = last.opens() || last == TokenKind::Dot || self.last_is_unary();
-        let glued_right = kind.closes() || matches!(kind, TokenKind::Dot | TokenKind::Comma) || is_suffix;
+        let glued_right =
+            kind.closes() || matches!(kind, TokenKind::Dot | TokenKind::Comma) || is_suffix;
         !glued_left && !glued_right
     }
 
@@ -323,7 +357,10 @@ mod tests {
     fn spaces_stand_round_operators_and_nowhere_else() {
         check("a=1+2*-b-(c)", "a = 1 + 2 * -b - (c)\n");
         check("a = ! b&&c ( 1,2 ) [ 0 ] . d", "a = !b && c(1, 2)[0].d\n");
-        check("a = [ 1,{ b=2,\"c\"=3 },{ },[ ] ]", "a = [1, {b = 2, \"c\" = 3}, {}, []]\n");
+        check(
+            "a = [ 1,{ b=2,\"c\"=3 },{ },[ ] ]",
+            "a = [1, {b = 2, \"c\" = 3}, {}, []]\n",
+        );
         check("\u{feff}a = 1\r\n\r\n\r\nb = 2\r\n", "a = 1\n\nb = 2\n");
         check("", "");
     }
@@ -349,16 +386,34 @@ mod tests {
         check("a { b = 1 }", "a {\n\tb = 1\n}\n");
         check("a { b { c = 1 } }", "a {\n\tb {\n\t\tc = 1\n\t}\n}\n");
         check("a { }\nb = 1\nc { }", "a { }\nb = 1\n\nc { }\n");
-        check("a { }\n// x\nb { }\n\nc = 1 // y\nd { }", "a { }\n// x\nb { }\n\nc = 1 // y\nd { }\n");
-        check("a { b = 1\n// x\n\nc { } // y\n}", "a {\n\tb = 1\n\t// x\n\n\tc { } // y\n}\n");
-        check("a {\n\n\nb = 1\n\n\n\nc = 2\n\n}", "a {\n\tb = 1\n\n\tc = 2\n}\n");
+        check(
+            "a { }\n// x\nb { }\n\nc = 1 // y\nd { }",
+            "a { }\n// x\nb { }\n\nc = 1 // y\nd { }\n",
+        );
+        check(
+            "a { b = 1\n// x\n\nc { } // y\n}",
+            "a {\n\tb = 1\n\t// x\n\n\tc { } // y\n}\n",
+        );
+        check(
+            "a {\n\n\nb = 1\n\n\n\nc = 2\n\n}",
+            "a {\n\tb = 1\n\n\tc = 2\n}\n",
+        );
     }
 
     #[test]
     fn equal_signs_align_until_a_blank_line_or_behind_a_value_of_several_lines() {
-        check("a = 1\nlong = {x = 1}\n\nb = 2", "a    = 1\nlong = {x = 1}\n\nb = 2\n");
-        check("a = 1\nlong = [\n1,\n]\nbb = 2\nc = 3", "a    = 1\nlong = [\n\t1,\n]\nbb = 2\nc  = 3\n");
-        check("o = {\na = 1,\n\"long\" = 2,\n}", "o = {\n\ta      = 1,\n\t\"long\" = 2,\n}\n");
+        check(
+            "a = 1\nlong = {x = 1}\n\nb = 2",
+            "a    = 1\nlong = {x = 1}\n\nb = 2\n",
+        );
+        check(
+            "a = 1\nlong = [\n1,\n]\nbb = 2\nc = 3",
+            "a    = 1\nlong = [\n\t1,\n]\nbb = 2\nc  = 3\n",
+        );
+        check(
+            "o = {\na = 1,\n\"long\" = 2,\n}",
+            "o = {\n\ta      = 1,\n\t\"long\" = 2,\n}\n",
+        );
         check("f = g([{\na = 1,\n}])", "f = g([{\n\ta = 1,\n}])\n");
         check("a = `x\ny`\nlong = 1", "a = `x\ny`\nlong = 1\n");
         check(
@@ -373,9 +428,18 @@ mod tests {
             "// top\n\n/* b */\na = 1 // x\nlong=22//y",
             "// top\n\n/* b */\na    = 1  // x\nlong = 22 //y\n",
         );
-        check("a { // x\nb = 1\n// last\n}", "a { // x\n\tb = 1\n\t// last\n}\n");
-        check("a = [ // x\n1, /* y */ 2,\n// z\n]", "a = [ // x\n\t1, /* y */ 2,\n\t// z\n]\n");
-        check("a = [\n1, // x\n222, // y\n]", "a = [\n\t1, // x\n\t222, // y\n]\n");
+        check(
+            "a { // x\nb = 1\n// last\n}",
+            "a { // x\n\tb = 1\n\t// last\n}\n",
+        );
+        check(
+            "a = [ // x\n1, /* y */ 2,\n// z\n]",
+            "a = [ // x\n\t1, /* y */ 2,\n\t// z\n]\n",
+        );
+        check(
+            "a = [\n1, // x\n222, // y\n]",
+            "a = [\n\t1, // x\n\t222, // y\n]\n",
+        );
         check("a = // x\n1", "a = // x\n\t1\n");
         check("a = 1 + // x\n2", "a = 1 + // x\n\t2\n");
         check("a { /* x */ }", "a {\n\t/* x */\n}\n");

@@ -37,7 +37,8 @@ impl<'s> Hidden<'s> {
             match token.kind {
                 TokenKind::Assign => value_start = value_start.or(Some(range.end)),
                 TokenKind::Terminator => value_start = None,
-                TokenKind::String | TokenKind::RawString if is_harmless(source, &lexed.tokens, index) => {}
+                TokenKind::String | TokenKind::RawString
+                    if is_harmless(source, &lexed.tokens, index) => {}
                 TokenKind::String | TokenKind::RawString if is_closed(text) => {
                     hide(range.start + 1..range.end - 1);
                     literals.push(range);
@@ -47,8 +48,11 @@ impl<'s> Hidden<'s> {
                     let value = &source[value_start.take().unwrap_or(range.start)..range.end];
                     let content = value.trim_start();
                     hide(
-                        range.end - content.strip_prefix(['"', '`', '\'']).unwrap_or(content).len()
-                            ..range.end,
+                        range.end
+                            - content
+                                .strip_prefix(['"', '`', '\''])
+                                .unwrap_or(content)
+                                .len()..range.end,
                     );
                 }
                 // Typographic quotes do not make a literal.
@@ -64,20 +68,31 @@ impl<'s> Hidden<'s> {
             hide((comment.span.start + 2).min(comment.span.end)..comment.span.end);
         }
         let shown = String::from_utf8(shown).expect("whole characters became stars");
-        Hidden { source, shown, literals, has_syntax_errors: parse(sources, id).1.has_errors() }
+        Hidden {
+            source,
+            shown,
+            literals,
+            has_syntax_errors: parse(sources, id).1.has_errors(),
+        }
     }
 
     /// Returns the text for one message. The literal at which it points is shown if the decoder of the argument has read it as
     /// plain text: then the message quotes it, or points into it, as into a template.
     pub(super) fn for_message(&self, diagnostic: &Diagnostic) -> Cow<'_, str> {
         let Diagnostic { span, message, .. } = diagnostic;
-        let literal = self.literals.get(self.literals.partition_point(|literal| literal.end <= span.start));
+        let literal = self.literals.get(
+            self.literals
+                .partition_point(|literal| literal.end <= span.start),
+        );
         let is_plain = |literal: &&Range<usize>| {
             let text = &self.source[(*literal).clone()];
-            let is_read = literal.start < span.start || literal.start < span.end && message.contains(text);
+            let is_read =
+                literal.start < span.start || literal.start < span.end && message.contains(text);
             is_read && !self.has_syntax_errors && hide_passwords(text) == text
         };
-        let Some(literal) = literal.filter(is_plain) else { return Cow::Borrowed(&self.shown) };
+        let Some(literal) = literal.filter(is_plain) else {
+            return Cow::Borrowed(&self.shown);
+        };
         let mut shown = self.shown.clone();
         shown.replace_range(literal.clone(), &self.source[literal.clone()]);
         Cow::Owned(shown)
@@ -103,7 +118,10 @@ fn is_harmless(source: &str, tokens: &[Token], index: usize) -> bool {
     let is_index = kind(-2) == Some(TokenKind::Ident) && text(-3) == "." && text(-1) == "[";
     let unit = content.trim_start_matches(|c: char| c.is_ascii_digit());
     let is_amount = (1..=4).contains(&(content.len() - unit.len()))
-        && ["ms", "s", "m", "h", "d", "KiB", "MiB", "GiB", "KB", "MB", "GB"].contains(&unit);
+        && [
+            "ms", "s", "m", "h", "d", "KiB", "MiB", "GiB", "KB", "MB", "GB",
+        ]
+        .contains(&unit);
     is_label || is_key || is_variable || is_index || is_amount
 }
 
@@ -140,8 +158,13 @@ impl Sources {
         let outline = |(index, (name, id)): (usize, (&str, SourceId))| {
             // The address of an import may contain a password, and the folders are private, so only
             // the file name is kept.
-            let name =
-                name.split(['?', '#']).next().unwrap_or_default().rsplit('/').next().unwrap_or_default();
+            let name = name
+                .split(['?', '#'])
+                .next()
+                .unwrap_or_default()
+                .rsplit('/')
+                .next()
+                .unwrap_or_default();
             (format!("{index}-{name}"), outline(self, id))
         };
         self.all().enumerate().map(outline).collect()
@@ -164,7 +187,10 @@ mod tests {
         let text = "// never\na.b \"label\" {\n\tc = [\"never\", `ne\nver`, 1] /* never */\n\td = f({\"never\" = \"never\"}[\"never\"])\n}\ne = 'never'\nf = \"never\n";
         sources.add("https://me:never@host/a/b.alloy?never", text);
         let expected = "\na.b \"label\" {\n\tc = [\"...\", \"...\", 1] \n\td = f({\"...\" = \"...\"}[\"...\"])\n}\ne = \"...\"\nf = \"...\"\n";
-        assert_eq!(sources.outlines(), [("0-b.alloy".to_owned(), expected.to_owned())]);
+        assert_eq!(
+            sources.outlines(),
+            [("0-b.alloy".to_owned(), expected.to_owned())]
+        );
     }
 
     #[test]
@@ -175,7 +201,10 @@ mod tests {
             "a = {\"apikey\" = [\"Bearer x\", \"y\"], a = \"b\"}",
             "a = {\"apikey\" = [\"********\", \"*\"], a = \"*\"}",
         );
-        check("key_pem = `a\nb`\nurl = \"x\"", "key_pem = `*\n*`\nurl = \"*\"");
+        check(
+            "key_pem = `a\nb`\nurl = \"x\"",
+            "key_pem = `*\n*`\nurl = \"*\"",
+        );
         check(
             "a = \"p\u{e4}\" + coalesce(sys.env(\"NAME\"), \"z\")",
             "a = \"***\" + coalesce(sys.env(\"NAME\"), \"*\")",
@@ -184,7 +213,10 @@ mod tests {
             "a \"b\" { c = [\"10s\", \"1MiB\", \"1234\", d.e[\"f\"]] }",
             "a \"b\" { c = [\"10s\", \"1MiB\", \"****\", d.e[\"f\"]] }",
         );
-        check("password = \"open\nb = \"c\"", "password = \"****\nb = \"*\"");
+        check(
+            "password = \"open\nb = \"c\"",
+            "password = \"****\nb = \"*\"",
+        );
         check("password = open\"\nb = 1", "password = *****\nb = 1");
         check("password = \"a\"b\"", "password = \"****");
         check("password = \"", "password = \"");
@@ -194,11 +226,19 @@ mod tests {
 
     #[test]
     fn a_mistake_in_the_quotes_or_signs_around_a_secret_does_not_show_it() {
-        for text in ["a \"hush-1\"\n", "a = \"b\"hush\"\n", "a = \u{201c}hush\u{201d}\n", "a: \"hush\"\n"] {
+        for text in [
+            "a \"hush-1\"\n",
+            "a = \"b\"hush\"\n",
+            "a = \u{201c}hush\u{201d}\n",
+            "a: \"hush\"\n",
+        ] {
             let mut sources = Sources::default();
             let id = sources.add("test.alloy", text);
             let shown = parse(&sources, id).1.render(&sources);
-            assert!(shown.starts_with("Error") && !shown.contains("hush"), "{shown}");
+            assert!(
+                shown.starts_with("Error") && !shown.contains("hush"),
+                "{shown}"
+            );
         }
     }
 
@@ -207,10 +247,19 @@ mod tests {
         let shown = |text: &str, at: Range<usize>, message: &str| {
             let mut sources = Sources::default();
             let source = sources.add("test.alloy", text);
-            let span = super::super::Span { source, start: at.start, end: at.end };
-            Hidden::new(&sources, source).for_message(&Diagnostic::error(span, message)).into_owned()
+            let span = super::super::Span {
+                source,
+                start: at.start,
+                end: at.end,
+            };
+            Hidden::new(&sources, source)
+                .for_message(&Diagnostic::error(span, message))
+                .into_owned()
         };
-        assert_eq!(shown("a = \"bc\"\nd = \"e\"", 4..8, "\"bc\" is wrong"), "a = \"bc\"\nd = \"*\"");
+        assert_eq!(
+            shown("a = \"bc\"\nd = \"e\"", 4..8, "\"bc\" is wrong"),
+            "a = \"bc\"\nd = \"*\""
+        );
         assert_eq!(shown("a = \"bc\"", 6..7, "wrong"), "a = \"bc\"");
         assert_eq!(shown("a = \"bc\"", 4..8, "wrong"), "a = \"**\"");
         assert_eq!(shown("a = \"b\\c\"", 6..8, "unknown escape"), "a = \"***\"");

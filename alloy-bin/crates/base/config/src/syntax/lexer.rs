@@ -57,11 +57,17 @@ impl TokenKind {
     }
 
     pub(super) fn opens(self) -> bool {
-        matches!(self, TokenKind::OpenParen | TokenKind::OpenBracket | TokenKind::OpenBrace)
+        matches!(
+            self,
+            TokenKind::OpenParen | TokenKind::OpenBracket | TokenKind::OpenBrace
+        )
     }
 
     pub(super) fn closes(self) -> bool {
-        matches!(self, TokenKind::CloseParen | TokenKind::CloseBracket | TokenKind::CloseBrace)
+        matches!(
+            self,
+            TokenKind::CloseParen | TokenKind::CloseBracket | TokenKind::CloseBrace
+        )
     }
 }
 
@@ -90,8 +96,16 @@ pub(super) fn lex(sources: &Sources, source: SourceId) -> Lexed {
         text,
         source,
         // A byte-order mark is allowed only as the first character.
-        at: if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 },
-        out: Lexed { tokens: Vec::new(), comments: Vec::new(), diagnostics: Diagnostics::default() },
+        at: if text.starts_with('\u{feff}') {
+            '\u{feff}'.len_utf8()
+        } else {
+            0
+        },
+        out: Lexed {
+            tokens: Vec::new(),
+            comments: Vec::new(),
+            diagnostics: Diagnostics::default(),
+        },
     };
     while lexer.step() {}
     lexer.out
@@ -136,9 +150,11 @@ impl Lexer<'_> {
         if self.rest().starts_with("//") {
             self.take_while(|c| c != '\n');
             if self.at == self.text.len() && self.text[start..].trim_end().contains('\r') {
-                let opening = Span { end: start + 2, ..self.span(start) };
-                let message =
-                    "this comment takes the rest of the file, whose lines end with CR alone; use LF or CR LF";
+                let opening = Span {
+                    end: start + 2,
+                    ..self.span(start)
+                };
+                let message = "this comment takes the rest of the file, whose lines end with CR alone; use LF or CR LF";
                 self.out.diagnostics.error(opening, message);
             }
         } else {
@@ -146,8 +162,13 @@ impl Lexer<'_> {
                 Some(length) => self.at += length + 2,
                 None => {
                     self.at = self.text.len();
-                    let opening = Span { end: start + 2, ..self.span(start) };
-                    self.out.diagnostics.error(opening, "block comment not terminated");
+                    let opening = Span {
+                        end: start + 2,
+                        ..self.span(start)
+                    };
+                    self.out
+                        .diagnostics
+                        .error(opening, "block comment not terminated");
                 }
             }
             // A comment over several lines ends a statement, like the line end that it contains.
@@ -158,7 +179,10 @@ impl Lexer<'_> {
             }
         }
         let text = self.text[start..self.at].trim_end();
-        let span = Span { end: start + text.len(), ..self.span(start) };
+        let span = Span {
+            end: start + text.len(),
+            ..self.span(start)
+        };
         self.out.comments.push(Comment { span });
     }
 
@@ -179,7 +203,9 @@ impl Lexer<'_> {
                     self.at += self.peek().filter(|c| *c != '\n').map_or(0, char::len_utf8);
                 }
                 _ => {
-                    self.out.diagnostics.error(self.span(start), "string literal not terminated");
+                    self.out
+                        .diagnostics
+                        .error(self.span(start), "string literal not terminated");
                     break;
                 }
             }
@@ -193,8 +219,13 @@ impl Lexer<'_> {
             Some(length) => self.at += length + 2,
             None => {
                 self.at = self.text.len();
-                let opening = Span { end: start + 1, ..self.span(start) };
-                self.out.diagnostics.error(opening, "raw string literal not terminated");
+                let opening = Span {
+                    end: start + 1,
+                    ..self.span(start)
+                };
+                self.out
+                    .diagnostics
+                    .error(opening, "raw string literal not terminated");
             }
         }
         self.token(TokenKind::RawString, start);
@@ -207,8 +238,10 @@ impl Lexer<'_> {
         if self.peek() == Some('\'') {
             self.at += 1;
         }
-        let diagnostic =
-            Diagnostic::error(self.span(start), "illegal single-quoted string; use double quotes");
+        let diagnostic = Diagnostic::error(
+            self.span(start),
+            "illegal single-quoted string; use double quotes",
+        );
         self.out.diagnostics.push(diagnostic);
         self.token(TokenKind::String, start);
     }
@@ -224,7 +257,9 @@ impl Lexer<'_> {
         }
         let exponent = self.rest().strip_prefix(['e', 'E']);
         let digits = exponent.map(|rest| rest.strip_prefix(['+', '-']).unwrap_or(rest));
-        if let Some(digits) = digits.filter(|digits| digits.starts_with(|c: char| c.is_ascii_digit())) {
+        if let Some(digits) =
+            digits.filter(|digits| digits.starts_with(|c: char| c.is_ascii_digit()))
+        {
             kind = TokenKind::Float;
             self.at = self.text.len() - digits.len();
             self.take_while(|c| c.is_ascii_digit());
@@ -234,7 +269,8 @@ impl Lexer<'_> {
             let text = &self.text[start..self.at];
             let hint = format!("durations and sizes are strings: \"{text}\"");
             self.out.diagnostics.push(
-                Diagnostic::error(self.span(start), format!("invalid number {text}")).with_hint(Some(hint)),
+                Diagnostic::error(self.span(start), format!("invalid number {text}"))
+                    .with_hint(Some(hint)),
             );
         }
         self.token(kind, start);
@@ -244,7 +280,14 @@ impl Lexer<'_> {
         let start = self.at;
         self.take_while(is_ident_continue);
         let keyword = matches!(&self.text[start..self.at], "null" | "true" | "false");
-        self.token(if keyword { TokenKind::Keyword } else { TokenKind::Ident }, start);
+        self.token(
+            if keyword {
+                TokenKind::Keyword
+            } else {
+                TokenKind::Ident
+            },
+            start,
+        );
     }
 
     fn punctuation(&mut self, first: char) {
@@ -277,7 +320,10 @@ impl Lexer<'_> {
             ("}", CloseBrace),
         ];
         let start = self.at;
-        match TABLE.iter().find(|(symbol, _)| self.rest().starts_with(symbol)) {
+        match TABLE
+            .iter()
+            .find(|(symbol, _)| self.rest().starts_with(symbol))
+        {
             Some((symbol, kind)) => {
                 self.at += symbol.len();
                 self.token(*kind, start);
@@ -292,18 +338,37 @@ impl Lexer<'_> {
     }
 
     fn terminate_statement(&mut self) {
-        if self.out.tokens.last().is_some_and(|token| token.kind.ends_operand()) {
-            let span = Span { source: self.source, start: self.at, end: self.at };
-            self.out.tokens.push(Token { kind: TokenKind::Terminator, span });
+        if self
+            .out
+            .tokens
+            .last()
+            .is_some_and(|token| token.kind.ends_operand())
+        {
+            let span = Span {
+                source: self.source,
+                start: self.at,
+                end: self.at,
+            };
+            self.out.tokens.push(Token {
+                kind: TokenKind::Terminator,
+                span,
+            });
         }
     }
 
     fn token(&mut self, kind: TokenKind, start: usize) {
-        self.out.tokens.push(Token { kind, span: self.span(start) });
+        self.out.tokens.push(Token {
+            kind,
+            span: self.span(start),
+        });
     }
 
     fn span(&self, start: usize) -> Span {
-        Span { source: self.source, start, end: self.at }
+        Span {
+            source: self.source,
+            start,
+            end: self.at,
+        }
     }
 
     fn rest(&self) -> &str {

@@ -42,7 +42,10 @@ pub(super) fn unquote(literal: &str) -> Result<String, BadEscape> {
 fn escape(literal: &str, at: usize, bytes: &mut Vec<u8>) -> Result<usize, BadEscape> {
     unescape(&literal[at..], bytes).map_err(|bad| {
         let end = literal.floor_char_boundary(at + bad.length);
-        BadEscape { range: at..end, message: bad.message.to_owned() }
+        BadEscape {
+            range: at..end,
+            message: bad.message.to_owned(),
+        }
     })
 }
 
@@ -53,7 +56,11 @@ mod tests {
     fn check(literal: &str, expected: &str) {
         match unquote(literal) {
             Ok(value) => assert_eq!(value, expected, "{literal}"),
-            Err(bad) => assert_eq!(format!("{:?} {}", bad.range, bad.message), expected, "{literal}"),
+            Err(bad) => assert_eq!(
+                format!("{:?} {}", bad.range, bad.message),
+                expected,
+                "{literal}"
+            ),
         }
     }
 
@@ -66,7 +73,10 @@ mod tests {
         check(r#""\xff""#, "\u{fffd}");
         check(r#""a\d""#, "2..4 unknown escape sequence");
         check(r#""\x4""#, "1..5 \\x needs two hexadecimal digits");
-        check(r#""\400""#, "1..5 an octal escape needs three digits up to \\377");
+        check(
+            r#""\400""#,
+            "1..5 an octal escape needs three digits up to \\377",
+        );
         check(r#""\ud800""#, "1..7 escape is not a Unicode code point");
         check("\"open", "open");
         check("\"open\\", "5..6 unknown escape sequence");

@@ -3,8 +3,8 @@
 //! one run reports all errors. Only the first error of each line is kept.
 
 use super::ast::{
-    Attribute, BinaryOperator, Block, Expr, ExprKind, Field, File, Ident, Literal, Statement, Suffix,
-    UnaryOperator,
+    Attribute, BinaryOperator, Block, Expr, ExprKind, Field, File, Ident, Literal, Statement,
+    Suffix, UnaryOperator,
 };
 use super::diagnostics::{Diagnostic, Diagnostics};
 use super::lexer::{Token, TokenKind, is_identifier, lex};
@@ -33,7 +33,10 @@ pub fn parse_expression(sources: &Sources, source: SourceId) -> Result<Expr, Dia
         }
     }
     let diagnostics = parser.into_diagnostics();
-    expression.ok().filter(|_| diagnostics.is_empty()).ok_or(diagnostics)
+    expression
+        .ok()
+        .filter(|_| diagnostics.is_empty())
+        .ok_or(diagnostics)
 }
 
 /// An error that was already reported. The parser gives up the current statement.
@@ -79,7 +82,10 @@ impl<'a> Parser<'a> {
                 TokenKind::Terminator => self.at += 1,
                 _ => {
                     let start = self.at;
-                    match self.statement().and_then(|statement| self.end_of_statement().map(|()| statement)) {
+                    match self
+                        .statement()
+                        .and_then(|statement| self.end_of_statement().map(|()| statement))
+                    {
                         Ok(statement) => statements.push(statement),
                         Err(Failed) => {
                             self.depth = depth;
@@ -148,22 +154,32 @@ impl<'a> Parser<'a> {
             }
             self.at += 1;
             let value = self.expression(1)?;
-            return Ok(Statement::Attribute(Attribute { name: name.remove(0), value }));
+            return Ok(Statement::Attribute(Attribute {
+                name: name.remove(0),
+                value,
+            }));
         }
         self.block(name).map(Statement::Block)
     }
 
     fn block(&mut self, name: Vec<Ident>) -> Parsed<Block> {
-        let label = self.take_if(TokenKind::String).map(|token| self.label(token));
+        let label = self
+            .take_if(TokenKind::String)
+            .map(|token| self.label(token));
         if self.kind() == TokenKind::Ident && label.is_none() {
             let token = self.tokens[self.at];
             let hint = format!("did you mean \"{}\"?", self.text_of(token));
             let message = "a block's label is a string in double quotes";
-            self.diagnostics.push(Diagnostic::error(token.span, message).with_hint(Some(hint)));
+            self.diagnostics
+                .push(Diagnostic::error(token.span, message).with_hint(Some(hint)));
             return Err(Failed);
         }
         if self.kind() != TokenKind::OpenBrace {
-            let expected = if label.is_some() { "\"{\"" } else { "\"=\", \"{\" or a block's label" };
+            let expected = if label.is_some() {
+                "\"{\""
+            } else {
+                "\"=\", \"{\" or a block's label"
+            };
             return Err(self.unexpected(expected));
         }
         self.enter()?;
@@ -171,7 +187,12 @@ impl<'a> Parser<'a> {
         let statements = self.statements();
         self.depth -= 1;
         let close = self.expect(TokenKind::CloseBrace, "\"}\"")?;
-        Ok(Block { span: name[0].span.to(close.span), name, label, statements })
+        Ok(Block {
+            span: name[0].span.to(close.span),
+            name,
+            label,
+            statements,
+        })
     }
 
     /// Reads the label of a block. An invalid label is reported, but the block is still read,
@@ -182,9 +203,13 @@ impl<'a> Parser<'a> {
         if !is_identifier(&text) && self.kind() == TokenKind::OpenBrace {
             let message = format!("expected block label to be a valid identifier, got {text:?}");
             let hint = "letters, digits and _, not beginning with a digit";
-            self.diagnostics.push(Diagnostic::error(token.span, message).with_hint(Some(hint.to_owned())));
+            self.diagnostics
+                .push(Diagnostic::error(token.span, message).with_hint(Some(hint.to_owned())));
         }
-        Ident { text, span: token.span }
+        Ident {
+            text,
+            span: token.span,
+        }
     }
 
     /// Parses an expression whose operators bind at least as tightly as `precedence`.
@@ -197,7 +222,11 @@ impl<'a> Parser<'a> {
                 break;
             }
             self.at += 1;
-            let right = self.expression(if operator == BinaryOperator::Power { bound } else { bound + 1 })?;
+            let right = self.expression(if operator == BinaryOperator::Power {
+                bound
+            } else {
+                bound + 1
+            })?;
             left = join(left, operator, right);
         }
         self.depth -= 1;
@@ -214,7 +243,10 @@ impl<'a> Parser<'a> {
         self.enter()?;
         let operand = Box::new(self.unary()?);
         self.depth -= 1;
-        Ok(Expr { span: start.to(operand.span), kind: ExprKind::Unary { operator, operand } })
+        Ok(Expr {
+            span: start.to(operand.span),
+            kind: ExprKind::Unary { operator, operand },
+        })
     }
 
     fn primary(&mut self) -> Parsed<Expr> {
@@ -236,12 +268,22 @@ impl<'a> Parser<'a> {
                 TokenKind::OpenBracket => {
                     self.at += 1;
                     let index = self.expression(1)?;
-                    (Suffix::Index(index), self.expect(TokenKind::CloseBracket, "\"]\"")?.span)
+                    (
+                        Suffix::Index(index),
+                        self.expect(TokenKind::CloseBracket, "\"]\"")?.span,
+                    )
                 }
                 TokenKind::OpenParen => {
                     self.at += 1;
-                    let (arguments, end) = self.list(TokenKind::CloseParen, |parser| parser.expression(1))?;
-                    (Suffix::Call { arguments, span: open.to(end) }, end)
+                    let (arguments, end) =
+                        self.list(TokenKind::CloseParen, |parser| parser.expression(1))?;
+                    (
+                        Suffix::Call {
+                            arguments,
+                            span: open.to(end),
+                        },
+                        end,
+                    )
                 }
                 _ => break,
             };
@@ -251,7 +293,13 @@ impl<'a> Parser<'a> {
         if suffixes.is_empty() {
             return Ok(operand);
         }
-        Ok(Expr { kind: ExprKind::Chain { operand: Box::new(operand), suffixes }, span })
+        Ok(Expr {
+            kind: ExprKind::Chain {
+                operand: Box::new(operand),
+                suffixes,
+            },
+            span,
+        })
     }
 
     fn operand(&mut self) -> Parsed<Expr> {
@@ -287,7 +335,8 @@ impl<'a> Parser<'a> {
                 ExprKind::Parenthesized(Box::new(inner))
             }
             TokenKind::OpenBracket => {
-                let (elements, end) = self.list(TokenKind::CloseBracket, |parser| parser.expression(1))?;
+                let (elements, end) =
+                    self.list(TokenKind::CloseBracket, |parser| parser.expression(1))?;
                 span = span.to(end);
                 ExprKind::Array(elements)
             }
@@ -307,7 +356,11 @@ impl<'a> Parser<'a> {
     /// Parses items separated by commas up to `close`. Also returns the span of `close`. A line end
     /// instead of a comma is reported and treated as a comma, because this is the most frequent
     /// mistake.
-    fn list<T>(&mut self, close: TokenKind, item: fn(&mut Self) -> Parsed<T>) -> Parsed<(Vec<T>, Span)> {
+    fn list<T>(
+        &mut self,
+        close: TokenKind,
+        item: fn(&mut Self) -> Parsed<T>,
+    ) -> Parsed<(Vec<T>, Span)> {
         let mut items = Vec::new();
         while self.kind() != close {
             items.push(item(self)?);
@@ -331,20 +384,33 @@ impl<'a> Parser<'a> {
 
     fn field(&mut self) -> Parsed<Field> {
         let key = if let Some(token) = self.take_if(TokenKind::String) {
-            Ident { text: self.string_value(token), span: token.span }
+            Ident {
+                text: self.string_value(token),
+                span: token.span,
+            }
         } else if let Some(token) = self.take_if(TokenKind::RawString) {
-            Ident { text: unquote_raw(self.text_of(token)), span: token.span }
+            Ident {
+                text: unquote_raw(self.text_of(token)),
+                span: token.span,
+            }
         } else {
             self.ident("a field's name")?
         };
         self.expect(TokenKind::Assign, "\"=\"")?;
-        Ok(Field { key, value: self.expression(1)? })
+        Ok(Field {
+            key,
+            value: self.expression(1)?,
+        })
     }
 
     fn string_value(&mut self, token: Token) -> String {
         unquote(self.text_of(token)).unwrap_or_else(|bad| {
             let start = token.span.start;
-            let span = Span { start: start + bad.range.start, end: start + bad.range.end, ..token.span };
+            let span = Span {
+                start: start + bad.range.start,
+                end: start + bad.range.end,
+                ..token.span
+            };
             self.diagnostics.error(span, bad.message);
             String::new()
         })
@@ -352,7 +418,10 @@ impl<'a> Parser<'a> {
 
     fn ident(&mut self, expected: &str) -> Parsed<Ident> {
         let token = self.expect(TokenKind::Ident, expected)?;
-        Ok(Ident { text: self.text_of(token).to_owned(), span: token.span })
+        Ok(Ident {
+            text: self.text_of(token).to_owned(),
+            span: token.span,
+        })
     }
 
     fn enter(&mut self) -> Parsed<()> {
@@ -398,7 +467,9 @@ impl<'a> Parser<'a> {
             TokenKind::EndOfFile => "the end of the file".to_owned(),
             TokenKind::Terminator => "the end of the line".to_owned(),
             // A name right behind a quote may be the rest of a secret.
-            TokenKind::Ident if self.text[..token.span.start].ends_with(['"', '`']) => "a name".to_owned(),
+            TokenKind::Ident if self.text[..token.span.start].ends_with(['"', '`']) => {
+                "a name".to_owned()
+            }
             TokenKind::Ident | TokenKind::Keyword => self.text_of(token).to_owned(),
             TokenKind::Integer | TokenKind::Float => "a number".to_owned(),
             TokenKind::String | TokenKind::RawString => "a string".to_owned(),
@@ -423,7 +494,10 @@ fn join(left: Expr, operator: BinaryOperator, right: Expr) -> Expr {
             ExprKind::Binary { first, rest }
         }
         kind => ExprKind::Binary {
-            first: Box::new(Expr { kind, span: left.span }),
+            first: Box::new(Expr {
+                kind,
+                span: left.span,
+            }),
             rest: vec![(operator, right)],
         },
     };

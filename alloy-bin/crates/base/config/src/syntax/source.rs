@@ -22,12 +22,18 @@ impl Span {
     /// Returns the span from the start of this one to the end of `last`, which must be in the same
     /// source.
     pub fn to(self, last: Span) -> Span {
-        Span { end: last.end.max(self.start), ..self }
+        Span {
+            end: last.end.max(self.start),
+            ..self
+        }
     }
 
     /// Returns the empty span after this one.
     pub fn behind(self) -> Span {
-        Span { start: self.end, ..self }
+        Span {
+            start: self.end,
+            ..self
+        }
     }
 }
 
@@ -69,9 +75,15 @@ impl Sources {
 
     /// Adds a text that others use, too, without copying it.
     pub fn add_shared(&mut self, name: impl Into<String>, text: Arc<str>) -> SourceId {
-        let line_starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
+        let line_starts = std::iter::once(0)
+            .chain(text.match_indices('\n').map(|(at, _)| at + 1))
+            .collect();
         let id = SourceId(u32::try_from(self.sources.len()).expect("fewer sources than 2^32"));
-        self.sources.push(Arc::new(Source { name: name.into(), text, line_starts }));
+        self.sources.push(Arc::new(Source {
+            name: name.into(),
+            text,
+            line_starts,
+        }));
         id
     }
 
@@ -85,12 +97,19 @@ impl Sources {
         let source = self.source(span.source);
         let line = self.line_of(span.source, span.start);
         let before = &source.text[source.line_starts[line]..floor(&source.text, span.start)];
-        Location { file: source.name.clone(), line: line + 1, column: before.chars().count() + 1 }
+        Location {
+            file: source.name.clone(),
+            line: line + 1,
+            column: before.chars().count() + 1,
+        }
     }
 
     /// Returns the index of the line, from 0, that contains a byte.
     pub(super) fn line_of(&self, id: SourceId, at: usize) -> usize {
-        self.source(id).line_starts.partition_point(|start| *start <= at).saturating_sub(1)
+        self.source(id)
+            .line_starts
+            .partition_point(|start| *start <= at)
+            .saturating_sub(1)
     }
 
     /// Returns the position of a line's first byte, and its text without the line end. Returns
@@ -98,13 +117,22 @@ impl Sources {
     pub(super) fn line(&self, id: SourceId, line: usize) -> Option<(usize, &str)> {
         let source = self.source(id);
         let start = *source.line_starts.get(line)?;
-        let end = source.line_starts.get(line + 1).copied().unwrap_or(source.text.len());
-        Some((start, source.text[start..end].trim_end_matches(['\n', '\r'])))
+        let end = source
+            .line_starts
+            .get(line + 1)
+            .copied()
+            .unwrap_or(source.text.len());
+        Some((
+            start,
+            source.text[start..end].trim_end_matches(['\n', '\r']),
+        ))
     }
 
     /// Returns all sources with their names.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, SourceId)> {
-        (0..).zip(&self.sources).map(|(index, source)| (source.name.as_str(), SourceId(index)))
+        (0..)
+            .zip(&self.sources)
+            .map(|(index, source)| (source.name.as_str(), SourceId(index)))
     }
 
     fn source(&self, id: SourceId) -> &Source {

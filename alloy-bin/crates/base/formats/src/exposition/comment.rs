@@ -18,7 +18,10 @@ pub(super) enum Line {
 impl<'b> Scanner<'b> {
     /// Reads a line that begins with `#`. Prometheus text allows any comment, OpenMetrics only
     /// metadata.
-    pub(super) fn comment(&mut self, sink: &mut impl FnMut(Item<'_, 'b>)) -> Result<Line, Expected> {
+    pub(super) fn comment(
+        &mut self,
+        sink: &mut impl FnMut(Item<'_, 'b>),
+    ) -> Result<Line, Expected> {
         self.at += 1;
         let before = self.at;
         if self.format == TextFormat::OpenMetrics {
@@ -59,7 +62,8 @@ impl<'b> Scanner<'b> {
         };
         // Text directly after the name is the start of the help text, as in `# HELP name(s) text`.
         let is_free = keyword == "HELP" && self.format == TextFormat::Prometheus;
-        if name.is_empty() || !is_free && !matches!(self.peek(), None | Some(b' ' | b'\t' | b'\n')) {
+        if name.is_empty() || !is_free && !matches!(self.peek(), None | Some(b' ' | b'\t' | b'\n'))
+        {
             return Err("a metric name");
         }
         Ok(name)
@@ -117,5 +121,8 @@ fn metric_type(name: &str, format: TextFormat) -> Option<MetricType> {
 
 /// Returns true if the unit is empty or the family's name ends with `_` and the unit.
 pub(crate) fn is_unit_of(unit: &str, family: &str) -> bool {
-    unit.is_empty() || family.strip_suffix(unit).is_some_and(|before| before.ends_with('_'))
+    unit.is_empty()
+        || family
+            .strip_suffix(unit)
+            .is_some_and(|before| before.ends_with('_'))
 }

@@ -24,7 +24,10 @@ enum Part<'p> {
     /// Whole lines without samples, or the part of a line before its value.
     Text(&'p [u8]),
     /// A value, and the timestamp that follows it on its line.
-    Point { timestamp_ms: Option<i64>, value: f64 },
+    Point {
+        timestamp_ms: Option<i64>,
+        value: f64,
+    },
 }
 
 impl Outline {
@@ -47,8 +50,13 @@ impl Outline {
             let start = one.text.as_ptr().addr() - page.as_ptr().addr();
             let is_first_on_line = start == 0 || page[start - 1] == b'\n';
             let end = start + one.text.len();
-            let blanks = page[end..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
-            let before_value = u32::try_from(one.text.len() + blanks).ok().filter(|length| *length < 1 << 31);
+            let blanks = page[end..]
+                .iter()
+                .take_while(|byte| matches!(byte, b' ' | b'\t'))
+                .count();
+            let before_value = u32::try_from(one.text.len() + blanks)
+                .ok()
+                .filter(|length| *length < 1 << 31);
             series.push(
                 before_value
                     .filter(|_| is_plain && is_first_on_line)
@@ -58,8 +66,14 @@ impl Outline {
         })
         .ok()?;
         let series: Box<[u32]> = series.into_iter().collect::<Option<_>>()?;
-        let mut outline = Outline { format, series, text: 0 };
-        let (read, text) = outline.read(page, |timestamp_ms, value| Some((timestamp_ms, value.to_bits())))?;
+        let mut outline = Outline {
+            format,
+            series,
+            text: 0,
+        };
+        let (read, text) = outline.read(page, |timestamp_ms, value| {
+            Some((timestamp_ms, value.to_bits()))
+        })?;
         outline.text = text;
         (read == expected).then_some(outline)
     }
@@ -82,7 +96,9 @@ impl Outline {
         page: &[u8],
         mut time: impl FnMut(Option<i64>) -> Option<i64>,
     ) -> Option<Vec<(i64, f64)>> {
-        let (points, text) = self.read(page, |timestamp_ms, value| Some((time(timestamp_ms)?, value)))?;
+        let (points, text) = self.read(page, |timestamp_ms, value| {
+            Some((time(timestamp_ms)?, value))
+        })?;
         (text == self.text).then_some(points)
     }
 
@@ -93,7 +109,9 @@ impl Outline {
         self.walk(page, |part| {
             match part {
                 Part::Text(text) => plain.extend_from_slice(text),
-                Part::Point { timestamp_ms: None, .. } => plain.extend_from_slice(b"0\n"),
+                Part::Point {
+                    timestamp_ms: None, ..
+                } => plain.extend_from_slice(b"0\n"),
                 Part::Point { .. } => plain.extend_from_slice(b"0 0\n"),
             }
             Some(())
@@ -112,7 +130,10 @@ impl Outline {
         self.walk(page, |part| {
             match part {
                 Part::Text(part) => text.write(part),
-                Part::Point { timestamp_ms, value } => points.push(point(timestamp_ms, value)?),
+                Part::Point {
+                    timestamp_ms,
+                    value,
+                } => points.push(point(timestamp_ms, value)?),
             }
             Some(())
         })?;
@@ -145,7 +166,10 @@ impl Outline {
                 return None;
             }
             at += before_value.len() + value.len() + tail_length;
-            take(Part::Point { timestamp_ms, value: number(std::str::from_utf8(value).ok()?)? })?;
+            take(Part::Point {
+                timestamp_ms,
+                value: number(std::str::from_utf8(value).ok()?)?,
+            })?;
         }
         series.next().is_none().then_some(())
     }
@@ -155,7 +179,12 @@ impl Outline {
         let line = &tail[..memchr(b'\n', tail).map_or(tail.len(), |newline| newline + 1)];
         let text = std::str::from_utf8(line).ok()?;
         let metric_type = MetricType::Unknown;
-        let mut scanner = TextParser { format: self.format, metric_type, lines: 0 }.scanner(text);
+        let mut scanner = TextParser {
+            format: self.format,
+            metric_type,
+            lines: 0,
+        }
+        .scanner(text);
         let timestamp_ms = scanner.timestamp().ok()?;
         scanner.end_of_line().ok()?;
         Some((timestamp_ms, line.len()))
@@ -174,7 +203,11 @@ mod tests {
         let mut read = Vec::new();
         let parsed = parse_text(page.as_bytes(), format, &mut |item| {
             if let Item::Series(one) = item {
-                read.push((format!("{}{:?}", one.name, one.labels), one.timestamp_ms, one.value.to_bits()));
+                read.push((
+                    format!("{}{:?}", one.name, one.labels),
+                    one.timestamp_ms,
+                    one.value.to_bits(),
+                ));
             }
         });
         parsed.ok().map(|()| read)
@@ -182,22 +215,43 @@ mod tests {
 
     /// Checks that the outline of `before` reads the same of `page` as the parser, or nothing. Returns whether it reads it.
     fn reads(before: &str, page: &str, format: TextFormat) -> bool {
-        let Some(outline) = Outline::new(before.as_bytes(), format) else { return false };
-        let Some(points) = outline.read(page.as_bytes(), |time, value| Some((time, value.to_bits()))) else {
+        let Some(outline) = Outline::new(before.as_bytes(), format) else {
+            return false;
+        };
+        let Some(points) =
+            outline.read(page.as_bytes(), |time, value| Some((time, value.to_bits())))
+        else {
             return false;
         };
         if points.1 != outline.text {
             return false;
         }
-        let (known, all) = (parsed(before, format).unwrap(), parsed(page, format).expect(page));
+        let (known, all) = (
+            parsed(before, format).unwrap(),
+            parsed(page, format).expect(page),
+        );
         let plain = outline.without_values(page.as_bytes()).expect(page);
         let mut zeros = all.clone();
-        zeros.iter_mut().for_each(|(_, time, value)| (*time, *value) = (time.map(|_| 0), 0));
-        assert_eq!(Some(&plain), outline.without_values(before.as_bytes()).as_ref(), "{page}");
-        assert_eq!(parsed(std::str::from_utf8(&plain).expect(page), format).expect(page), zeros, "{page}");
+        zeros
+            .iter_mut()
+            .for_each(|(_, time, value)| (*time, *value) = (time.map(|_| 0), 0));
+        assert_eq!(
+            Some(&plain),
+            outline.without_values(before.as_bytes()).as_ref(),
+            "{page}"
+        );
+        assert_eq!(
+            parsed(std::str::from_utf8(&plain).expect(page), format).expect(page),
+            zeros,
+            "{page}"
+        );
         let expected: Vec<_> = all.iter().map(|(_, time, value)| (*time, *value)).collect();
         assert_eq!(points.0, expected, "{page}");
-        let series = |read: &Read| read.iter().map(|(series, ..)| series.clone()).collect::<Vec<_>>();
+        let series = |read: &Read| {
+            read.iter()
+                .map(|(series, ..)| series.clone())
+                .collect::<Vec<_>>()
+        };
         assert_eq!(series(&all), series(&known), "{page}");
         true
     }
@@ -206,10 +260,20 @@ mod tests {
     fn pages_that_differ_in_values_have_one_outline_and_others_do_not() {
         let before = "# HELP a A, \"b\" # c.\n# TYPE a counter\na{b=\"x y 5\",} 1\n\na 17\nb\t 3 1700000000000\nc 1.5e3 \n";
         let check = |page: &str, expected| {
-            assert_eq!(reads(before, page, TextFormat::Prometheus), expected, "{page:?}");
+            assert_eq!(
+                reads(before, page, TextFormat::Prometheus),
+                expected,
+                "{page:?}"
+            );
         };
         check(before, true);
-        check(&before.replace("} 1\n", "} NaN\n").replace("a 17", "a -Inf").replace(" 17", " 18"), true);
+        check(
+            &before
+                .replace("} 1\n", "} NaN\n")
+                .replace("a 17", "a -Inf")
+                .replace(" 17", " 18"),
+            true,
+        );
         check(before.strip_suffix(" \n").unwrap(), true);
         for (old, new) in [
             ("x y 5", "x y 6"),
@@ -232,9 +296,17 @@ mod tests {
 
     #[test]
     fn a_page_whose_lines_hide_its_series_has_no_outline() {
-        for page in ["a{b=\"x 5\n#\"} 5\n", "a{b=\"x 5\ny\"} 5\n", " a 5\n", " # b\na 5\n"] {
+        for page in [
+            "a{b=\"x 5\n#\"} 5\n",
+            "a{b=\"x 5\ny\"} 5\n",
+            " a 5\n",
+            " # b\na 5\n",
+        ] {
             assert!(parsed(page, TextFormat::Prometheus).is_some(), "{page:?}");
-            assert!(Outline::new(page.as_bytes(), TextFormat::Prometheus).is_none(), "{page:?}");
+            assert!(
+                Outline::new(page.as_bytes(), TextFormat::Prometheus).is_none(),
+                "{page:?}"
+            );
         }
         let page = "a_total 5 # {id=\"1\"} 1\n# EOF\n";
         assert!(parsed(page, TextFormat::OpenMetrics).is_some());
@@ -244,7 +316,11 @@ mod tests {
             "a_total 6.5\nb 2 1.25\n# EOF\n",
             TextFormat::OpenMetrics
         ));
-        assert!(!reads("a_total 5\n# EOF\n", "a_total 6.5\n", TextFormat::OpenMetrics));
+        assert!(!reads(
+            "a_total 5\n# EOF\n",
+            "a_total 6.5\n",
+            TextFormat::OpenMetrics
+        ));
     }
 
     proptest! {

@@ -11,12 +11,21 @@ fn read(page: &str, format: TextFormat) -> Result<Vec<String>, ParseError> {
     let mut seen = Vec::new();
     parse_text(page.as_bytes(), format, &mut |item| {
         let Item::Series(series) = item else { return };
-        let labels: Vec<String> =
-            series.labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
+        let labels: Vec<String> = series
+            .labels
+            .iter()
+            .map(|(name, value)| format!("{name}={value:?}"))
+            .collect();
         let at = |time: Option<i64>| time.map_or(String::new(), |at| format!(" @{at}"));
         let exemplars = series.extras.iter().flat_map(|extras| &extras.exemplars);
-        let exemplars =
-            exemplars.map(|one| format!(" # {} {}{}", one.labels.as_ref(), one.value, at(one.timestamp_ms)));
+        let exemplars = exemplars.map(|one| {
+            format!(
+                " # {} {}{}",
+                one.labels.as_ref(),
+                one.value,
+                at(one.timestamp_ms)
+            )
+        });
         let (labels, exemplars) = (labels.join(","), exemplars.collect::<String>());
         seen.push(format!(
             "{}{{{labels}}} {}{}{exemplars}",
@@ -51,7 +60,11 @@ fn check(page: &str, format: TextFormat, expected: &[&str]) {
 #[track_caller]
 fn refuse(page: &str, format: TextFormat, line: usize, column: usize, expected: &str) {
     let error = read(page, format).unwrap_err();
-    assert_eq!((error.line, error.column, error.expected), (line, column, expected), "{page:?}");
+    assert_eq!(
+        (error.line, error.column, error.expected),
+        (line, column, expected),
+        "{page:?}"
+    );
 }
 
 #[test]
@@ -66,13 +79,25 @@ fn text_pages_are_read() {
     text("a:b_C9 1 1700000000123\n", &["a:b_C9{} 1 @1700000000123"]);
     text("a 1 -5 \n", &["a{} 1 @-5"]);
     text(r#"a{b="1",c="2"} 3"#, &[r#"a{b="1",c="2"} 3"#]);
-    text(r#"a { b = "1" , c="2" , } 3 4"#, &[r#"a{b="1",c="2"} 3 @4"#]);
+    text(
+        r#"a { b = "1" , c="2" , } 3 4"#,
+        &[r#"a{b="1",c="2"} 3 @4"#],
+    );
     text("a{b=\"1\"}2", &["a{b=\"1\"} 2"]);
     text("a{b=\"\"} 2", &["a{b=\"\"} 2"]);
-    text("a{b=\"1\" c=\"2\"d=\"3\"} 4", &["a{b=\"1\",c=\"2\",d=\"3\"} 4"]);
-    text("# some comment\n#HELP\n#\n# \n# HELP a b c\n# HELP a\n# TYPE a counter\na 1\n", &["a{} 1"]);
+    text(
+        "a{b=\"1\" c=\"2\"d=\"3\"} 4",
+        &["a{b=\"1\",c=\"2\",d=\"3\"} 4"],
+    );
+    text(
+        "# some comment\n#HELP\n#\n# \n# HELP a b c\n# HELP a\n# TYPE a counter\na 1\n",
+        &["a{} 1"],
+    );
     text("# HELP\n# TYPE\na 1\n# TYPE", &["a{} 1"]);
-    text("# TYPE a untyped \n# UNIT seconds\n# EOF\na 1\n", &["a{} 1"]);
+    text(
+        "# TYPE a untyped \n# UNIT seconds\n# EOF\na 1\n",
+        &["a{} 1"],
+    );
 }
 
 #[test]
@@ -83,23 +108,35 @@ fn open_metrics_pages_are_read() {
     open_metrics("a 1\n# EOF\n", &["a{} 1"]);
     open_metrics("a 1 1700000000.123\n# EOF\n", &["a{} 1 @1700000000123"]);
     open_metrics("a 1 -1e-3\n# EOF\n", &["a{} 1 @-1"]);
-    open_metrics("a 1 1.001\na 1 1795376734.2597\n# EOF\n", &["a{} 1 @1001", "a{} 1 @1795376734259"]);
+    open_metrics(
+        "a 1 1.001\na 1 1795376734.2597\n# EOF\n",
+        &["a{} 1 @1001", "a{} 1 @1795376734259"],
+    );
     open_metrics(
         "# TYPE a histogram\n# UNIT a \n# HELP a b\na_bucket{le=\"+Inf\"} 7 # {id=\"x\"} 0.5 1.5\n# EOF\n",
         &["a_bucket{le=\"+Inf\"} 7 # {id=\"x\"} 0.5 @1500"],
     );
     open_metrics(
         "a 1 2 # {} 0.5\na 3 # {id=\"}\",b=\"\\\"\",} NaN -1\n# EOF",
-        &["a{} 1 @2000 # {} 0.5", r#"a{} 3 # {b="\"", id="}"} NaN @-1000"#],
+        &[
+            "a{} 1 @2000 # {} 0.5",
+            r#"a{} 3 # {b="\"", id="}"} NaN @-1000"#,
+        ],
     );
     open_metrics("a{b=\"1\",} 1\n# EOF\n", &["a{b=\"1\"} 1"]);
     // Without a flag, Prometheus reads this as an ordinary series.
-    open_metrics("# TYPE a counter\na_total 1\na_created 5\n# EOF\n", &["a_total{} 1", "a_created{} 5"]);
+    open_metrics(
+        "# TYPE a counter\na_total 1\na_created 5\n# EOF\n",
+        &["a_total{} 1", "a_created{} 5"],
+    );
 }
 
 #[test]
 fn bounds_of_buckets_and_quantiles_are_brought_to_one_form() {
-    for (format, end) in [(TextFormat::Prometheus, ""), (TextFormat::OpenMetrics, "# EOF\n")] {
+    for (format, end) in [
+        (TextFormat::Prometheus, ""),
+        (TextFormat::OpenMetrics, "# EOF\n"),
+    ] {
         let page = "# TYPE h histogram\nh_bucket{le=\"5\"} 1\nh_bucket{le=\"0.50\"} 1\n\
                     # TYPE s summary\ns{quantile=\"1\",le=\"5\"} 1\n# TYPE g gauge\ng{le=\"5\",quantile=\"1\"} 1\n";
         let expected = [
@@ -110,13 +147,21 @@ fn bounds_of_buckets_and_quantiles_are_brought_to_one_form() {
         ];
         check(&format!("{page}{end}"), format, &expected);
     }
-    check("h_bucket{le=\"5\"} 1\n", TextFormat::Prometheus, &["h_bucket{le=\"5\"} 1"]);
+    check(
+        "h_bucket{le=\"5\"} 1\n",
+        TextFormat::Prometheus,
+        &["h_bucket{le=\"5\"} 1"],
+    );
 }
 
 #[test]
 fn escapes_in_label_values_are_undone() {
     let value = |raw: &str, expected: &str| {
-        check(&format!("a{{b=\"{raw}\"}} 1\n"), TextFormat::Prometheus, &[&format!("a{{b={expected:?}}} 1")]);
+        check(
+            &format!("a{{b=\"{raw}\"}} 1\n"),
+            TextFormat::Prometheus,
+            &[&format!("a{{b={expected:?}}} 1")],
+        );
     };
     value(r"C:\\DIR\\", r"C:\DIR\");
     value(r#"\"x\"\n"#, "\"x\"\n");
@@ -128,10 +173,26 @@ fn escapes_in_label_values_are_undone() {
 
 #[test]
 fn quoted_names_are_read() {
-    check(r#"{"metric.name", a="b"} 1"#, TextFormat::Prometheus, &[r#"metric.name{a="b"} 1"#]);
-    check(r#"{"metric.name"} 1"#, TextFormat::Prometheus, &[r#"metric.name{} 1"#]);
-    check(r#"{"a\"\\b","l.1"="v",} 1 2"#, TextFormat::Prometheus, &[r#"a"\b{l.1="v"} 1 @2"#]);
-    check("{\"a\nb\",c=\"1\"} 1\n# EOF\n", TextFormat::OpenMetrics, &["a\nb{c=\"1\"} 1"]);
+    check(
+        r#"{"metric.name", a="b"} 1"#,
+        TextFormat::Prometheus,
+        &[r#"metric.name{a="b"} 1"#],
+    );
+    check(
+        r#"{"metric.name"} 1"#,
+        TextFormat::Prometheus,
+        &[r#"metric.name{} 1"#],
+    );
+    check(
+        r#"{"a\"\\b","l.1"="v",} 1 2"#,
+        TextFormat::Prometheus,
+        &[r#"a"\b{l.1="v"} 1 @2"#],
+    );
+    check(
+        "{\"a\nb\",c=\"1\"} 1\n# EOF\n",
+        TextFormat::OpenMetrics,
+        &["a\nb{c=\"1\"} 1"],
+    );
     check(
         "# TYPE \"a.b\" gauge\n# HELP \"a.b\" c\n{\"a.b\"} 1\n# EOF",
         TextFormat::OpenMetrics,
@@ -167,7 +228,8 @@ fn values_have_the_forms_that_go_writes() {
 
 #[test]
 fn what_is_wrong_is_named_with_its_place() {
-    let text = |page, line, column, expected| refuse(page, TextFormat::Prometheus, line, column, expected);
+    let text =
+        |page, line, column, expected| refuse(page, TextFormat::Prometheus, line, column, expected);
     text("a 1\nb\nc 1", 2, 2, "a blank or `{` after the name");
     text("a.5 1\n", 1, 2, "a blank or `{` after the name");
     text("a \n", 1, 3, "a value");
@@ -190,7 +252,12 @@ fn what_is_wrong_is_named_with_its_place() {
     text("a{b=c} 1\n", 1, 5, "a text in double quotes");
     text("a{b=\"c} 1\n", 1, 6, "a closing `\"`");
     text("a{b=\"c\\", 1, 6, "a closing `\"`");
-    text("a{b=\"c\\\n\"} 1\n", 1, 6, "a character behind the backslash");
+    text(
+        "a{b=\"c\\\n\"} 1\n",
+        1,
+        6,
+        "a character behind the backslash",
+    );
     text("a{b=\"c\";d=\"e\"} 1\n", 1, 8, "`,` or `}`");
     text("a{b=\"c\" 9=\"e\"} 1\n", 1, 9, "a label name or `}`");
     text("# TYPE a(s) counter\n", 1, 9, "a metric name");
@@ -201,19 +268,35 @@ fn what_is_wrong_is_named_with_its_place() {
     text("# TYPE a counter x\n", 1, 18, "the end of the line");
     text("# HELP \n", 1, 8, "a metric name");
 
-    let open_metrics =
-        |page, line, column, expected| refuse(page, TextFormat::OpenMetrics, line, column, expected);
+    let open_metrics = |page, line, column, expected| {
+        refuse(page, TextFormat::OpenMetrics, line, column, expected)
+    };
     open_metrics("a 1\n", 2, 1, "`# EOF` at the end");
     open_metrics("", 1, 1, "`# EOF` at the end");
     open_metrics("# EOF\n\n", 2, 1, "nothing after `# EOF`");
     open_metrics("\n# EOF\n", 1, 1, "a metric name");
-    open_metrics("# comment\n# EOF\n", 1, 3, "HELP, TYPE, UNIT or EOF after `# `");
+    open_metrics(
+        "# comment\n# EOF\n",
+        1,
+        3,
+        "HELP, TYPE, UNIT or EOF after `# `",
+    );
     open_metrics("#TYPE a gauge\n# EOF\n", 1, 2, "a space");
     open_metrics("# HELP a\n# EOF\n", 1, 9, "a space");
     open_metrics("# TYPE a  gauge\n# EOF\n", 1, 10, "a metric type");
     open_metrics("# TYPE a gauge \n# EOF\n", 1, 15, "the end of the line");
-    open_metrics("# UNIT a_bytes seconds\n# EOF\n", 1, 16, "a unit that the name ends with");
-    open_metrics("# UNIT seconds seconds\n# EOF\n", 1, 16, "a unit that the name ends with");
+    open_metrics(
+        "# UNIT a_bytes seconds\n# EOF\n",
+        1,
+        16,
+        "a unit that the name ends with",
+    );
+    open_metrics(
+        "# UNIT seconds seconds\n# EOF\n",
+        1,
+        16,
+        "a unit that the name ends with",
+    );
     open_metrics(" a 1\n# EOF\n", 1, 1, "a metric name");
     open_metrics("a  1\n# EOF\n", 1, 3, "a value");
     open_metrics("a\t1\n# EOF\n", 1, 2, "a blank or `{` after the name");
@@ -221,23 +304,57 @@ fn what_is_wrong_is_named_with_its_place() {
     open_metrics("a{b=\"1\"}1\n# EOF\n", 1, 9, "a space");
     open_metrics("a{b=\"1\"c=\"2\"} 1\n# EOF\n", 1, 8, "`,` or `}`");
     open_metrics("# HELP a(s) b\n# EOF\n", 1, 9, "a metric name");
-    open_metrics("a{b = \"1\"} 1\n# EOF\n", 1, 4, "`=` after the label's name");
-    open_metrics("a{b=\"1\n\"} 1\n# EOF\n", 1, 6, "a closing `\"` on the same line");
-    open_metrics("a 1 # {\"b\"} 1\n# EOF\n", 1, 11, "`=` after the label's name");
+    open_metrics(
+        "a{b = \"1\"} 1\n# EOF\n",
+        1,
+        4,
+        "`=` after the label's name",
+    );
+    open_metrics(
+        "a{b=\"1\n\"} 1\n# EOF\n",
+        1,
+        6,
+        "a closing `\"` on the same line",
+    );
+    open_metrics(
+        "a 1 # {\"b\"} 1\n# EOF\n",
+        1,
+        11,
+        "`=` after the label's name",
+    );
     open_metrics("a 1 # {} x\n# EOF\n", 1, 10, "a value");
     open_metrics("a 1 # {}\n# EOF\n", 1, 9, "a space");
-    open_metrics("a 1 # {} 1 Inf\n# EOF\n", 1, 12, "a timestamp or the end of the line");
+    open_metrics(
+        "a 1 # {} 1 Inf\n# EOF\n",
+        1,
+        12,
+        "a timestamp or the end of the line",
+    );
     open_metrics("a 1 # {} 1 # {} 1\n# EOF\n", 1, 11, "the end of the line");
     open_metrics("# TYPE a untyped\n# EOF\n", 1, 10, "a metric type");
-    open_metrics("a 1 NaN\n# EOF\n", 1, 5, "a timestamp or the end of the line");
-    open_metrics("a 1 1e300\n# EOF\n", 1, 5, "a timestamp or the end of the line");
+    open_metrics(
+        "a 1 NaN\n# EOF\n",
+        1,
+        5,
+        "a timestamp or the end of the line",
+    );
+    open_metrics(
+        "a 1 1e300\n# EOF\n",
+        1,
+        5,
+        "a timestamp or the end of the line",
+    );
     open_metrics("a 1 # x\n# EOF\n", 1, 7, "an exemplar's `{`");
 }
 
 #[test]
 fn an_error_shows_a_bounded_part_of_the_line() {
-    let error = parse_text(b"a 1\nb \xff\xfe\nc 1", TextFormat::Prometheus, &mut |_| {}).unwrap_err();
-    assert_eq!(error.to_string(), "line 2, column 3: expected valid UTF-8, found \"\u{fffd}\u{fffd}\"");
+    let error =
+        parse_text(b"a 1\nb \xff\xfe\nc 1", TextFormat::Prometheus, &mut |_| {}).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "line 2, column 3: expected valid UTF-8, found \"\u{fffd}\u{fffd}\""
+    );
     let error = read(&format!("a {}\n", "é".repeat(1000)), TextFormat::Prometheus).unwrap_err();
     assert!(error.found.chars().count() <= 40);
 }
@@ -266,12 +383,24 @@ fn comments_may_be_in_any_encoding_and_series_may_not() {
         (error.line, error.column, error.expected)
     };
     let text = TextFormat::Prometheus;
-    assert_eq!(refused(b"# \xff\na{b=\"\xff\"} 1\n", text), (2, 6, "valid UTF-8"));
+    assert_eq!(
+        refused(b"# \xff\na{b=\"\xff\"} 1\n", text),
+        (2, 6, "valid UTF-8")
+    );
     assert_eq!(refused(b"# \xff\n a b\n", text), (2, 4, "a value"));
     assert_eq!(refused(b"a b\n# \xff\n", text), (1, 3, "a value"));
-    assert_eq!(refused(b"a 1\n# TYPE a \xff\n", text), (2, 1, "a metric type"));
-    assert_eq!(refused(b"a{b=\"\n# \xff\"} 1\n", text), (1, 6, "a closing `\"`"));
-    assert_eq!(refused(b"# HELP a \xff\n# EOF\n", TextFormat::OpenMetrics), (1, 10, "valid UTF-8"));
+    assert_eq!(
+        refused(b"a 1\n# TYPE a \xff\n", text),
+        (2, 1, "a metric type")
+    );
+    assert_eq!(
+        refused(b"a{b=\"\n# \xff\"} 1\n", text),
+        (1, 6, "a closing `\"`")
+    );
+    assert_eq!(
+        refused(b"# HELP a \xff\n# EOF\n", TextFormat::OpenMetrics),
+        (1, 10, "valid UTF-8")
+    );
 }
 
 #[test]
@@ -296,7 +425,10 @@ fn the_text_of_a_series_is_its_name_and_labels() {
 #[test]
 fn what_is_said_of_families_is_read() {
     let text = "# HELP a b \\\\ c\\n d\n# TYPE a untyped\n#HELP c d\n";
-    assert_eq!(read_metadata(text, TextFormat::Prometheus), [r#"a: Help("b \\ c\n d")"#, "a: Type(Unknown)"]);
+    assert_eq!(
+        read_metadata(text, TextFormat::Prometheus),
+        [r#"a: Help("b \\ c\n d")"#, "a: Type(Unknown)"]
+    );
     let open_metrics = "# TYPE a_bytes gaugehistogram\n# UNIT a_bytes bytes\n# HELP a_bytes \\\"x\\\"\n# TYPE b info\n\
                         # TYPE c stateset\n# EOF";
     assert_eq!(
@@ -312,7 +444,12 @@ fn what_is_said_of_families_is_read() {
 }
 
 fn quote(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', "\\n"))
+    format!(
+        "\"{}\"",
+        text.replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+    )
 }
 
 proptest! {

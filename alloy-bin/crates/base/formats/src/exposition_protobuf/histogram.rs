@@ -27,7 +27,10 @@ pub(super) struct Bucket<'b> {
 
 impl Histogram {
     pub(super) fn read(message: &[u8], is_gauge: bool) -> Result<Self, Fault<'_>> {
-        let mut histogram = Histogram { is_gauge, ..Histogram::default() };
+        let mut histogram = Histogram {
+            is_gauge,
+            ..Histogram::default()
+        };
         for field in Fields::of(message) {
             match field? {
                 (histogram::SAMPLE_COUNT, field) => histogram.count = field.integer()?,
@@ -36,7 +39,9 @@ impl Histogram {
                 (histogram::SAMPLE_COUNT_FLOAT, field) => histogram.count_float = field.double()?,
                 (histogram::ZERO_THRESHOLD, field) => histogram.is_native |= field.double()? > 0.0,
                 (histogram::ZERO_COUNT, field) => histogram.is_native |= field.integer()? > 0,
-                (histogram::NEGATIVE_SPAN | histogram::POSITIVE_SPAN, _) => histogram.is_native = true,
+                (histogram::NEGATIVE_SPAN | histogram::POSITIVE_SPAN, _) => {
+                    histogram.is_native = true
+                }
                 _ => {}
             }
         }
@@ -45,10 +50,16 @@ impl Histogram {
 
     /// Returns the number of all observations.
     pub(super) fn count(&self) -> f64 {
-        if self.count_float > 0.0 { self.count_float } else { self.count as f64 }
+        if self.count_float > 0.0 {
+            self.count_float
+        } else {
+            self.count as f64
+        }
     }
 
-    pub(super) fn buckets<'b>(message: &'b [u8]) -> impl Iterator<Item = Result<Bucket<'b>, Fault<'b>>> {
+    pub(super) fn buckets<'b>(
+        message: &'b [u8],
+    ) -> impl Iterator<Item = Result<Bucket<'b>, Fault<'b>>> {
         Fields::of(message).filter_map(|field| match field {
             Ok((histogram::BUCKET, field)) => Some(field.bytes().and_then(bucket)),
             Ok(_) => None,
@@ -71,11 +82,15 @@ impl Histogram {
         }
         let mut exemplars = if own.is_empty() { of_buckets } else { own };
         exemplars.retain(|exemplar| exemplar.timestamp_ms.is_some());
-        Ok(Extras { histogram: Some(self.native(message)?), exemplars })
+        Ok(Extras {
+            histogram: Some(self.native(message)?),
+            exemplars,
+        })
     }
 
     fn native<'b>(&self, message: &'b [u8]) -> Result<NativeHistogram, Fault<'b>> {
-        let (mut schema, mut zero_threshold, mut zero_count, mut zero_count_float) = (0, 0.0, 0, 0.0);
+        let (mut schema, mut zero_threshold, mut zero_count, mut zero_count_float) =
+            (0, 0.0, 0, 0.0);
         let (mut positive_spans, mut negative_spans) = (Vec::new(), Vec::new());
         let (mut positive_deltas, mut negative_deltas) = (Vec::new(), Vec::new());
         let (mut positive_counts, mut negative_counts) = (Vec::new(), Vec::new());
@@ -86,20 +101,34 @@ impl Histogram {
                 (histogram::ZERO_COUNT, field) => zero_count = field.integer()?,
                 (histogram::ZERO_COUNT_FLOAT, field) => zero_count_float = field.double()?,
                 (histogram::NEGATIVE_SPAN, field) => negative_spans.push(span(field)?),
-                (histogram::NEGATIVE_DELTA, field) => field.signed_integers(&mut negative_deltas)?,
+                (histogram::NEGATIVE_DELTA, field) => {
+                    field.signed_integers(&mut negative_deltas)?
+                }
                 (histogram::NEGATIVE_COUNT, field) => field.doubles(&mut negative_counts)?,
                 (histogram::POSITIVE_SPAN, field) => positive_spans.push(span(field)?),
-                (histogram::POSITIVE_DELTA, field) => field.signed_integers(&mut positive_deltas)?,
+                (histogram::POSITIVE_DELTA, field) => {
+                    field.signed_integers(&mut positive_deltas)?
+                }
                 (histogram::POSITIVE_COUNT, field) => field.doubles(&mut positive_counts)?,
                 _ => {}
             }
         }
         let counts = if self.count_float > 0.0 || zero_count_float > 0.0 {
             let (count, zero_count) = (self.count_float, zero_count_float);
-            HistogramCounts::Float { count, zero_count, positive: positive_counts, negative: negative_counts }
+            HistogramCounts::Float {
+                count,
+                zero_count,
+                positive: positive_counts,
+                negative: negative_counts,
+            }
         } else {
             let (positive, negative) = (positive_deltas, negative_deltas);
-            HistogramCounts::Integer { count: self.count, zero_count, positive, negative }
+            HistogramCounts::Integer {
+                count: self.count,
+                zero_count,
+                positive,
+                negative,
+            }
         };
         let histogram = NativeHistogram {
             schema,
@@ -108,11 +137,18 @@ impl Histogram {
             positive_spans,
             negative_spans,
             counts,
-            reset_hint: if self.is_gauge { ResetHint::Gauge } else { ResetHint::Unknown },
+            reset_hint: if self.is_gauge {
+                ResetHint::Gauge
+            } else {
+                ResetHint::Unknown
+            },
             custom_values: Vec::new(),
         };
         match histogram.fault() {
-            Some(_) => Err((message, "a native histogram whose schema, spans and counts fit")),
+            Some(_) => Err((
+                message,
+                "a native histogram whose schema, spans and counts fit",
+            )),
             None => Ok(histogram),
         }
     }
@@ -129,15 +165,28 @@ fn bucket(message: &[u8]) -> Result<Bucket<'_>, Fault<'_>> {
             _ => {}
         }
     }
-    Ok(Bucket { upper_bound, count: if count_float > 0.0 { count_float } else { count as f64 }, exemplar })
+    Ok(Bucket {
+        upper_bound,
+        count: if count_float > 0.0 {
+            count_float
+        } else {
+            count as f64
+        },
+        exemplar,
+    })
 }
 
 fn span(field: Field<'_>) -> Result<Span, Fault<'_>> {
     let message = field.bytes()?;
-    let mut span = Span { offset: 0, length: 0 };
+    let mut span = Span {
+        offset: 0,
+        length: 0,
+    };
     for field in Fields::of(message) {
         match field? {
-            (bucket_span::OFFSET, field) => span.offset = small(unzigzag(field.integer()?), message)?,
+            (bucket_span::OFFSET, field) => {
+                span.offset = small(unzigzag(field.integer()?), message)?
+            }
             (bucket_span::LENGTH, field) => span.length = small(field.integer()?, message)?,
             _ => {}
         }
@@ -146,5 +195,7 @@ fn span(field: Field<'_>) -> Result<Span, Fault<'_>> {
 }
 
 fn small<'b, T: TryInto<S>, S>(value: T, message: &'b [u8]) -> Result<S, Fault<'b>> {
-    value.try_into().map_err(|_| (message, "a number of at most 32 bits"))
+    value
+        .try_into()
+        .map_err(|_| (message, "a number of at most 32 bits"))
 }

@@ -39,7 +39,9 @@ impl Changes<'_> {
             let time_ms = points[*index].0;
             fields.clear();
             if let Some(native) = native {
-                put_message(&mut fields, SERIES_HISTOGRAMS, 128, |out| histogram::put(out, native, time_ms));
+                put_message(&mut fields, SERIES_HISTOGRAMS, 128, |out| {
+                    histogram::put(out, native, time_ms)
+                });
             }
             put_exemplars(&mut fields, exemplars, time_ms);
             put_varint(packed, *index as u64);
@@ -59,13 +61,21 @@ pub(super) fn put(packed: &mut Vec<u8>, ended: &[u32], extras: &[u8]) {
 
 fn put_ended(packed: &mut Vec<u8>, ended: &[u32]) {
     put_varint(packed, ended.len() as u64);
-    ended.iter().for_each(|place| put_varint(packed, (*place).into()));
+    ended
+        .iter()
+        .for_each(|place| put_varint(packed, (*place).into()));
 }
 
 /// Reads the places of the ended series from the beginning of the changes, so that the extras are left.
 pub(super) fn take_ended(changes: &mut &[u8]) -> Option<Vec<u32>> {
-    let count = if changes.is_empty() { 0 } else { varint(changes).ok()? };
-    (0..count).map(|_| u32::try_from(varint(changes).ok()?).ok()).collect()
+    let count = if changes.is_empty() {
+        0
+    } else {
+        varint(changes).ok()?
+    };
+    (0..count)
+        .map(|_| u32::try_from(varint(changes).ok()?).ok())
+        .collect()
 }
 
 /// The histograms and exemplars of a request, encoded for its version.
@@ -91,14 +101,18 @@ impl Samples<'_> {
     /// Tells for each series of an earlier request whether it has a sample here. `None`: the request has other series.
     pub(crate) fn staying(&self, series: usize) -> Option<Vec<bool>> {
         let places = self.points.len() + self.ended.len();
-        let removed_before = places.checked_sub(series).filter(|_| series >= self.points.len())?;
+        let removed_before = places
+            .checked_sub(series)
+            .filter(|_| series >= self.points.len())?;
         let mut stays = vec![true; places];
         for place in &self.ended {
             *stays.get_mut(*place as usize).filter(|stays| **stays)? = false;
         }
         if removed_before > 0 {
             let mut was_there = vec![true; places];
-            self.ended[..removed_before].iter().for_each(|place| was_there[*place as usize] = false);
+            self.ended[..removed_before]
+                .iter()
+                .for_each(|place| was_there[*place as usize] = false);
             let mut was_there = was_there.into_iter();
             stays.retain(|_| was_there.next() == Some(true));
         }
@@ -107,7 +121,10 @@ impl Samples<'_> {
 
     /// Reads the extras for a request with this number of symbols. Version 1.0 has none.
     pub(crate) fn extras(&self, symbols: u32) -> Option<AllExtras> {
-        let mut all = AllExtras { next_symbol: symbols.into(), ..AllExtras::default() };
+        let mut all = AllExtras {
+            next_symbol: symbols.into(),
+            ..AllExtras::default()
+        };
         let mut rest = self.extras;
         all.fields.reserve(rest.len());
         while !rest.is_empty() {
@@ -118,7 +135,11 @@ impl Samples<'_> {
             } else {
                 all.convert(fields)?;
             }
-            all.samples.push((index, fields.first() == Some(&SERIES_HISTOGRAMS), start..all.fields.len()));
+            all.samples.push((
+                index,
+                fields.first() == Some(&SERIES_HISTOGRAMS),
+                start..all.fields.len(),
+            ));
         }
         Some(all)
     }
@@ -126,11 +147,14 @@ impl Samples<'_> {
 
 impl AllExtras {
     pub(crate) fn iter(&self) -> impl Iterator<Item = Extras<'_>> {
-        self.samples.iter().cloned().map(|(index, has_histogram, fields)| Extras {
-            index,
-            has_histogram,
-            fields: &self.fields[fields],
-        })
+        self.samples
+            .iter()
+            .cloned()
+            .map(|(index, has_histogram, fields)| Extras {
+                index,
+                has_histogram,
+                fields: &self.fields[fields],
+            })
     }
 
     /// Adds fields of version 1.0 as those of 2.0.
@@ -138,10 +162,18 @@ impl AllExtras {
         for field in Fields::whole(fields) {
             let field = field?;
             if field.number == write_v1::time_series::HISTOGRAMS {
-                put_bytes(&mut self.fields, delimited(write_v2::time_series::HISTOGRAMS), field.content()?);
+                put_bytes(
+                    &mut self.fields,
+                    delimited(write_v2::time_series::HISTOGRAMS),
+                    field.content()?,
+                );
             } else {
                 let exemplar = self.convert_exemplar(field.content()?)?;
-                put_bytes(&mut self.fields, delimited(write_v2::time_series::EXEMPLARS), &exemplar);
+                put_bytes(
+                    &mut self.fields,
+                    delimited(write_v2::time_series::EXEMPLARS),
+                    &exemplar,
+                );
             }
         }
         Some(())
@@ -158,13 +190,21 @@ impl AllExtras {
             }
             let (name, value) = pair(field.content()?);
             for text in [name, value] {
-                put_bytes(&mut self.symbols, delimited(write_v2::request::SYMBOLS), text);
+                put_bytes(
+                    &mut self.symbols,
+                    delimited(write_v2::request::SYMBOLS),
+                    text,
+                );
                 put_varint(&mut references, self.next_symbol);
                 self.next_symbol += 1;
             }
         }
         let mut converted = Vec::new();
-        put_bytes(&mut converted, delimited(write_v2::exemplar::LABELS_REFS), &references);
+        put_bytes(
+            &mut converted,
+            delimited(write_v2::exemplar::LABELS_REFS),
+            &references,
+        );
         converted.append(&mut rest);
         Some(converted)
     }

@@ -24,8 +24,16 @@ const RUN_BITS: u8 = 0x3f;
 /// from [`raw_samples`](super::raw_samples).
 pub fn reference_samples(raw: &[u8]) -> Option<Vec<u8>> {
     let samples = Samples::read_raw(raw)?;
-    let mut points: Vec<_> = samples.points.iter().map(|(_, value)| (0, *value)).collect();
-    for extras in samples.extras(0)?.iter().filter(|extras| extras.has_histogram) {
+    let mut points: Vec<_> = samples
+        .points
+        .iter()
+        .map(|(_, value)| (0, *value))
+        .collect();
+    for extras in samples
+        .extras(0)?
+        .iter()
+        .filter(|extras| extras.has_histogram)
+    {
         points.get_mut(extras.index)?.1 = 0.0;
     }
     Some(pack_points(&points))
@@ -34,13 +42,21 @@ pub fn reference_samples(raw: &[u8]) -> Option<Vec<u8>> {
 /// Returns the same for the compressed request (1.0 or 2.0) that has these samples. `None`: it is damaged.
 pub fn reference_of_request(body: &[u8]) -> Option<Vec<u8>> {
     let (series, histograms) = if is_remote_write_2(body) {
-        (write_v2::request::TIMESERIES, write_v2::time_series::HISTOGRAMS)
+        (
+            write_v2::request::TIMESERIES,
+            write_v2::time_series::HISTOGRAMS,
+        )
     } else {
-        (write_v1::write_request::TIMESERIES, write_v1::time_series::HISTOGRAMS)
+        (
+            write_v1::write_request::TIMESERIES,
+            write_v1::time_series::HISTOGRAMS,
+        )
     };
     let (plain, mut points) = (decompress(body)?, Vec::new());
     for field in Fields::whole(&plain) {
-        let Some(series) = Some(field?).filter(|field| field.number == series) else { continue };
+        let Some(series) = Some(field?).filter(|field| field.number == series) else {
+            continue;
+        };
         for item in Fields::whole(&series.content()?[labels_len(series.content()?)..]) {
             let item = item?;
             if item.number == write_v1::time_series::SAMPLES {
@@ -67,7 +83,11 @@ pub fn pack_difference(reference: &[u8], raw: &[u8]) -> Option<Vec<u8>> {
     let (mut run, mut before) = (None, 0f64);
     for (&(_, value), earlier) in samples.points.iter().zip(values_for(&reference, &samples)?) {
         let is = |other: f64| value.to_bits() == other.to_bits();
-        let kind = if is(earlier) { Some(0) } else { is(before).then_some(REPEATED) };
+        let kind = if is(earlier) {
+            Some(0)
+        } else {
+            is(before).then_some(REPEATED)
+        };
         match (kind, packed.last_mut()) {
             (None, _) => put_value(&mut packed, earlier, value),
             (_, Some(last)) if kind == run && *last & RUN_BITS < RUN_BITS => *last += 1,
@@ -85,7 +105,11 @@ pub fn unpack_difference(reference: &[u8], mut difference: &[u8]) -> Option<Vec<
     let mut values = difference;
     skip_values(&mut difference, points.len())?;
     let ended = changes::take_ended(&mut difference)?;
-    let mut samples = Samples { points, ended, extras: difference };
+    let mut samples = Samples {
+        points,
+        ended,
+        extras: difference,
+    };
     let earlier = values_for(&reference, &samples)?;
     // The kind of the current run, and the number of its values that are left.
     let (mut kind, mut left, mut value) = (0, 0, 0f64);
@@ -112,7 +136,10 @@ fn values_for<'r>(
     reference: &'r Samples<'_>,
     samples: &Samples<'_>,
 ) -> Option<impl Iterator<Item = f64> + use<'r>> {
-    let points = reference.points.iter().zip(samples.staying(reference.points.len())?);
+    let points = reference
+        .points
+        .iter()
+        .zip(samples.staying(reference.points.len())?);
     Some(points.filter_map(|((_, value), stays)| stays.then_some(*value)))
 }
 
@@ -128,7 +155,11 @@ fn skip_values(rest: &mut &[u8], mut count: usize) -> Option<()> {
 }
 
 fn run_length(kind: u8) -> usize {
-    if kind & VALUE == 0 { usize::from(kind & RUN_BITS) + 1 } else { 1 }
+    if kind & VALUE == 0 {
+        usize::from(kind & RUN_BITS) + 1
+    } else {
+        1
+    }
 }
 
 #[cfg(test)]
@@ -146,7 +177,10 @@ mod tests {
     #[test]
     fn values_that_stay_or_grow_a_little_take_few_bytes() {
         let raw = |value: fn(f64) -> f64| {
-            raw_samples(&at_one_time((0..640).map(|at| value(f64::from(at) * 1e7))), &Changes::default())
+            raw_samples(
+                &at_one_time((0..640).map(|at| value(f64::from(at) * 1e7))),
+                &Changes::default(),
+            )
         };
         let reference = reference_samples(&raw(|first| first)).unwrap();
         let bytes = |value| pack_difference(&reference, &raw(value)).unwrap().len();
@@ -159,7 +193,15 @@ mod tests {
     #[test]
     fn only_raw_samples_of_the_same_series_have_a_difference() {
         let points = at_one_time([1.0, 2.0, 3.0].into_iter());
-        let raw = |count: usize, ended| raw_samples(&points[..count], &Changes { ended, extras: Vec::new() });
+        let raw = |count: usize, ended| {
+            raw_samples(
+                &points[..count],
+                &Changes {
+                    ended,
+                    extras: Vec::new(),
+                },
+            )
+        };
         let reference = reference_samples(&raw(2, &[1])).unwrap();
         assert!(pack_difference(&reference, &raw(1, &[1, 0])).is_some());
         for other in [raw(3, &[]), raw(3, &[1]), raw(1, &[1, 1]), raw(1, &[1, 3])] {

@@ -45,7 +45,13 @@ impl Block {
         let mut out = Vec::with_capacity(PREFIX_BYTES + block.len() + capacity);
         out.resize(PREFIX_BYTES, 0);
         out.extend_from_slice(block);
-        Block { out, plain_bytes, distance: 0, copied: 0, literal: 0 }
+        Block {
+            out,
+            plain_bytes,
+            distance: 0,
+            copied: 0,
+            literal: 0,
+        }
     }
 
     /// Returns the position of the next uncompressed byte.
@@ -120,7 +126,10 @@ impl Block {
             self.literal = length;
             self.out.push(tag(length));
         } else {
-            let word = Word { bits: length as u64 - 1, length: (length - 1).ilog2() as usize / 8 + 1 };
+            let word = Word {
+                bits: length as u64 - 1,
+                length: (length - 1).ilog2() as usize / 8 + 1,
+            };
             self.literal = 0;
             self.out.push(tag(LITERAL_MAX + word.length));
             self.put(word);
@@ -134,9 +143,15 @@ impl Block {
             return;
         }
         self.literal = 0;
-        let (kind, bytes) = if self.distance <= DISTANCE_MAX { (2, 3) } else { (3, 5) };
-        let far =
-            |length: usize| Word { bits: distance << 8 | (length as u64 - 1) << 2 | kind, length: bytes };
+        let (kind, bytes) = if self.distance <= DISTANCE_MAX {
+            (2, 3)
+        } else {
+            (3, 5)
+        };
+        let far = |length: usize| Word {
+            bits: distance << 8 | (length as u64 - 1) << 2 | kind,
+            length: bytes,
+        };
         while left > COPY_MAX {
             self.put(far(COPY_MAX));
             left -= COPY_MAX;
@@ -161,6 +176,9 @@ impl Word {
     /// Returns the bytes from `start` to `end`.
     #[inline(always)]
     pub(super) fn part(self, start: usize, end: usize) -> Word {
-        Word { bits: self.bits.unbounded_shr(8 * start as u32), length: end - start }
+        Word {
+            bits: self.bits.unbounded_shr(8 * start as u32),
+            length: end - start,
+        }
     }
 }

@@ -33,7 +33,11 @@ pub(super) enum Numbers {
 
 impl Numbers {
     fn new(numbers: &[u32]) -> Self {
-        if numbers.iter().max().is_none_or(|highest| *highest <= u16::MAX.into()) {
+        if numbers
+            .iter()
+            .max()
+            .is_none_or(|highest| *highest <= u16::MAX.into())
+        {
             Numbers::Short(numbers.iter().map(|number| *number as u16).collect())
         } else {
             Numbers::Long(numbers.into())
@@ -58,7 +62,12 @@ pub(super) fn read(plain: &[u8]) -> Option<(Parts, Texts, Head)> {
     i32::try_from(plain.len()).ok()?;
     let is_second = plain.first() == Some(&delimited(write_v2::request::SYMBOLS));
     let layout = if is_second { SECOND } else { FIRST };
-    let mut labels = Labels { layout, table: Symbols::new(), numbers: Vec::new(), last: Vec::new() };
+    let mut labels = Labels {
+        layout,
+        table: Symbols::new(),
+        numbers: Vec::new(),
+        last: Vec::new(),
+    };
     let (mut head, mut symbols) = (Vec::new(), 0);
     for field in Fields::whole(plain) {
         let field = field?;
@@ -69,7 +78,11 @@ pub(super) fn read(plain: &[u8]) -> Option<(Parts, Texts, Head)> {
             symbols += u32::from(is_second && field.number == write_v2::request::SYMBOLS);
         }
     }
-    let block = if head.is_empty() { Box::default() } else { compress(&head).into() };
+    let block = if head.is_empty() {
+        Box::default()
+    } else {
+        compress(&head).into()
+    };
     let (parts, own) = labels.join();
     (parts.series > 0).then_some((parts, own, Head { block, symbols }))
 }
@@ -149,7 +162,8 @@ impl<'a> Labels<'a> {
         // Otherwise a request with many samples of many labels would take more than linear memory.
         (items * labels <= SAMPLE_LABELS_MAX * series.len()).then_some(())?;
         for _ in 0..items {
-            self.numbers.extend(self.last.iter().map(|(_, number)| number << 1));
+            self.numbers
+                .extend(self.last.iter().map(|(_, number)| number << 1));
             *self.numbers.last_mut()? |= LAST;
         }
         Some(())
@@ -167,18 +181,22 @@ impl<'a> Labels<'a> {
     fn join(mut self) -> (Parts, Texts) {
         let (labels, series) = self.occurrences();
         let next = |number: usize| match labels[number].after {
-            Neighbour::Always(next) if labels[next as usize].before == Neighbour::Always(number as u32) => {
+            Neighbour::Always(next)
+                if labels[next as usize].before == Neighbour::Always(number as u32) =>
+            {
                 Some(next as usize)
             }
             _ => None,
         };
         let mut is_first: Vec<bool> = labels.iter().map(|label| label.count > 0).collect();
-        (0..labels.len()).filter_map(next).for_each(|next| is_first[next] = false);
+        (0..labels.len())
+            .filter_map(next)
+            .for_each(|next| is_first[next] = false);
         let (mut parts, mut count) = (vec![None; labels.len()], 0);
         let [texts, own] = [false, true].map(|is_own| {
             let (mut bytes, mut ends) = (Vec::new(), Vec::new());
-            for first in
-                (0..labels.len()).filter(|at| is_first[*at] && (labels[*at].count == series) == is_own)
+            for first in (0..labels.len())
+                .filter(|at| is_first[*at] && (labels[*at].count == series) == is_own)
             {
                 for label in std::iter::successors(Some(first), |label| next(*label)) {
                     bytes.extend_from_slice(self.table.text(label as u32));
@@ -198,19 +216,32 @@ impl<'a> Labels<'a> {
             }
             self.numbers[end - 1] |= number & LAST;
         }
-        (Parts { texts, numbers: Numbers::new(&self.numbers[..end]), series }, own)
+        (
+            Parts {
+                texts,
+                numbers: Numbers::new(&self.numbers[..end]),
+                series,
+            },
+            own,
+        )
     }
 
     /// Returns the occurrences of each label, and the number of series.
     fn occurrences(&self) -> (Vec<Occurrences>, usize) {
-        let none = Occurrences { count: 0, before: Neighbour::Unknown, after: Neighbour::Unknown };
+        let none = Occurrences {
+            count: 0,
+            before: Neighbour::Unknown,
+            after: Neighbour::Unknown,
+        };
         let (mut labels, mut series, mut before) = (vec![none; self.table.len()], 0, None);
         for (index, number) in self.numbers.iter().enumerate() {
             let (is_last, number) = (number & LAST != 0, number >> 1);
             let label = &mut labels[number as usize];
             label.count += 1;
             label.before.note(before);
-            label.after.note((!is_last).then(|| self.numbers[index + 1] >> 1));
+            label
+                .after
+                .note((!is_last).then(|| self.numbers[index + 1] >> 1));
             before = (!is_last).then_some(number);
             series += usize::from(is_last);
         }

@@ -56,13 +56,22 @@ impl SimilarRequests {
     pub fn prepare_plain(&self, plain: &[u8]) -> Option<PreparedRequest> {
         let (parts, own, head) = parts::read(plain)?;
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let common = known.get(&parts).filter(|known| known.parts == parts).unwrap_or_else(|| {
-            let counted = Counted { all: self.bytes.clone(), bytes: parts.bytes() };
-            self.bytes.fetch_add(counted.bytes, Ordering::Relaxed);
-            let common = Arc::new(Common { parts, counted: Some(counted) });
-            known.insert(&common.parts, &common);
-            common
-        });
+        let common = known
+            .get(&parts)
+            .filter(|known| known.parts == parts)
+            .unwrap_or_else(|| {
+                let counted = Counted {
+                    all: self.bytes.clone(),
+                    bytes: parts.bytes(),
+                };
+                self.bytes.fetch_add(counted.bytes, Ordering::Relaxed);
+                let common = Arc::new(Common {
+                    parts,
+                    counted: Some(counted),
+                });
+                known.insert(&common.parts, &common);
+                common
+            });
         Some(PreparedRequest { common, own, head })
     }
 

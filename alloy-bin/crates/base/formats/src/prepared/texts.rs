@@ -33,9 +33,20 @@ impl Texts {
     /// Creates a list of the texts in `bytes` that have these ends.
     pub(super) fn new(bytes: &[u8], ends: &[usize]) -> Self {
         let slots = (bytes.len() / 2).next_power_of_two().clamp(2, SLOTS_MAX);
-        let mut search = Search { bytes, ends, known: vec![(0, 0); slots], repeats: Vec::new() };
-        let ends = (0..ends.len()).map(|number| (ends[number] as u32, search.add(number) as u32)).collect();
-        Texts { bytes: bytes.into(), ends, repeats: search.repeats.as_slice().into() }
+        let mut search = Search {
+            bytes,
+            ends,
+            known: vec![(0, 0); slots],
+            repeats: Vec::new(),
+        };
+        let ends = (0..ends.len())
+            .map(|number| (ends[number] as u32, search.add(number) as u32))
+            .collect();
+        Texts {
+            bytes: bytes.into(),
+            ends,
+            repeats: search.repeats.as_slice().into(),
+        }
     }
 
     /// Returns the size on the heap.
@@ -49,15 +60,24 @@ impl Texts {
 
     pub(super) fn lengths(&self) -> impl Iterator<Item = u32> {
         let mut start = 0;
-        self.ends.iter().map(move |(end, _)| end - std::mem::replace(&mut start, *end))
+        self.ends
+            .iter()
+            .map(move |(end, _)| end - std::mem::replace(&mut start, *end))
     }
 
     /// Returns a text and its repeats.
     #[inline]
     pub(super) fn get(&self, number: usize) -> (&[u8], &[Repeat]) {
-        let (start, end) =
-            (number.checked_sub(1).map_or((0, 0), |before| self.ends[before]), self.ends[number]);
-        (&self.bytes[start.0 as usize..end.0 as usize], &self.repeats[start.1 as usize..end.1 as usize])
+        let (start, end) = (
+            number
+                .checked_sub(1)
+                .map_or((0, 0), |before| self.ends[before]),
+            self.ends[number],
+        );
+        (
+            &self.bytes[start.0 as usize..end.0 as usize],
+            &self.repeats[start.1 as usize..end.1 as usize],
+        )
     }
 }
 
@@ -73,21 +93,37 @@ struct Search<'a> {
 impl Search<'_> {
     /// Adds the repeats of a text, and returns the number of all repeats.
     fn add(&mut self, number: usize) -> usize {
-        let Range { start: mut done, end } = self.range(number);
+        let Range {
+            start: mut done,
+            end,
+        } = self.range(number);
         let mut at = done;
         while let Some(next) = self.bytes[at..end].first_chunk::<HASHED>() {
-            let slot = u32::from_le_bytes(*next).wrapping_mul(0x9e37_79b1) >> (32 - self.known.len().ilog2());
-            let (from, other) = std::mem::replace(&mut self.known[slot as usize], (at as u32, number as u32));
+            let slot = u32::from_le_bytes(*next).wrapping_mul(0x9e37_79b1)
+                >> (32 - self.known.len().ilog2());
+            let (from, other) =
+                std::mem::replace(&mut self.known[slot as usize], (at as u32, number as u32));
             let (from, other) = (from as usize, other as usize);
             let repeat = (from < at && self.bytes[from..].starts_with(next)).then(|| {
                 let source = self.range(other);
-                let pairs = self.bytes[from..source.end.max(from)].iter().zip(&self.bytes[at..end]);
+                let pairs = self.bytes[from..source.end.max(from)]
+                    .iter()
+                    .zip(&self.bytes[at..end]);
                 let length = pairs.take_while(|(earlier, own)| earlier == own).count();
-                let [after, length, back, offset] = [at - done, length, number - other, from - source.start]
-                    .map(|number| u16::try_from(number).ok());
-                Some(Repeat { after: after?, length: length?, back: back?, offset: offset? })
+                let [after, length, back, offset] =
+                    [at - done, length, number - other, from - source.start]
+                        .map(|number| u16::try_from(number).ok());
+                Some(Repeat {
+                    after: after?,
+                    length: length?,
+                    back: back?,
+                    offset: offset?,
+                })
             });
-            match repeat.flatten().filter(|repeat| usize::from(repeat.length) >= REPEAT_MIN) {
+            match repeat
+                .flatten()
+                .filter(|repeat| usize::from(repeat.length) >= REPEAT_MIN)
+            {
                 Some(repeat) => {
                     self.repeats.push(repeat);
                     at += usize::from(repeat.length);

@@ -26,13 +26,23 @@ use crate::remote_write::put_point;
 /// The bytes of a sample with a usual time: those before its value, the value, and the time with its tag. Unlike other
 /// encoders, this one writes the value 0, so that these samples have the same length.
 const START: Word = Word {
-    bits: u64::from_le_bytes([delimited(time_series::SAMPLES), 16, fixed64(sample::VALUE), 0, 0, 0, 0, 0]),
+    bits: u64::from_le_bytes([
+        delimited(time_series::SAMPLES),
+        16,
+        fixed64(sample::VALUE),
+        0,
+        0,
+        0,
+        0,
+        0,
+    ]),
     length: 3,
 };
 const VALUE_BYTES: usize = 8;
 const TIME_BYTES: usize = 7;
 const SAMPLE_BYTES: usize = START.length + VALUE_BYTES + TIME_BYTES;
-const _: () = assert!(time_series::SAMPLES == write_v2::time_series::SAMPLES && SAMPLE_BYTES == 2 + 16);
+const _: () =
+    assert!(time_series::SAMPLES == write_v2::time_series::SAMPLES && SAMPLE_BYTES == 2 + 16);
 /// The room for a compressed series with long labels that other series have too. Most take half of it.
 const SERIES_BYTES: usize = 48;
 /// The number of earlier series in which one with the same length and the same first part is looked for.
@@ -54,8 +64,13 @@ fn write_series<N: Copy + Into<u32>>(
     let (parts, head) = (&request.common.parts, &request.head);
     let stays = samples.staying(parts.series)?;
     let extras = samples.extras(head.symbols)?;
-    let capacity = parts.texts.bytes() + 2 * samples.extras.len() + SERIES_BYTES * samples.points.len();
-    let number = if head.symbols > 0 { write_v2::request::TIMESERIES } else { write_request::TIMESERIES };
+    let capacity =
+        parts.texts.bytes() + 2 * samples.extras.len() + SERIES_BYTES * samples.points.len();
+    let number = if head.symbols > 0 {
+        write_v2::request::TIMESERIES
+    } else {
+        write_request::TIMESERIES
+    };
     let mut writer = Writer {
         block: Block::after(&head.block, capacity),
         tag: delimited(number),
@@ -68,10 +83,15 @@ fn write_series<N: Copy + Into<u32>>(
         sample: None,
     };
     for texts in writer.texts {
-        writer.parts.extend(texts.lengths().map(|length| Part { length, index: 0, position: 0 }));
+        writer.parts.extend(texts.lengths().map(|length| Part {
+            length,
+            index: 0,
+            position: 0,
+        }));
     }
     writer.block.literal(&extras.symbols);
-    let (mut of_samples, mut points) = (extras.iter().peekable(), samples.points.iter().enumerate());
+    let (mut of_samples, mut points) =
+        (extras.iter().peekable(), samples.points.iter().enumerate());
     let mut start = 0;
     for stays in stays {
         let (end, label_bytes) = writer.measure(start);
@@ -86,7 +106,9 @@ fn write_series<N: Copy + Into<u32>>(
         }
         start = end;
     }
-    of_samples.next().map_or_else(|| writer.block.finish(), |_| None)
+    of_samples
+        .next()
+        .map_or_else(|| writer.block.finish(), |_| None)
 }
 
 /// The state of a request that is being written. An *index* is one in `numbers`, and a *position* one in the uncompressed block.
@@ -159,12 +181,19 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
         point: (i64, f64),
         extras: Option<Extras<'a>>,
     ) {
-        let (has_sample, mut unusual) = (extras.is_none_or(|extras| !extras.has_histogram), Vec::new());
+        let (has_sample, mut unusual) = (
+            extras.is_none_or(|extras| !extras.has_histogram),
+            Vec::new(),
+        );
         if has_sample && !is_usual(point.0) {
             put_point(&mut unusual, point.0, point.1);
         }
         let is_usual = has_sample && unusual.is_empty();
-        let sample_bytes = if is_usual { SAMPLE_BYTES } else { unusual.len() };
+        let sample_bytes = if is_usual {
+            SAMPLE_BYTES
+        } else {
+            unusual.len()
+        };
         let length = label_bytes + sample_bytes + extras.map_or(0, |extras| extras.fields.len());
         let (mut index, mut source) = (indices.start, None);
         if let Some(like) = self.put_length(index, length) {
@@ -174,7 +203,11 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
             (index, source) = self.put_parts(index);
         }
         if is_usual {
-            self.put_sample(index - 1, source.map_or(0, |source| self.sample_starts[source].into()), point);
+            self.put_sample(
+                index - 1,
+                source.map_or(0, |source| self.sample_starts[source].into()),
+                point,
+            );
         } else {
             self.block.literal(&unusual);
         }
@@ -186,19 +219,32 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
     /// Writes the tag and the length of the series at this index. Returns the index of the series that they are copied from.
     #[inline(always)]
     fn put_length(&mut self, index: usize, length: usize) -> Option<usize> {
-        let own =
-            Beginning { index: index as u32, position: self.block.position() as u32, length: length as u32 };
+        let own = Beginning {
+            index: index as u32,
+            position: self.block.position() as u32,
+            length: length as u32,
+        };
         let slot = (part(self.number(index)) * 37 + length) % BEGINNINGS;
-        let (last, like) =
-            (std::mem::replace(&mut self.series, own), std::mem::replace(&mut self.beginnings[slot], own));
+        let (last, like) = (
+            std::mem::replace(&mut self.series, own),
+            std::mem::replace(&mut self.beginnings[slot], own),
+        );
         let length_bytes = varint_len(length as u64);
         if like.length == own.length && self.number(like.index as usize) == self.number(index) {
             self.block.copy(like.position as usize, 1 + length_bytes);
             return Some(like.index as usize);
         }
         let word = tagged_varint(self.tag, length as u64, length_bytes);
-        let equal = if last.length == own.length { word.length } else { usize::from(last.length > 0) };
-        let equal = if self.block.gains_by_copy(last.position as usize, equal) { equal } else { 0 };
+        let equal = if last.length == own.length {
+            word.length
+        } else {
+            usize::from(last.length > 0)
+        };
+        let equal = if self.block.gains_by_copy(last.position as usize, equal) {
+            equal
+        } else {
+            0
+        };
         self.block.copy(last.position as usize, equal);
         self.block.word(word.part(equal, word.length));
         None
@@ -210,12 +256,17 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
     fn put_parts(&mut self, index: usize) -> (usize, Option<usize>) {
         let (part, position) = (part(self.number(index)), self.block.position() as u32);
         let before = self.parts[part];
-        self.parts[part] = Part { index: index as u32, position, ..before };
+        self.parts[part] = Part {
+            index: index as u32,
+            position,
+            ..before
+        };
         if before.position == 0 {
             self.put_text(part);
             return (index + 1, None);
         }
-        self.block.copy(before.position as usize, before.length as usize);
+        self.block
+            .copy(before.position as usize, before.length as usize);
         let source = before.index as usize;
         if (self.number(index) | self.number(source)) & LAST != 0 {
             return (index + 1, Some(source));
@@ -230,8 +281,11 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
         while let number = self.number(index)
             && number == self.number(source)
         {
-            (index, source, bytes) =
-                (index + 1, source + 1, bytes + self.parts[part(number)].length as usize);
+            (index, source, bytes) = (
+                index + 1,
+                source + 1,
+                bytes + self.parts[part(number)].length as usize,
+            );
             if number & LAST != 0 {
                 break;
             }
@@ -243,17 +297,22 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
     /// Writes the first occurrence of a part.
     fn put_text(&mut self, part: usize) {
         let [common, own] = self.texts;
-        let (text, repeats) =
-            part.checked_sub(common.len()).map_or_else(|| common.get(part), |number| own.get(number));
+        let (text, repeats) = part
+            .checked_sub(common.len())
+            .map_or_else(|| common.get(part), |number| own.get(number));
         let (mut done, mut at) = (0, 0);
         for repeat in repeats {
             at += usize::from(repeat.after);
-            let (start, from) = (at, self.parts[part - usize::from(repeat.back)].position as usize);
+            let (start, from) = (
+                at,
+                self.parts[part - usize::from(repeat.back)].position as usize,
+            );
             at += usize::from(repeat.length);
             // The series with the other part may have ended.
             if from > 0 {
                 self.block.literal(&text[done..start]);
-                self.block.copy(from + usize::from(repeat.offset), at - start);
+                self.block
+                    .copy(from + usize::from(repeat.offset), at - start);
                 done = at;
             }
         }
@@ -263,7 +322,11 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
     /// Writes a sample after the part at this index. The last copy would go on with `copied` bytes of [`START`] and zeros.
     #[inline(always)]
     fn put_sample(&mut self, index: usize, copied: usize, (time_ms, value): (i64, f64)) {
-        let own = Sample { position: self.block.position(), time_ms, value: value.to_bits() };
+        let own = Sample {
+            position: self.block.position(),
+            time_ms,
+            value: value.to_bits(),
+        };
         let low_zeros = |bits: u64| bits.trailing_zeros() as usize / 8;
         let start = START.length + low_zeros(own.value);
         self.sample_starts[index] = start as u8;
@@ -283,14 +346,28 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
                 START.length
             }
         };
-        let (value, start) = (Word { bits: own.value, length: VALUE_BYTES }, start - START.length);
+        let (value, start) = (
+            Word {
+                bits: own.value,
+                length: VALUE_BYTES,
+            },
+            start - START.length,
+        );
         if let Some(last) = last.filter(|last| last.time_ms == time_ms) {
-            let end = start.max(VALUE_BYTES - (last.value ^ own.value).leading_zeros() as usize / 8);
+            let end =
+                start.max(VALUE_BYTES - (last.value ^ own.value).leading_zeros() as usize / 8);
             self.block.word(value.part(start, end));
-            self.block.copy(last.position + START.length + end, VALUE_BYTES - end + TIME_BYTES);
+            self.block.copy(
+                last.position + START.length + end,
+                VALUE_BYTES - end + TIME_BYTES,
+            );
         } else {
             self.block.word(value.part(start, VALUE_BYTES));
-            self.block.word(tagged_varint(varint(sample::TIMESTAMP), time_ms as u64, TIME_BYTES - 1));
+            self.block.word(tagged_varint(
+                varint(sample::TIMESTAMP),
+                time_ms as u64,
+                TIME_BYTES - 1,
+            ));
         }
     }
 }
@@ -307,7 +384,13 @@ fn is_usual(time_ms: i64) -> bool {
 /// Encodes a tag, and a number that takes `bytes` bytes as a varint.
 #[inline(always)]
 fn tagged_varint(tag: u8, number: u64, bytes: usize) -> Word {
-    let byte =
-        |at: usize| (number >> (7 * at) & 0x7f | if at + 1 < bytes { 0x80 } else { 0 }) << (8 * (at + 1));
-    Word { bits: (0..bytes).map(byte).fold(tag.into(), |bits, byte| bits | byte), length: 1 + bytes }
+    let byte = |at: usize| {
+        (number >> (7 * at) & 0x7f | if at + 1 < bytes { 0x80 } else { 0 }) << (8 * (at + 1))
+    };
+    Word {
+        bits: (0..bytes)
+            .map(byte)
+            .fold(tag.into(), |bits, byte| bits | byte),
+        length: 1 + bytes,
+    }
 }

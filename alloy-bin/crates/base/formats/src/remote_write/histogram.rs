@@ -11,13 +11,17 @@ pub(crate) fn put(out: &mut Vec<u8>, histogram: &NativeHistogram, timestamp_ms: 
     // A count of zero is written, too: the field that is present shows whether the histogram has
     // integer or float counts.
     match &histogram.counts {
-        HistogramCounts::Integer { count, zero_count, .. } => {
+        HistogramCounts::Integer {
+            count, zero_count, ..
+        } => {
             out.push(varint(histogram::COUNT_INT));
             put_varint(out, *count);
             out.push(varint(histogram::ZERO_COUNT_INT));
             put_varint(out, *zero_count);
         }
-        HistogramCounts::Float { count, zero_count, .. } => {
+        HistogramCounts::Float {
+            count, zero_count, ..
+        } => {
             out.push(fixed64(histogram::COUNT_FLOAT));
             out.extend_from_slice(&count.to_le_bytes());
             out.push(fixed64(histogram::ZERO_COUNT_FLOAT));
@@ -25,32 +29,61 @@ pub(crate) fn put(out: &mut Vec<u8>, histogram: &NativeHistogram, timestamp_ms: 
         }
     }
     put_double(out, fixed64(histogram::SUM), histogram.sum);
-    put_integer(out, varint(histogram::SCHEMA), zigzag(histogram.schema.into()) as i64);
-    put_double(out, fixed64(histogram::ZERO_THRESHOLD), histogram.zero_threshold);
-    put_spans(out, delimited(histogram::NEGATIVE_SPANS), &histogram.negative_spans);
-    put_spans(out, delimited(histogram::POSITIVE_SPANS), &histogram.positive_spans);
+    put_integer(
+        out,
+        varint(histogram::SCHEMA),
+        zigzag(histogram.schema.into()) as i64,
+    );
+    put_double(
+        out,
+        fixed64(histogram::ZERO_THRESHOLD),
+        histogram.zero_threshold,
+    );
+    put_spans(
+        out,
+        delimited(histogram::NEGATIVE_SPANS),
+        &histogram.negative_spans,
+    );
+    put_spans(
+        out,
+        delimited(histogram::POSITIVE_SPANS),
+        &histogram.positive_spans,
+    );
     match &histogram.counts {
-        HistogramCounts::Integer { positive, negative, .. } => {
+        HistogramCounts::Integer {
+            positive, negative, ..
+        } => {
             put_integers(out, delimited(histogram::NEGATIVE_DELTAS), negative);
             put_integers(out, delimited(histogram::POSITIVE_DELTAS), positive);
         }
-        HistogramCounts::Float { positive, negative, .. } => {
+        HistogramCounts::Float {
+            positive, negative, ..
+        } => {
             put_doubles(out, delimited(histogram::NEGATIVE_COUNTS), negative);
             put_doubles(out, delimited(histogram::POSITIVE_COUNTS), positive);
         }
     }
-    put_integer(out, varint(histogram::RESET_HINT), histogram.reset_hint as i64);
+    put_integer(
+        out,
+        varint(histogram::RESET_HINT),
+        histogram.reset_hint as i64,
+    );
     put_integer(out, varint(histogram::TIMESTAMP), timestamp_ms);
     if !histogram.custom_values.is_empty() {
         put_varint(out, tag::of(histogram::CUSTOM_VALUES, tag::LEN));
         put_varint(out, 8 * histogram.custom_values.len() as u64);
-        histogram.custom_values.iter().for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
+        histogram
+            .custom_values
+            .iter()
+            .for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
     }
 }
 
 /// Returns true if an encoded histogram has custom bounds.
 pub(crate) fn has_custom_buckets(encoded: &[u8]) -> bool {
-    let schema = Fields::of(encoded).flatten().find(|(number, _)| *number == histogram::SCHEMA);
+    let schema = Fields::of(encoded)
+        .flatten()
+        .find(|(number, _)| *number == histogram::SCHEMA);
     schema.and_then(|(_, field)| field.integer().ok()) == Some(zigzag(CUSTOM_BUCKETS_SCHEMA.into()))
 }
 
@@ -93,8 +126,10 @@ pub(crate) fn read(encoded: &[u8]) -> Result<(i64, NativeHistogram), Fault<'_>> 
             histogram::RESET_HINT => {
                 let hints = [ResetHint::Yes, ResetHint::No, ResetHint::Gauge];
                 let hint = field.integer()?;
-                histogram.reset_hint =
-                    hints.into_iter().find(|known| *known as u64 == hint).unwrap_or_default();
+                histogram.reset_hint = hints
+                    .into_iter()
+                    .find(|known| *known as u64 == hint)
+                    .unwrap_or_default();
             }
             histogram::TIMESTAMP => timestamp_ms = field.integer()? as i64,
             histogram::CUSTOM_VALUES => field.doubles(&mut histogram.custom_values)?,
@@ -104,24 +139,38 @@ pub(crate) fn read(encoded: &[u8]) -> Result<(i64, NativeHistogram), Fault<'_>> 
     histogram.counts = match float {
         None => {
             let ((count, zero_count), [positive, negative]) = (integer, deltas);
-            HistogramCounts::Integer { count, zero_count, positive, negative }
+            HistogramCounts::Integer {
+                count,
+                zero_count,
+                positive,
+                negative,
+            }
         }
         Some((count, zero_count)) => {
             let [positive, negative] = counts;
-            HistogramCounts::Float { count, zero_count, positive, negative }
+            HistogramCounts::Float {
+                count,
+                zero_count,
+                positive,
+                negative,
+            }
         }
     };
     Ok((timestamp_ms, histogram))
 }
 
 fn span(encoded: &[u8]) -> Result<Span, Fault<'_>> {
-    let mut span = Span { offset: 0, length: 0 };
+    let mut span = Span {
+        offset: 0,
+        length: 0,
+    };
     for field in Fields::of(encoded) {
         let (number, field) = field?;
         match number {
             bucket_span::OFFSET => span.offset = signed(field.integer()?)?,
             bucket_span::LENGTH => {
-                span.length = u32::try_from(field.integer()?).map_err(|_| (encoded, "a length of 32 bits"))?
+                span.length =
+                    u32::try_from(field.integer()?).map_err(|_| (encoded, "a length of 32 bits"))?
             }
             _ => {}
         }
@@ -136,7 +185,11 @@ fn signed<'b>(zigzag: u64) -> Result<i32, Fault<'b>> {
 fn put_spans(out: &mut Vec<u8>, tag: u8, spans: &[Span]) {
     for span in spans {
         put_message(out, tag, 12, |out| {
-            put_integer(out, varint(bucket_span::OFFSET), zigzag(span.offset.into()) as i64);
+            put_integer(
+                out,
+                varint(bucket_span::OFFSET),
+                zigzag(span.offset.into()) as i64,
+            );
             put_integer(out, varint(bucket_span::LENGTH), span.length.into());
         });
     }
@@ -145,14 +198,19 @@ fn put_spans(out: &mut Vec<u8>, tag: u8, spans: &[Span]) {
 fn put_integers(out: &mut Vec<u8>, tag: u8, values: &[i64]) {
     if !values.is_empty() {
         put_message(out, tag, values.len(), |out| {
-            values.iter().for_each(|value| put_varint(out, zigzag(*value)))
+            values
+                .iter()
+                .for_each(|value| put_varint(out, zigzag(*value)))
         });
     }
 }
 
 fn put_doubles(out: &mut Vec<u8>, tag: u8, values: &[f64]) {
     if !values.is_empty() {
-        let bytes: Vec<u8> = values.iter().flat_map(|value| value.to_le_bytes()).collect();
+        let bytes: Vec<u8> = values
+            .iter()
+            .flat_map(|value| value.to_le_bytes())
+            .collect();
         put_bytes(out, tag, &bytes);
     }
 }
@@ -170,18 +228,32 @@ mod tests {
     fn encode(histogram: &NativeHistogram, native_histograms: bool) -> Vec<messages::Histogram> {
         let mut batch = SampleBatch::new(0);
         batch.push([("__name__", "h")], -5, histogram.sum);
-        batch.add_extras(Extras { histogram: Some(histogram.clone()), exemplars: Vec::new() });
-        let sends = Sends { exemplars: true, native_histograms };
+        batch.add_extras(Extras {
+            histogram: Some(histogram.clone()),
+            exemplars: Vec::new(),
+        });
+        let sends = Sends {
+            exemplars: true,
+            native_histograms,
+        };
         let encoder = RemoteWriteEncoder::new(&Labels::new([("a", "1")])).sending(sends);
         let mut piece = Vec::new();
         encoder.encode(batch.iter(), &mut piece);
         let series = WriteRequest::decode(piece.as_slice()).unwrap().timeseries;
-        assert!(series.iter().all(|series| series.samples.is_empty() && series.labels.len() == 2));
-        series.into_iter().flat_map(|series| series.histograms).collect()
+        assert!(
+            series
+                .iter()
+                .all(|series| series.samples.is_empty() && series.labels.len() == 2)
+        );
+        series
+            .into_iter()
+            .flat_map(|series| series.histograms)
+            .collect()
     }
 
     fn spans() -> impl Strategy<Value = Vec<Span>> {
-        let span = (any::<i32>(), any::<u32>()).prop_map(|(offset, length)| Span { offset, length });
+        let span =
+            (any::<i32>(), any::<u32>()).prop_map(|(offset, length)| Span { offset, length });
         prop::collection::vec(span, 0..4)
     }
 
@@ -191,19 +263,35 @@ mod tests {
         prop_oneof![
             (any::<u64>(), any::<u64>(), integers(), integers()).prop_map(
                 |(count, zero_count, positive, negative)| {
-                    HistogramCounts::Integer { count, zero_count, positive, negative }
+                    HistogramCounts::Integer {
+                        count,
+                        zero_count,
+                        positive,
+                        negative,
+                    }
                 }
             ),
             (0.0..1e300, 0.0..1e300, doubles(), doubles()).prop_map(
                 |(count, zero_count, positive, negative)| {
-                    HistogramCounts::Float { count, zero_count, positive, negative }
+                    HistogramCounts::Float {
+                        count,
+                        zero_count,
+                        positive,
+                        negative,
+                    }
                 }
             ),
         ]
     }
 
     fn read_spans(spans: &[messages::BucketSpan]) -> Vec<Span> {
-        spans.iter().map(|span| Span { offset: span.offset, length: span.length }).collect()
+        spans
+            .iter()
+            .map(|span| Span {
+                offset: span.offset,
+                length: span.length,
+            })
+            .collect()
     }
 
     proptest! {

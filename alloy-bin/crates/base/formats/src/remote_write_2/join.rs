@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::symbols::Symbols;
 use super::{
-    EXEMPLAR_LABELS, METADATA_HELP, METADATA_UNIT, REQUEST_TIMESERIES, SERIES_EXEMPLARS, SERIES_LABELS,
-    SERIES_METADATA,
+    EXEMPLAR_LABELS, METADATA_HELP, METADATA_UNIT, REQUEST_TIMESERIES, SERIES_EXEMPLARS,
+    SERIES_LABELS, SERIES_METADATA,
 };
 use crate::proto::write_v2::{exemplar, request, time_series};
 use crate::protobuf::tag::delimited;
@@ -28,10 +28,16 @@ pub fn join_remote_write_2(blocks: &[Bytes]) -> Result<Bytes, SpliceError> {
     if let [only] = blocks {
         return Ok(only.clone());
     }
-    let mut joined =
-        Joined { symbols: Symbols::new(), series: Vec::new(), message: Vec::new(), table: Vec::new() };
+    let mut joined = Joined {
+        symbols: Symbols::new(),
+        series: Vec::new(),
+        message: Vec::new(),
+        table: Vec::new(),
+    };
     for block in blocks {
-        decompress(block).and_then(|plain| joined.add(&plain)).ok_or(SpliceError::Message)?;
+        decompress(block)
+            .and_then(|plain| joined.add(&plain))
+            .ok_or(SpliceError::Message)?;
     }
     let mut plain = joined.symbols.into_encoded();
     plain.append(&mut joined.series);
@@ -70,7 +76,9 @@ fn put_series(out: &mut Vec<u8>, series: &[u8], table: &[u32]) -> Option<()> {
     for field in Fields::whole(series) {
         let field = field?;
         match field.number {
-            time_series::LABELS_REFS => put_references(out, SERIES_LABELS, field.content()?, table)?,
+            time_series::LABELS_REFS => {
+                put_references(out, SERIES_LABELS, field.content()?, table)?
+            }
             time_series::EXEMPLARS => {
                 let mut exemplar = Vec::new();
                 for field in Fields::whole(field.content()?) {
@@ -91,7 +99,8 @@ fn put_series(out: &mut Vec<u8>, series: &[u8], table: &[u32]) -> Option<()> {
                     let tag = field.whole[0];
                     match tag {
                         METADATA_HELP | METADATA_UNIT => {
-                            let reference = *table.get(usize::try_from(field.value.integer().ok()?).ok()?)?;
+                            let reference =
+                                *table.get(usize::try_from(field.value.integer().ok()?).ok()?)?;
                             put_integer(&mut metadata, tag, reference.into());
                         }
                         _ => metadata.extend_from_slice(field.whole),
@@ -119,7 +128,9 @@ fn put_references(out: &mut Vec<u8>, tag: u8, mut packed: &[u8], table: &[u32]) 
 }
 
 fn translate(packed: &mut &[u8], table: &[u32]) -> Option<u32> {
-    table.get(usize::try_from(varint(packed).ok()?).ok()?).copied()
+    table
+        .get(usize::try_from(varint(packed).ok()?).ok()?)
+        .copied()
 }
 
 /// Converts a compressed 2.0 request to 1.0 and counts its samples. Data that 1.0 can't represent
@@ -148,7 +159,10 @@ pub fn older_remote_write(block: &[u8]) -> Option<Part> {
             _ => return None,
         }
     }
-    Some(Part { body: compress(&older).into(), items })
+    Some(Part {
+        body: compress(&older).into(),
+        items,
+    })
 }
 
 /// Writes a series in the 1.0 format and returns the number of its samples.
@@ -171,7 +185,9 @@ fn put_older_series(out: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Opti
                 for field in Fields::whole(field.content()?) {
                     let field = field?;
                     match field.number {
-                        exemplar::LABELS_REFS => put_labels(&mut exemplar, field.content()?, symbols)?,
+                        exemplar::LABELS_REFS => {
+                            put_labels(&mut exemplar, field.content()?, symbols)?
+                        }
                         _ => exemplar.extend_from_slice(field.whole),
                     }
                 }
@@ -185,7 +201,11 @@ fn put_older_series(out: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Opti
 
 fn put_labels(out: &mut Vec<u8>, mut packed: &[u8], symbols: &[&[u8]]) -> Option<()> {
     while !packed.is_empty() {
-        let mut text = || symbols.get(usize::try_from(varint(&mut packed).ok()?).ok()?).copied();
+        let mut text = || {
+            symbols
+                .get(usize::try_from(varint(&mut packed).ok()?).ok()?)
+                .copied()
+        };
         remote_write::put_label(out, text()?, text()?);
     }
     Some(())

@@ -29,7 +29,12 @@ impl Symbols {
     /// Returns a table with the empty string, whose reference is 0.
     pub(crate) fn new() -> Self {
         let (slots, seed) = (vec![0; SLOTS_MIN], RandomState::new().hash_one(0));
-        let mut symbols = Symbols { encoded: Vec::new(), spans: Vec::new(), slots, seed };
+        let mut symbols = Symbols {
+            encoded: Vec::new(),
+            spans: Vec::new(),
+            slots,
+            seed,
+        };
         symbols.reference(b"");
         symbols
     }
@@ -45,7 +50,8 @@ impl Symbols {
         }
         let reference = self.spans.len() as u32;
         put_bytes(&mut self.encoded, delimited(request::SYMBOLS), text);
-        self.spans.push(((self.encoded.len() - text.len()) as u32, text.len() as u32));
+        self.spans
+            .push(((self.encoded.len() - text.len()) as u32, text.len() as u32));
         self.slots[slot] = reference + 1;
         if self.spans.len() * 2 > self.slots.len() {
             self.grow();
@@ -94,15 +100,27 @@ mod tests {
     fn each_text_is_there_once_and_keeps_its_reference() {
         let mut symbols = Symbols::new();
         let texts: Vec<String> = (0..5_000).map(|number| format!("text {number}")).collect();
-        let first: Vec<u32> = texts.iter().map(|text| symbols.reference(text.as_bytes())).collect();
+        let first: Vec<u32> = texts
+            .iter()
+            .map(|text| symbols.reference(text.as_bytes()))
+            .collect();
         assert_eq!(first, Vec::from_iter(1..=5_000));
-        let again: Vec<u32> = texts.iter().map(|text| symbols.reference(text.as_bytes())).collect();
+        let again: Vec<u32> = texts
+            .iter()
+            .map(|text| symbols.reference(text.as_bytes()))
+            .collect();
         assert_eq!((first, symbols.reference(b"")), (again, 0));
         let encoded = symbols.into_encoded();
         let written: Vec<&[u8]> = Fields::of(&encoded)
             .map(|field| field.and_then(|(_, text)| text.bytes()).expect("a text"))
             .collect();
         assert_eq!(written.len(), 5_001);
-        assert!(written[0].is_empty() && written[1..].iter().copied().eq(texts.iter().map(String::as_bytes)));
+        assert!(
+            written[0].is_empty()
+                && written[1..]
+                    .iter()
+                    .copied()
+                    .eq(texts.iter().map(String::as_bytes))
+        );
     }
 }

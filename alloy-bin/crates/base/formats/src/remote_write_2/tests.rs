@@ -11,7 +11,10 @@ use crate::telemetry::{
 use crate::{compress, decompress, split};
 use alloy_testing::messages::{TimeSeries, WriteRequest, WriteRequest2};
 
-const ALL: Sends = Sends { exemplars: true, native_histograms: true };
+const ALL: Sends = Sends {
+    exemplars: true,
+    native_histograms: true,
+};
 
 fn encode_as(external: &[(&str, &str)], sends: Sends, batch: &SampleBatch) -> (u32, WriteRequest2) {
     let mut piece = Vec::new();
@@ -36,7 +39,10 @@ fn histogram(schema: i32) -> NativeHistogram {
         schema,
         sum: 1.5,
         zero_threshold: 0.0,
-        positive_spans: vec![Span { offset: 0, length: 2 }],
+        positive_spans: vec![Span {
+            offset: 0,
+            length: 2,
+        }],
         negative_spans: Vec::new(),
         counts: HistogramCounts::Integer {
             count: 3,
@@ -45,21 +51,43 @@ fn histogram(schema: i32) -> NativeHistogram {
             negative: Vec::new(),
         },
         reset_hint: ResetHint::Unknown,
-        custom_values: if schema == CUSTOM_BUCKETS_SCHEMA { vec![0.5, 2.5] } else { Vec::new() },
+        custom_values: if schema == CUSTOM_BUCKETS_SCHEMA {
+            vec![0.5, 2.5]
+        } else {
+            Vec::new()
+        },
     }
 }
 
 /// Returns a batch with a plain sample, a sample with exemplars, a histogram, and a histogram with
 /// custom bounds.
 fn varied(target: &str, timestamp_ms: i64) -> SampleBatch {
-    let exemplar = Exemplar { labels: Labels::new([("id", target)]), value: 0.5, timestamp_ms: None };
+    let exemplar = Exemplar {
+        labels: Labels::new([("id", target)]),
+        value: 0.5,
+        timestamp_ms: None,
+    };
     let mut batch = SampleBatch::new(0);
-    batch.push([("__name__", "a_total"), ("instance", target)], timestamp_ms, 1.0);
+    batch.push(
+        [("__name__", "a_total"), ("instance", target)],
+        timestamp_ms,
+        1.0,
+    );
     batch.push([("__name__", "b"), ("instance", target)], timestamp_ms, 0.0);
-    batch.add_extras(Extras { histogram: None, exemplars: vec![exemplar] });
+    batch.add_extras(Extras {
+        histogram: None,
+        exemplars: vec![exemplar],
+    });
     for (name, schema) in [("h", 3), ("listed", CUSTOM_BUCKETS_SCHEMA)] {
-        batch.push([("__name__", name), ("instance", target)], timestamp_ms, 1.5);
-        batch.add_extras(Extras { histogram: Some(histogram(schema)), exemplars: Vec::new() });
+        batch.push(
+            [("__name__", name), ("instance", target)],
+            timestamp_ms,
+            1.5,
+        );
+        batch.add_extras(Extras {
+            histogram: Some(histogram(schema)),
+            exemplars: Vec::new(),
+        });
     }
     let about = |family: &str, metric_type| Metadata {
         family: family.to_owned(),
@@ -89,14 +117,20 @@ fn the_bytes_are_those_of_the_specification() {
 fn each_text_is_sent_once_and_external_labels_never_win() {
     let mut batch = SampleBatch::new(0);
     for name in ["x", "y", "x"] {
-        batch.push([("__name__", name), ("instance", "i"), ("zone", "own")], 5, 1.0);
+        batch.push(
+            [("__name__", name), ("instance", "i"), ("zone", "own")],
+            5,
+            1.0,
+        );
     }
     batch.push([("__name__", "x")], 5, 1.0);
     let (items, request) = encode_as(&[("cluster", "c"), ("zone", "b")], ALL, &batch);
     assert_eq!(items, 4);
     assert_eq!(
         request.symbols,
-        ["", "cluster", "c", "zone", "b", "__name__", "x", "instance", "i", "own", "y"]
+        [
+            "", "cluster", "c", "zone", "b", "__name__", "x", "instance", "i", "own", "y"
+        ]
     );
     let texts = |series: &TimeSeries| {
         series
@@ -107,7 +141,10 @@ fn each_text_is_sent_once_and_external_labels_never_win() {
             .join(" ")
     };
     let resolved = request.resolved().unwrap().timeseries;
-    assert_eq!(texts(&resolved[1]), "__name__=y cluster=c instance=i zone=own");
+    assert_eq!(
+        texts(&resolved[1]),
+        "__name__=y cluster=c instance=i zone=own"
+    );
     assert_eq!(texts(&resolved[3]), "__name__=x cluster=c zone=b");
 }
 
@@ -115,10 +152,13 @@ fn each_text_is_sent_once_and_external_labels_never_win() {
 fn what_is_said_of_a_family_goes_with_each_of_its_series() {
     let (_, request) = encode_as(&[], ALL, &varied("i", 5));
     let about = |index: usize| {
-        request.timeseries[index]
-            .metadata
-            .as_ref()
-            .map(|about| (about.r#type, request.symbols[about.help_ref as usize].as_str(), about.unit_ref))
+        request.timeseries[index].metadata.as_ref().map(|about| {
+            (
+                about.r#type,
+                request.symbols[about.help_ref as usize].as_str(),
+                about.unit_ref,
+            )
+        })
     };
     assert_eq!(about(0), Some((1, "help of a", 0)));
     assert_eq!((about(1), about(3)), (None, None));
@@ -128,9 +168,18 @@ fn what_is_said_of_a_family_goes_with_each_of_its_series() {
         let mut batch = SampleBatch::new(0);
         batch.push([("__name__", name)], 5, 1.0);
         let help = "h".to_owned();
-        batch.add_metadata(Metadata { family: "f".to_owned(), help, unit: String::new(), metric_type });
+        batch.add_metadata(Metadata {
+            family: "f".to_owned(),
+            help,
+            unit: String::new(),
+            metric_type,
+        });
         let (_, request) = encode_as(&[], ALL, &batch);
-        assert_eq!(request.timeseries[0].metadata.is_some(), expected, "{name} {metric_type:?}");
+        assert_eq!(
+            request.timeseries[0].metadata.is_some(),
+            expected,
+            "{name} {metric_type:?}"
+        );
     };
     check("f", MetricType::Gauge, true);
     check("f_total", MetricType::Counter, true);
@@ -145,11 +194,22 @@ fn what_is_said_of_a_family_goes_with_each_of_its_series() {
 #[test]
 fn what_an_endpoint_does_not_want_is_left_out_and_not_counted() {
     let check = |exemplars, native_histograms, expected: (u32, usize, usize)| {
-        let (items, request) = encode_as(&[], Sends { exemplars, native_histograms }, &varied("i", 5));
+        let (items, request) = encode_as(
+            &[],
+            Sends {
+                exemplars,
+                native_histograms,
+            },
+            &varied("i", 5),
+        );
         let count = |of: fn(&alloy_testing::messages::TimeSeries2) -> usize| {
             request.timeseries.iter().map(of).sum::<usize>()
         };
-        let found = (items, count(|series| series.exemplars.len()), count(|series| series.histograms.len()));
+        let found = (
+            items,
+            count(|series| series.exemplars.len()),
+            count(|series| series.histograms.len()),
+        );
         assert_eq!(found, expected);
         assert!(request.resolved().is_ok());
     };
@@ -163,8 +223,10 @@ fn joined_requests_say_what_they_said_apart() {
     let batches = [varied("one", 5), varied("two", 6), varied("one", 7)];
     let blocks: Vec<Bytes> = batches.iter().map(block).collect();
     let joined = read(&join_remote_write_2(&blocks).unwrap());
-    let apart: Vec<TimeSeries> =
-        blocks.iter().flat_map(|block| read(block).resolved().unwrap().timeseries).collect();
+    let apart: Vec<TimeSeries> = blocks
+        .iter()
+        .flat_map(|block| read(block).resolved().unwrap().timeseries)
+        .collect();
     assert_eq!(joined.resolved().unwrap().timeseries, apart);
     let mut texts = joined.symbols.clone();
     texts.sort();
@@ -173,14 +235,20 @@ fn joined_requests_say_what_they_said_apart() {
     let helps: Vec<&str> = joined
         .timeseries
         .iter()
-        .filter_map(|series| Some(joined.symbols[series.metadata.as_ref()?.help_ref as usize].as_str()))
+        .filter_map(|series| {
+            Some(joined.symbols[series.metadata.as_ref()?.help_ref as usize].as_str())
+        })
         .collect();
     assert_eq!(helps, ["help of a", "help of h"].repeat(3));
     assert_eq!(joined.timeseries[3].histograms[0].custom_values, [0.5, 2.5]);
 
     assert!(join_remote_write_2(&[blocks[0].clone(), Bytes::from_static(b"nonsense")]).is_err());
     let without_symbols = read(&blocks[0]);
-    let without_symbols = WriteRequest2 { symbols: vec![String::new()], ..without_symbols }.encode_to_vec();
+    let without_symbols = WriteRequest2 {
+        symbols: vec![String::new()],
+        ..without_symbols
+    }
+    .encode_to_vec();
     let broken = Bytes::from(compress(&without_symbols));
     assert!(join_remote_write_2(&[blocks[0].clone(), broken.clone()]).is_err());
     assert_eq!(older_remote_write(&broken), None);
@@ -195,7 +263,11 @@ fn a_request_of_1_0_says_the_same_without_what_it_has_no_room_for() {
     expected.pop();
     assert_eq!((request.timeseries, older.items), (expected, 3));
     assert!(!is_remote_write_2(&older.body));
-    assert_eq!(older_remote_write(&older.body), None, "it is of 1.0 already");
+    assert_eq!(
+        older_remote_write(&older.body),
+        None,
+        "it is of 1.0 already"
+    );
 }
 
 #[test]
@@ -203,7 +275,10 @@ fn the_halves_of_a_request_are_complete_by_themselves() {
     let whole = block(&varied("i", 5));
     let [left, right] = split(&whole).expect("four series");
     let series = |block: &[u8]| read(block).resolved().unwrap().timeseries;
-    assert_eq!([series(&left.body), series(&right.body)].concat(), series(&whole));
+    assert_eq!(
+        [series(&left.body), series(&right.body)].concat(),
+        series(&whole)
+    );
     assert_eq!((left.items, right.items), (2, 2));
     assert!(is_remote_write_2(&right.body));
 }

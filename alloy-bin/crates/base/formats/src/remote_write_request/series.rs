@@ -50,10 +50,14 @@ impl<'b> Series<'b> {
     /// Returns an upper bound for the memory that [`Series::read`] takes.
     pub(super) fn read_bytes(message: &[u8], version: RemoteWriteVersion) -> usize {
         let whole: &[u64] = match version {
-            RemoteWriteVersion::First => {
-                &[time_series::LABELS, time_series::SAMPLES, time_series::HISTOGRAMS]
+            RemoteWriteVersion::First => &[
+                time_series::LABELS,
+                time_series::SAMPLES,
+                time_series::HISTOGRAMS,
+            ],
+            RemoteWriteVersion::Second => {
+                &[time_series::SAMPLES, write_v2::time_series::HISTOGRAMS]
             }
-            RemoteWriteVersion::Second => &[time_series::SAMPLES, write_v2::time_series::HISTOGRAMS],
         };
         // In other fields, each byte may be a reference to a symbol.
         let bytes = |(number, field)| match field {
@@ -73,11 +77,19 @@ impl<'b> Series<'b> {
         let (exemplars, histograms) = if is_first {
             (time_series::EXEMPLARS, time_series::HISTOGRAMS)
         } else {
-            (write_v2::time_series::EXEMPLARS, write_v2::time_series::HISTOGRAMS)
+            (
+                write_v2::time_series::EXEMPLARS,
+                write_v2::time_series::HISTOGRAMS,
+            )
         };
         let (pairs, samples) = (Vec::new(), Vec::new());
-        let mut series =
-            Series { pairs, samples, histograms: Vec::new(), exemplars: Vec::new(), family: None };
+        let mut series = Series {
+            pairs,
+            samples,
+            histograms: Vec::new(),
+            exemplars: Vec::new(),
+            family: None,
+        };
         let mut references = Vec::new();
         for field in Fields::of(message) {
             let (number, field) = field?;
@@ -89,7 +101,9 @@ impl<'b> Series<'b> {
                     series.family = Some(Family::read(field.bytes()?, symbols)?)
                 }
                 number if number == exemplars => {
-                    series.exemplars.push(RawExemplar::read(field.bytes()?, is_first, symbols)?);
+                    series
+                        .exemplars
+                        .push(RawExemplar::read(field.bytes()?, is_first, symbols)?);
                 }
                 number if number == histograms => series.histograms.push(field.bytes()?),
                 _ => {}
@@ -102,7 +116,11 @@ impl<'b> Series<'b> {
     /// Returns the size of all labels in bytes. References can make it far larger than the message.
     pub(super) fn label_bytes(&self) -> usize {
         let exemplars = self.exemplars.iter().flat_map(|exemplar| &exemplar.pairs);
-        self.pairs.iter().chain(exemplars).map(|(name, value)| 8 + name.len() + value.len()).sum()
+        self.pairs
+            .iter()
+            .chain(exemplars)
+            .map(|(name, value)| 8 + name.len() + value.len())
+            .sum()
     }
 
     /// Returns the labels, or the reason why they are invalid.
@@ -118,9 +136,15 @@ impl<'b> Series<'b> {
     pub(super) fn exemplars(&self) -> (Vec<Exemplar>, u64) {
         let exemplar = |raw: &RawExemplar<'_>| {
             let labels = labels(&raw.pairs).ok()?;
-            let characters = labels.iter().map(|(name, value)| name.chars().count() + value.chars().count());
+            let characters = labels
+                .iter()
+                .map(|(name, value)| name.chars().count() + value.chars().count());
             let timestamp_ms = (raw.timestamp_ms != 0).then_some(raw.timestamp_ms);
-            let exemplar = Exemplar { labels: labels.clone(), value: raw.value, timestamp_ms };
+            let exemplar = Exemplar {
+                labels: labels.clone(),
+                value: raw.value,
+                timestamp_ms,
+            };
             (characters.sum::<usize>() <= EXEMPLAR_CHARACTERS_MAX).then_some(exemplar)
         };
         let valid: Vec<Exemplar> = self.exemplars.iter().filter_map(exemplar).collect();
@@ -130,8 +154,16 @@ impl<'b> Series<'b> {
 }
 
 impl<'b> RawExemplar<'b> {
-    fn read(message: &'b [u8], is_first: bool, symbols: &[&'b [u8]]) -> Result<Self, RemoteWriteError> {
-        let mut exemplar = RawExemplar { pairs: Vec::new(), value: 0.0, timestamp_ms: 0 };
+    fn read(
+        message: &'b [u8],
+        is_first: bool,
+        symbols: &[&'b [u8]],
+    ) -> Result<Self, RemoteWriteError> {
+        let mut exemplar = RawExemplar {
+            pairs: Vec::new(),
+            value: 0.0,
+            timestamp_ms: 0,
+        };
         let mut references = Vec::new();
         for field in Fields::of(message) {
             let (number, field) = field?;
@@ -181,7 +213,10 @@ impl<'b> Family<'b> {
             MetricType::Summary => &["_count", "_sum"],
             _ => &[],
         };
-        let family = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
+        let family = suffixes
+            .iter()
+            .find_map(|suffix| name.strip_suffix(suffix))
+            .unwrap_or(name);
         Metadata {
             family: family.to_owned(),
             help: String::from_utf8_lossy(self.help).into_owned(),
@@ -201,8 +236,12 @@ pub(super) fn metadata(message: &[u8]) -> Result<Metadata, RemoteWriteError> {
             metric_metadata::METRIC_FAMILY_NAME => {
                 metadata.family = String::from_utf8_lossy(field.bytes()?).into_owned()
             }
-            metric_metadata::HELP => metadata.help = String::from_utf8_lossy(field.bytes()?).into_owned(),
-            metric_metadata::UNIT => metadata.unit = String::from_utf8_lossy(field.bytes()?).into_owned(),
+            metric_metadata::HELP => {
+                metadata.help = String::from_utf8_lossy(field.bytes()?).into_owned()
+            }
+            metric_metadata::UNIT => {
+                metadata.unit = String::from_utf8_lossy(field.bytes()?).into_owned()
+            }
             _ => {}
         }
     }
@@ -210,7 +249,9 @@ pub(super) fn metadata(message: &[u8]) -> Result<Metadata, RemoteWriteError> {
 }
 
 /// Reads a histogram with its time. The result contains the reason if the histogram is invalid.
-pub(super) fn histogram(message: &[u8]) -> Result<Result<(i64, NativeHistogram), String>, RemoteWriteError> {
+pub(super) fn histogram(
+    message: &[u8],
+) -> Result<Result<(i64, NativeHistogram), String>, RemoteWriteError> {
     let (timestamp_ms, histogram) = histogram::read(message)?;
     Ok(match histogram.fault() {
         None => Ok((timestamp_ms, histogram)),
@@ -220,8 +261,18 @@ pub(super) fn histogram(message: &[u8]) -> Result<Result<(i64, NativeHistogram),
 
 fn metric_type(number: u64) -> MetricType {
     use MetricType::{Counter, Gauge, GaugeHistogram, Histogram, Info, StateSet, Summary};
-    let all = [Counter, Gauge, Histogram, GaugeHistogram, Summary, Info, StateSet];
-    all.into_iter().find(|known| *known as u64 == number).unwrap_or_default()
+    let all = [
+        Counter,
+        Gauge,
+        Histogram,
+        GaugeHistogram,
+        Summary,
+        Info,
+        StateSet,
+    ];
+    all.into_iter()
+        .find(|known| *known as u64 == number)
+        .unwrap_or_default()
 }
 
 fn sample(message: &[u8]) -> Result<(i64, f64), RemoteWriteError> {
@@ -263,8 +314,12 @@ fn integers(field: Field<'_>, all: &mut Vec<u64>) -> Result<(), RemoteWriteError
 }
 
 fn symbol<'b>(reference: u64, symbols: &[&'b [u8]]) -> Result<&'b [u8], RemoteWriteError> {
-    let found = usize::try_from(reference).ok().and_then(|reference| symbols.get(reference));
-    found.copied().ok_or(RemoteWriteError::Protobuf("a symbol for each reference"))
+    let found = usize::try_from(reference)
+        .ok()
+        .and_then(|reference| symbols.get(reference));
+    found
+        .copied()
+        .ok_or(RemoteWriteError::Protobuf("a symbol for each reference"))
 }
 
 /// Appends the labels to which pairs of references lead.
@@ -275,7 +330,9 @@ fn resolve<'b>(
 ) -> Result<(), RemoteWriteError> {
     for pair in references.chunks(2) {
         let [name, value] = pair else {
-            return Err(RemoteWriteError::Protobuf("a value for each name of a label"));
+            return Err(RemoteWriteError::Protobuf(
+                "a value for each name of a label",
+            ));
         };
         pairs.push((symbol(*name, symbols)?, symbol(*value, symbols)?));
     }

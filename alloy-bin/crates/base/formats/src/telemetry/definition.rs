@@ -89,17 +89,29 @@ pub struct Metric<'a> {
 impl<'a> Metric<'a> {
     /// Describes a counter.
     pub fn counter(name: &'a str, help: &'static str) -> Self {
-        Metric { name, help, kind: "counter" }
+        Metric {
+            name,
+            help,
+            kind: "counter",
+        }
     }
 
     /// Describes a gauge.
     pub fn gauge(name: &'a str, help: &'static str) -> Self {
-        Metric { name, help, kind: "gauge" }
+        Metric {
+            name,
+            help,
+            kind: "gauge",
+        }
     }
 
     /// Describes a histogram.
     pub fn histogram(name: &'a str, help: &'static str) -> Self {
-        Metric { name, help, kind: "histogram" }
+        Metric {
+            name,
+            help,
+            kind: "histogram",
+        }
     }
 }
 
@@ -175,7 +187,9 @@ impl<T: MetricValue> MetricValue for Option<T> {
 
 impl<T: MetricValue> MetricValue for Mutex<T> {
     fn write(&self, page: &mut Page, metric: Metric<'_>, labels: &[Label<'_>]) {
-        self.lock().unwrap_or_else(PoisonError::into_inner).write(page, metric, labels);
+        self.lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .write(page, metric, labels);
     }
 }
 
@@ -183,7 +197,12 @@ impl<T: MetricValue, const N: usize> MetricValue for [T; N] {
     fn write(&self, page: &mut Page, metric: Metric<'_>, labels: &[Label<'_>]) {
         let open = first_open(labels);
         let (name, texts) = labels[open];
-        assert_eq!(texts.len(), N, "the label {name} of {} needs a value for each element", metric.name);
+        assert_eq!(
+            texts.len(),
+            N,
+            "the label {name} of {} needs a value for each element",
+            metric.name
+        );
         let mut labels = labels.to_vec();
         for (value, text) in self.iter().zip(texts) {
             labels[open].1 = text.values();
@@ -213,7 +232,10 @@ fn first_open(labels: &[Label<'_>]) -> usize {
 }
 
 fn pairs<'a>(labels: &[Label<'a>]) -> Vec<(&'a str, &'a str)> {
-    labels.iter().map(|(name, values)| (*name, values[0])).collect()
+    labels
+        .iter()
+        .map(|(name, values)| (*name, values[0]))
+        .collect()
 }
 
 #[cfg(test)]
@@ -238,8 +260,16 @@ mod tests {
 
     #[test]
     fn each_definition_gives_its_name_help_type_and_labels() {
-        let example = Example { lines: 7.into(), open: [[1, 2], [3, 4]], ..Example::default() };
-        example.dropped.lock().unwrap().insert(503, Duration::from_millis(1500));
+        let example = Example {
+            lines: 7.into(),
+            open: [[1, 2], [3, 4]],
+            ..Example::default()
+        };
+        example
+            .dropped
+            .lock()
+            .unwrap()
+            .insert(503, Duration::from_millis(1500));
         let mut page = Page::default();
         example.collect(&mut page);
         write_metrics! { &mut page,

@@ -55,17 +55,32 @@ impl KnownSamples {
     /// Creates a sample for each series of the group. `read` is called only if somebody needs the labels.
     pub fn new(series: SeriesId, points: Vec<(i64, f64)>, read: ReadSeries) -> Self {
         let (ended, extras, labels, read_parts) = Default::default();
-        KnownSamples { series, points, ended, extras, read, labels, parts: None, read_parts }
+        KnownSamples {
+            series,
+            points,
+            ended,
+            extras,
+            read,
+            labels,
+            parts: None,
+            read_parts,
+        }
     }
 
     /// Adds the result of `read`, for a caller that has it anyway.
     pub fn with_labels(self, labels: Arc<SampleBatch>) -> Self {
-        KnownSamples { labels: labels.into(), ..self }
+        KnownSamples {
+            labels: labels.into(),
+            ..self
+        }
     }
 
     /// Adds a function that reads the series in parts. This is for large groups, because each consumer calls it anew.
     pub fn with_parts(self, parts: ReadParts) -> Self {
-        KnownSamples { parts: Some(parts), ..self }
+        KnownSamples {
+            parts: Some(parts),
+            ..self
+        }
     }
 
     /// Returns the function that reads the series in parts, if the group has one.
@@ -118,8 +133,12 @@ impl KnownSamples {
     /// Returns the state of each place.
     pub fn places(&self) -> Vec<Place<'_>> {
         let mut places = vec![Place::Plain; self.points.len()];
-        self.extras.iter().for_each(|(place, extras)| places[*place as usize] = Place::With(extras));
-        self.ended.iter().for_each(|place| places[*place as usize] = Place::Ended);
+        self.extras
+            .iter()
+            .for_each(|(place, extras)| places[*place as usize] = Place::With(extras));
+        self.ended
+            .iter()
+            .for_each(|place| places[*place as usize] = Place::Ended);
         places
     }
 
@@ -133,7 +152,15 @@ impl KnownSamples {
                 Place::Plain => None,
                 Place::With(extras) => Some(extras),
             };
-            Some((place, Sample { labels: series.labels, timestamp_ms, value, extras }))
+            Some((
+                place,
+                Sample {
+                    labels: series.labels,
+                    timestamp_ms,
+                    value,
+                    extras,
+                },
+            ))
         })
     }
 }
@@ -152,7 +179,10 @@ pub enum Place<'a> {
 impl fmt::Debug for KnownSamples {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = formatter.debug_struct("KnownSamples");
-        fields.field("points", &self.points).field("ended", &self.ended).finish_non_exhaustive()
+        fields
+            .field("points", &self.points)
+            .field("ended", &self.ended)
+            .finish_non_exhaustive()
     }
 }
 
@@ -183,7 +213,8 @@ impl<V> ByGroup<V> {
             *absences < Self::ABSENCES_MAX
         });
         self.0.reserve_exact(values.len());
-        self.0.extend(values.into_iter().map(|(series, value)| (series, value, 0)));
+        self.0
+            .extend(values.into_iter().map(|(series, value)| (series, value, 0)));
     }
 
     /// Returns all values.

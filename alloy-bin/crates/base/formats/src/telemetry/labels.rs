@@ -26,10 +26,14 @@ impl Labels {
         let mut owned: Vec<(N, V)> = pairs.into_iter().collect();
         owned.sort_by(|a, b| a.0.as_ref().cmp(b.0.as_ref()));
         // A short pair has three tags and three lengths.
-        let bytes = owned.iter().map(|(name, value)| 6 + name.as_ref().len() + value.as_ref().len());
+        let bytes = owned
+            .iter()
+            .map(|(name, value)| 6 + name.as_ref().len() + value.as_ref().len());
         let mut packed = Vec::with_capacity(bytes.sum());
         for (index, (name, value)) in owned.iter().enumerate() {
-            let repeated = owned.get(index + 1).is_some_and(|next| next.0.as_ref() == name.as_ref());
+            let repeated = owned
+                .get(index + 1)
+                .is_some_and(|next| next.0.as_ref() == name.as_ref());
             if !repeated && !value.as_ref().is_empty() {
                 push_pair(&mut packed, name.as_ref(), value.as_ref());
             }
@@ -94,7 +98,9 @@ impl<'a> LabelsRef<'a> {
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let mut rest = self.0;
         let text = |bytes| std::str::from_utf8(bytes).expect("only str is packed");
-        std::iter::from_fn(move || take_pair(&mut rest).map(|(name, value)| (text(name), text(value))))
+        std::iter::from_fn(move || {
+            take_pair(&mut rest).map(|(name, value)| (text(name), text(value)))
+        })
     }
 
     /// Returns the pairs as bytes. Encoders that only copy them do not have to validate UTF-8
@@ -106,7 +112,9 @@ impl<'a> LabelsRef<'a> {
 
     /// Returns the value of the label with this name.
     pub fn get(self, name: &str) -> Option<&'a str> {
-        self.iter().find(|(other, _)| *other == name).map(|(_, value)| value)
+        self.iter()
+            .find(|(other, _)| *other == name)
+            .map(|(_, value)| value)
     }
 
     /// Returns a hash of the whole set, which is the same on every machine.
@@ -154,7 +162,10 @@ impl LabelName {
     /// Appends a pair in packed form.
     pub(super) fn push_pair(&self, packed: &mut Vec<u8>, value: &str) {
         packed.push(PAIR);
-        push_length(packed, self.0.len() + 1 + length_len(value.len()) + value.len());
+        push_length(
+            packed,
+            self.0.len() + 1 + length_len(value.len()) + value.len(),
+        );
         packed.extend_from_slice(&self.0);
         packed.push(VALUE);
         push_length(packed, value.len());
@@ -230,7 +241,10 @@ mod tests {
     fn labels_are_sorted_without_doubles_and_without_empty_values() {
         let long = "v".repeat(300);
         let labels = Labels::new([("b", "1"), ("a", long.as_str()), ("c", ""), ("b", "2")]);
-        assert_eq!(labels.iter().collect::<Vec<_>>(), [("a", long.as_str()), ("b", "2")]);
+        assert_eq!(
+            labels.iter().collect::<Vec<_>>(),
+            [("a", long.as_str()), ("b", "2")]
+        );
         assert_eq!(labels.get("b"), Some("2"));
         assert_eq!(labels.get("c"), None);
     }
@@ -244,8 +258,14 @@ mod tests {
             LabelName::new(&name).push_pair(&mut prepared, &value);
             assert!(at_once == prepared, "{length}");
             let set = LabelsRef::from_packed(&at_once);
-            assert_eq!(set.iter().collect::<Vec<_>>(), [(name.as_str(), value.as_str())]);
-            assert_eq!(set.packed_pairs().collect::<Vec<_>>(), [(name.as_bytes(), at_once.as_slice())]);
+            assert_eq!(
+                set.iter().collect::<Vec<_>>(),
+                [(name.as_str(), value.as_str())]
+            );
+            assert_eq!(
+                set.packed_pairs().collect::<Vec<_>>(),
+                [(name.as_bytes(), at_once.as_slice())]
+            );
         }
     }
 }

@@ -16,7 +16,10 @@ pub struct Lanes<V> {
 
 impl<V> Default for Lanes<V> {
     fn default() -> Self {
-        Lanes { values: HashMap::new(), looked: None }
+        Lanes {
+            values: HashMap::new(),
+            looked: None,
+        }
     }
 }
 
@@ -35,8 +38,13 @@ impl<V> Lanes<V> {
 
     /// Sets the value of a lane. Returns the value that it had, and those of lanes that are forgotten.
     pub fn insert(&mut self, lane: u64, value: V, now: Instant) -> Vec<V> {
-        let before = self.values.insert(lane, (value, now)).map(|(before, _)| before);
-        let is_due = self.looked.is_none_or(|looked| now.saturating_duration_since(looked) > LOOK_INTERVAL);
+        let before = self
+            .values
+            .insert(lane, (value, now))
+            .map(|(before, _)| before);
+        let is_due = self
+            .looked
+            .is_none_or(|looked| now.saturating_duration_since(looked) > LOOK_INTERVAL);
         let forgotten = if is_due { self.forget(now) } else { Vec::new() };
         before.into_iter().chain(forgotten).collect()
     }
@@ -44,8 +52,12 @@ impl<V> Lanes<V> {
     /// Removes and returns the values of lanes that have sent nothing for 15 minutes.
     pub fn forget(&mut self, now: Instant) -> Vec<V> {
         self.looked = Some(now);
-        let is_old = |_: &u64, (_, used): &mut (V, Instant)| now.saturating_duration_since(*used) >= MEMORY;
-        self.values.extract_if(is_old).map(|(_, (value, _))| value).collect()
+        let is_old =
+            |_: &u64, (_, used): &mut (V, Instant)| now.saturating_duration_since(*used) >= MEMORY;
+        self.values
+            .extract_if(is_old)
+            .map(|(_, (value, _))| value)
+            .collect()
     }
 
     /// Returns the values of all lanes.

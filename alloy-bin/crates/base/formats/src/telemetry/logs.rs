@@ -70,14 +70,23 @@ pub struct LogEntry {
 impl LogEntry {
     /// Returns a line without metadata.
     pub fn new(timestamp_ns: i64, line: impl Into<Bytes>) -> Self {
-        LogEntry { timestamp_ns, line: line.into(), metadata: None }
+        LogEntry {
+            timestamp_ns,
+            line: line.into(),
+            metadata: None,
+        }
     }
 }
 
 impl LogBatch {
     /// Returns a new batch with lines of this batch.
     pub fn with_streams(&self, streams: Vec<LogStream>) -> LogBatch {
-        LogBatch { streams, lane: self.lane, taken_ns: self.taken_ns, origin: self.origin.clone() }
+        LogBatch {
+            streams,
+            lane: self.lane,
+            taken_ns: self.taken_ns,
+            origin: self.origin.clone(),
+        }
     }
 
     /// Returns the number of lines.

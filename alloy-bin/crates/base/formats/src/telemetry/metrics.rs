@@ -34,14 +34,21 @@ impl Page {
     /// Creates a page that keeps only the metrics with these names. It takes little time and memory, however many
     /// others there are.
     pub fn of(names: &'static [&'static str]) -> Page {
-        Page { wanted: Some(names), ..Page::default() }
+        Page {
+            wanted: Some(names),
+            ..Page::default()
+        }
     }
 
     /// Calls `write`, and adds these labels to every line that it writes, before the line's own
     /// labels.
     pub fn labelled(&mut self, common: &[(&str, &str)], write: impl FnOnce(&mut Page)) {
         let before = self.common.len();
-        self.common.extend(common.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        self.common.extend(
+            common
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+        );
         write(self);
         self.common.truncate(before);
     }
@@ -62,23 +69,53 @@ impl Page {
     }
 
     /// Writes a histogram.
-    pub fn histogram(&mut self, name: &str, help: &'static str, labels: &[(&str, &str)], value: &Histogram) {
+    pub fn histogram(
+        &mut self,
+        name: &str,
+        help: &'static str,
+        labels: &[(&str, &str)],
+        value: &Histogram,
+    ) {
         let mut cumulative = 0;
-        for (bound, count) in
-            value.bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(&value.counts)
+        for (bound, count) in value
+            .bounds
+            .iter()
+            .map(f64::to_string)
+            .chain(["+Inf".to_owned()])
+            .zip(&value.counts)
         {
             cumulative += count.load(Ordering::Relaxed);
-            let with_bound: Vec<_> = labels.iter().copied().chain([("le", bound.as_str())]).collect();
-            self.line(name, ("histogram", help), "_bucket", &with_bound, cumulative as f64);
+            let with_bound: Vec<_> = labels
+                .iter()
+                .copied()
+                .chain([("le", bound.as_str())])
+                .collect();
+            self.line(
+                name,
+                ("histogram", help),
+                "_bucket",
+                &with_bound,
+                cumulative as f64,
+            );
         }
         let sum = value.sum_micros.load(Ordering::Relaxed) as f64 / 1e6;
         self.line(name, ("histogram", help), "_sum", labels, sum);
-        self.line(name, ("histogram", help), "_count", labels, cumulative as f64);
+        self.line(
+            name,
+            ("histogram", help),
+            "_count",
+            labels,
+            cumulative as f64,
+        );
     }
 
     /// Returns the series of a gauge or counter: the labels as they are written, and the value.
     pub fn series(&self, name: &str) -> Vec<(String, f64)> {
-        let lines = self.families.get(name).map_or("", |family| &family.lines).lines();
+        let lines = self
+            .families
+            .get(name)
+            .map_or("", |family| &family.lines)
+            .lines();
         let series = lines.filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
             Some((series.strip_prefix(name)?.to_owned(), value.parse().ok()?))
@@ -104,14 +141,20 @@ impl Page {
     /// Returns true if the text format can have this series: all names are valid, and no label occurs twice.
     pub fn is_valid<T: AsRef<str>>(name: &str, labels: &[(T, T)]) -> bool {
         let is_name = |name: &str, other: u8| {
-            name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
-                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == other)
+            name.bytes()
+                .next()
+                .is_some_and(|first| !first.is_ascii_digit())
+                && name
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == other)
         };
         let is_label = |(at, (label, _)): (usize, &(T, T))| {
             let label = label.as_ref();
             is_name(label, b'_')
                 && label != "__name__"
-                && labels[..at].iter().all(|(other, _)| other.as_ref() != label)
+                && labels[..at]
+                    .iter()
+                    .all(|(other, _)| other.as_ref() != label)
         };
         is_name(name, b':') && labels.iter().enumerate().all(is_label)
     }
@@ -121,7 +164,11 @@ impl Page {
         let mut text = String::new();
         for (name, family) in &self.families {
             let help = family.help.replace('\\', r"\\").replace('\n', r"\n");
-            let _ = write!(text, "# HELP {name} {help}\n# TYPE {name} {}\n{}", family.kind, family.lines);
+            let _ = write!(
+                text,
+                "# HELP {name} {help}\n# TYPE {name} {}\n{}",
+                family.kind, family.lines
+            );
         }
         text
     }
@@ -138,16 +185,31 @@ impl Page {
             return;
         }
         if !self.families.contains_key(name) {
-            self.families.insert(name.to_owned(), Family { kind, help: help.into(), lines: String::new() });
+            self.families.insert(
+                name.to_owned(),
+                Family {
+                    kind,
+                    help: help.into(),
+                    lines: String::new(),
+                },
+            );
         }
-        let Some(family) = self.families.get_mut(name) else { return };
+        let Some(family) = self.families.get_mut(name) else {
+            return;
+        };
         let lines = &mut family.lines;
         lines.push_str(name);
         lines.push_str(suffix);
-        let common = self.common.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let common = self
+            .common
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         for (index, (name, value)) in common.chain(labels.iter().copied()).enumerate() {
             lines.push(if index == 0 { '{' } else { ',' });
-            let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+            let escaped = value
+                .replace('\\', r"\\")
+                .replace('"', "\\\"")
+                .replace('\n', r"\n");
             let _ = write!(lines, "{name}=\"{escaped}\"");
         }
         if !labels.is_empty() || !self.common.is_empty() {
@@ -173,13 +235,18 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Buckets from 1 ms to 10 s, for requests and disk operations.
-    pub const SECONDS: &[f64] =
-        &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+    pub const SECONDS: &[f64] = &[
+        0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
+    ];
 
     /// Creates a histogram with these upper bounds in seconds, in ascending order.
     pub fn new(bounds: &'static [f64]) -> Self {
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
-        Histogram { bounds, counts, sum_micros: AtomicU64::new(0) }
+        Histogram {
+            bounds,
+            counts,
+            sum_micros: AtomicU64::new(0),
+        }
     }
 
     /// Counts one duration.
@@ -187,7 +254,8 @@ impl Histogram {
         let seconds = value.as_secs_f64();
         let bucket = self.bounds.partition_point(|bound| *bound < seconds);
         self.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        self.sum_micros.fetch_add(value.as_micros() as u64, Ordering::Relaxed);
+        self.sum_micros
+            .fetch_add(value.as_micros() as u64, Ordering::Relaxed);
     }
 }
 
@@ -234,7 +302,10 @@ mod tests {
         let mut page = Page::of(&["y", "z"]);
         page.counter("x_total", "Things.", &[], 1);
         page.gauge("y", "Others.", &[("k", "v")], 0.5);
-        assert_eq!(page.render(), "# HELP y Others.\n# TYPE y gauge\ny{k=\"v\"} 0.5\n");
+        assert_eq!(
+            page.render(),
+            "# HELP y Others.\n# TYPE y gauge\ny{k=\"v\"} 0.5\n"
+        );
     }
 
     #[test]

@@ -41,7 +41,9 @@ pub use lanes::Lanes;
 pub use logs::{LogBatch, LogEntry, LogStream, Origin, TENANT_LABEL};
 pub use metadata::{Metadata, MetricType};
 pub use metrics::{Collect, Histogram, Page};
-pub use native_histogram::{CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span};
+pub use native_histogram::{
+    CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span,
+};
 pub use otlp::{Dropped, OtlpBatch, Signal};
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
 pub use samples::{Exemplar, Extras, STALE_NAN, Sample, SampleBatch};

@@ -91,7 +91,9 @@ impl NativeHistogram {
         if factor <= 1.0 {
             return SCHEMA_MAX;
         }
-        (-factor.log2().log2()).floor().clamp(f64::from(SCHEMA_MIN), f64::from(SCHEMA_MAX)) as i32
+        (-factor.log2().log2())
+            .floor()
+            .clamp(f64::from(SCHEMA_MIN), f64::from(SCHEMA_MAX)) as i32
     }
 
     /// Merges adjacent buckets until the schema is at most `schema` and there are at most `buckets`
@@ -111,8 +113,12 @@ impl NativeHistogram {
 
     fn buckets(&self) -> usize {
         match &self.counts {
-            HistogramCounts::Integer { positive, negative, .. } => positive.len() + negative.len(),
-            HistogramCounts::Float { positive, negative, .. } => positive.len() + negative.len(),
+            HistogramCounts::Integer {
+                positive, negative, ..
+            } => positive.len() + negative.len(),
+            HistogramCounts::Float {
+                positive, negative, ..
+            } => positive.len() + negative.len(),
         }
     }
 
@@ -123,10 +129,13 @@ impl NativeHistogram {
         let halvings = (self.schema - schema) as u32;
         self.schema = schema;
         match &mut self.counts {
-            HistogramCounts::Integer { positive, negative, .. } => {
-                for (spans, differences) in
-                    [(&mut self.positive_spans, positive), (&mut self.negative_spans, negative)]
-                {
+            HistogramCounts::Integer {
+                positive, negative, ..
+            } => {
+                for (spans, differences) in [
+                    (&mut self.positive_spans, positive),
+                    (&mut self.negative_spans, negative),
+                ] {
                     let mut count = 0i64;
                     differences.iter_mut().for_each(|difference| {
                         count = count.saturating_add(*difference);
@@ -139,7 +148,9 @@ impl NativeHistogram {
                         .for_each(|count| before = std::mem::replace(count, *count - before));
                 }
             }
-            HistogramCounts::Float { positive, negative, .. } => {
+            HistogramCounts::Float {
+                positive, negative, ..
+            } => {
                 merge(&mut self.positive_spans, positive, halvings, |a, b| a + b);
                 merge(&mut self.negative_spans, negative, halvings, |a, b| a + b);
             }
@@ -150,12 +161,28 @@ impl NativeHistogram {
     /// together with the whole request.
     pub fn fault(&self) -> Option<&'static str> {
         let (positive, negative, sound) = match &self.counts {
-            HistogramCounts::Integer { positive, negative, .. } => {
-                (positive.len(), negative.len(), never_negative(positive) && never_negative(negative))
-            }
-            HistogramCounts::Float { count, zero_count, positive, negative } => {
-                let all = [count, zero_count].into_iter().chain(positive).chain(negative);
-                (positive.len(), negative.len(), all.into_iter().all(|count| *count >= 0.0))
+            HistogramCounts::Integer {
+                positive, negative, ..
+            } => (
+                positive.len(),
+                negative.len(),
+                never_negative(positive) && never_negative(negative),
+            ),
+            HistogramCounts::Float {
+                count,
+                zero_count,
+                positive,
+                negative,
+            } => {
+                let all = [count, zero_count]
+                    .into_iter()
+                    .chain(positive)
+                    .chain(negative);
+                (
+                    positive.len(),
+                    negative.len(),
+                    all.into_iter().all(|count| *count >= 0.0),
+                )
             }
         };
         let is_custom = self.schema == CUSTOM_BUCKETS_SCHEMA;
@@ -173,7 +200,12 @@ impl NativeHistogram {
 
 /// Merges groups of `2^halvings` buckets. The upper bound of bucket `i` is the base to the power of
 /// `i`, so with one halving buckets 1 and 2 become 1, and buckets 3 and 4 become 2.
-fn merge<T: Copy>(spans: &mut Vec<Span>, counts: &mut Vec<T>, halvings: u32, add: impl Fn(T, T) -> T) {
+fn merge<T: Copy>(
+    spans: &mut Vec<Span>,
+    counts: &mut Vec<T>,
+    halvings: u32,
+    add: impl Fn(T, T) -> T,
+) {
     let mut next = 0i64;
     let indices = spans.iter().flat_map(|span| {
         let first = next + i64::from(span.offset);
@@ -192,7 +224,8 @@ fn merge<T: Copy>(spans: &mut Vec<Span>, counts: &mut Vec<T>, halvings: u32, add
             }
             (_, Some(span)) if index == behind => span.length += 1,
             _ => {
-                let offset = (index - behind).clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32;
+                let offset =
+                    (index - behind).clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32;
                 merged_spans.push(Span { offset, length: 1 });
             }
         }
@@ -230,7 +263,10 @@ mod tests {
                 zero_threshold: 0.0,
                 positive_spans: spans
                     .iter()
-                    .map(|(offset, length)| Span { offset: *offset, length: *length })
+                    .map(|(offset, length)| Span {
+                        offset: *offset,
+                        length: *length,
+                    })
                     .collect(),
                 negative_spans: Vec::new(),
                 counts: HistogramCounts::Integer {
@@ -247,15 +283,40 @@ mod tests {
         check(3, &[(-5, 2), (3, 1)], &[4, -4, 1], None);
         check(8, &[(0, 0)], &[], None);
         check(9, &[], &[], Some("its schema is not one from -4 to 8"));
-        check(0, &[(0, u32::MAX), (0, u32::MAX)], &[1], Some("its spans and its buckets do not fit"));
-        check(0, &[(0, 1), (-1, 1)], &[1, 1], Some("its spans and its buckets do not fit"));
-        check(0, &[(0, 2)], &[1, -2], Some("a bucket has a negative count"));
+        check(
+            0,
+            &[(0, u32::MAX), (0, u32::MAX)],
+            &[1],
+            Some("its spans and its buckets do not fit"),
+        );
+        check(
+            0,
+            &[(0, 1), (-1, 1)],
+            &[1, 1],
+            Some("its spans and its buckets do not fit"),
+        );
+        check(
+            0,
+            &[(0, 2)],
+            &[1, -2],
+            Some("a bucket has a negative count"),
+        );
         check(0, &[(0, 2)], &[i64::MAX, i64::MAX], None);
     }
 
-    fn histogram(schema: i32, spans: &[(i32, u32)], positive: &[i64], negative: &[i64]) -> NativeHistogram {
-        let spans: Vec<Span> =
-            spans.iter().map(|(offset, length)| Span { offset: *offset, length: *length }).collect();
+    fn histogram(
+        schema: i32,
+        spans: &[(i32, u32)],
+        positive: &[i64],
+        negative: &[i64],
+    ) -> NativeHistogram {
+        let spans: Vec<Span> = spans
+            .iter()
+            .map(|(offset, length)| Span {
+                offset: *offset,
+                length: *length,
+            })
+            .collect();
         let length = negative.len() as u32;
         NativeHistogram {
             schema,
@@ -277,19 +338,26 @@ mod tests {
     /// Returns each bucket's upper bound and count, with negative bounds for negative buckets. This
     /// is the meaning of a histogram, independent of its spans.
     fn bounds(histogram: &NativeHistogram) -> Vec<(f64, i64)> {
-        let HistogramCounts::Integer { positive, negative, .. } = &histogram.counts else {
+        let HistogramCounts::Integer {
+            positive, negative, ..
+        } = &histogram.counts
+        else {
             panic!("whole counts")
         };
         let mut bounds = Vec::new();
-        for (sign, spans, differences) in
-            [(1.0, &histogram.positive_spans, positive), (-1.0, &histogram.negative_spans, negative)]
-        {
+        for (sign, spans, differences) in [
+            (1.0, &histogram.positive_spans, positive),
+            (-1.0, &histogram.negative_spans, negative),
+        ] {
             let (mut index, mut count, mut differences) = (0, 0, differences.iter());
             for span in spans {
                 index += span.offset;
                 for _ in 0..span.length {
                     count += differences.next().expect("as many as the spans say");
-                    bounds.push((sign * 2f64.powf(f64::from(index) * 2f64.powi(-histogram.schema)), count));
+                    bounds.push((
+                        sign * 2f64.powf(f64::from(index) * 2f64.powi(-histogram.schema)),
+                        count,
+                    ));
                     index += 1;
                 }
             }
@@ -302,12 +370,21 @@ mod tests {
         // The counts 1, 2, 5 and 4 have the upper bounds 2^-1, 2^0, 2^2 and 2^3. The negative
         // counts 7 and 8 have the bounds -2^0 and -2^1.
         let mut coarse = histogram(0, &[(-1, 2), (1, 1), (0, 1)], &[1, 1, 3, -1], &[7, 1]);
-        assert_eq!(bounds(&coarse), [(0.5, 1), (1.0, 2), (4.0, 5), (8.0, 4), (-1.0, 7), (-2.0, 8)]);
+        assert_eq!(
+            bounds(&coarse),
+            [(0.5, 1), (1.0, 2), (4.0, 5), (8.0, 4), (-1.0, 7), (-2.0, 8)]
+        );
         assert!(coarse.coarsen(-1, usize::MAX));
-        assert_eq!(bounds(&coarse), [(1.0, 3), (4.0, 5), (16.0, 4), (-1.0, 7), (-4.0, 8)]);
+        assert_eq!(
+            bounds(&coarse),
+            [(1.0, 3), (4.0, 5), (16.0, 4), (-1.0, 7), (-4.0, 8)]
+        );
         assert_eq!((coarse.fault(), coarse.schema), (None, -1));
         assert!(coarse.coarsen(8, 4), "a limit of buckets alone");
-        assert_eq!(bounds(&coarse), [(1.0, 3), (16.0, 9), (-1.0, 7), (-16.0, 8)]);
+        assert_eq!(
+            bounds(&coarse),
+            [(1.0, 3), (16.0, 9), (-1.0, 7), (-16.0, 8)]
+        );
         assert_eq!(coarse.fault(), None);
         assert!(!coarse.coarsen(8, 1), "no schema has so few");
         assert_eq!(coarse.schema, SCHEMA_MIN);
@@ -315,7 +392,10 @@ mod tests {
         let mut fine = histogram(3, &[(0, 2)], &[1, 1], &[]);
         let same = fine.clone();
         assert!(fine.coarsen(8, 2) && fine == same, "nothing to do");
-        let mut listed = NativeHistogram { schema: CUSTOM_BUCKETS_SCHEMA, ..same };
+        let mut listed = NativeHistogram {
+            schema: CUSTOM_BUCKETS_SCHEMA,
+            ..same
+        };
         assert!(listed.coarsen(0, 2) && !listed.coarsen(0, 1));
     }
 
@@ -327,10 +407,21 @@ mod tests {
             positive: vec![1.5, 2.5],
             negative: vec![],
         };
-        let mut far = NativeHistogram { counts, ..histogram(8, &[(i32::MAX - 1, 2)], &[], &[]) };
-        assert!(far.coarsen(7, 1), "not at 7 yet, where one ends at an odd power");
-        let HistogramCounts::Float { positive, .. } = &far.counts else { panic!("still fractions") };
-        assert_eq!((positive.as_slice(), far.positive_spans[0].offset), ([4.0].as_slice(), 1 << 29));
+        let mut far = NativeHistogram {
+            counts,
+            ..histogram(8, &[(i32::MAX - 1, 2)], &[], &[])
+        };
+        assert!(
+            far.coarsen(7, 1),
+            "not at 7 yet, where one ends at an odd power"
+        );
+        let HistogramCounts::Float { positive, .. } = &far.counts else {
+            panic!("still fractions")
+        };
+        assert_eq!(
+            (positive.as_slice(), far.positive_spans[0].offset),
+            ([4.0].as_slice(), 1 << 29)
+        );
     }
 
     #[test]

@@ -51,7 +51,13 @@ pub struct OtlpBatch {
 impl OtlpBatch {
     /// Returns a batch without dropped items.
     pub fn new(signal: Signal, body: Bytes, items: u32) -> Self {
-        OtlpBatch { signal, body, items, dropped: Arc::default(), client: None }
+        OtlpBatch {
+            signal,
+            body,
+            items,
+            dropped: Arc::default(),
+            client: None,
+        }
     }
 }
 
@@ -72,6 +78,9 @@ impl Dropped {
 
     /// Returns the number of dropped items and the first reason.
     pub fn so_far(&self) -> (u64, String) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }

@@ -60,8 +60,14 @@ impl ProfileBatch {
     /// returns the new labels of a profile, or `None` to leave the profile out.
     pub fn relabeled(&self, outcome: impl Fn(&Labels) -> Option<Labels>) -> ProfileBatch {
         let relabeled = |profile: &Profile| {
-            Some(Profile { labels: outcome(&profile.labels)?, content: profile.content.clone(), ..*profile })
+            Some(Profile {
+                labels: outcome(&profile.labels)?,
+                content: profile.content.clone(),
+                ..*profile
+            })
         };
-        ProfileBatch { profiles: self.profiles.iter().filter_map(relabeled).collect() }
+        ProfileBatch {
+            profiles: self.profiles.iter().filter_map(relabeled).collect(),
+        }
     }
 }

@@ -95,7 +95,10 @@ impl SampleBatch {
     /// Returns an empty batch. Batches of the same lane are delivered in the order in which they
     /// were created.
     pub fn new(lane: u64) -> Self {
-        SampleBatch { lane, ..SampleBatch::default() }
+        SampleBatch {
+            lane,
+            ..SampleBatch::default()
+        }
     }
 
     /// Returns a batch with the series of an earlier one, and with these times and values. `read` returns the series.
@@ -105,7 +108,11 @@ impl SampleBatch {
     }
 
     /// Returns a batch with the samples of these groups of series. Batches with the same metadata share it.
-    pub fn of_groups(lane: u64, groups: Vec<KnownSamples>, metadata: Option<Arc<Vec<Metadata>>>) -> Self {
+    pub fn of_groups(
+        lane: u64,
+        groups: Vec<KnownSamples>,
+        metadata: Option<Arc<Vec<Metadata>>>,
+    ) -> Self {
         SampleBatch {
             lane,
             metadata,
@@ -128,7 +135,11 @@ impl SampleBatch {
             SeriesState::First(series) => {
                 let labels = Arc::new(self.clone());
                 let read = labels.clone();
-                let points = self.samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
+                let points = self
+                    .samples
+                    .iter()
+                    .map(|sample| (sample.timestamp_ms, sample.value))
+                    .collect();
                 let mut group =
                     KnownSamples::new(*series, points, Arc::new(move || SampleBatch::clone(&read)));
                 let extras = (0..)
@@ -142,8 +153,12 @@ impl SampleBatch {
 
     /// Returns the only group of the batch, if it has a plain sample for each series.
     fn plain_group(&self) -> Option<&KnownSamples> {
-        let SeriesState::Groups(groups, _) = &self.series else { return None };
-        let [group] = groups.as_slice() else { return None };
+        let SeriesState::Groups(groups, _) = &self.series else {
+            return None;
+        };
+        let [group] = groups.as_slice() else {
+            return None;
+        };
         (group.ended.is_empty() && group.extras.is_empty()).then_some(group)
     }
 
@@ -168,19 +183,33 @@ impl SampleBatch {
 
     /// Returns false if nothing but the points of the batch was needed so far.
     pub fn was_read(&self) -> bool {
-        let SeriesState::Groups(groups, _) = &self.series else { return true };
+        let SeriesState::Groups(groups, _) = &self.series else {
+            return true;
+        };
         groups.iter().any(KnownSamples::was_read)
     }
 
     /// Returns the batch with its labels.
     fn whole(&self) -> &SampleBatch {
-        let SeriesState::Groups(groups, whole) = &self.series else { return self };
+        let SeriesState::Groups(groups, whole) = &self.series else {
+            return self;
+        };
         whole.get_or_init(|| {
-            let metadata = self.metadata.clone().or_else(|| groups.first()?.labels()?.metadata.clone());
-            let mut whole = SampleBatch { metadata, ..SampleBatch::new(self.lane) };
-            whole
-                .packed
-                .reserve(groups.iter().filter_map(KnownSamples::labels).map(|all| all.packed.len()).sum());
+            let metadata = self
+                .metadata
+                .clone()
+                .or_else(|| groups.first()?.labels()?.metadata.clone());
+            let mut whole = SampleBatch {
+                metadata,
+                ..SampleBatch::new(self.lane)
+            };
+            whole.packed.reserve(
+                groups
+                    .iter()
+                    .filter_map(KnownSamples::labels)
+                    .map(|all| all.packed.len())
+                    .sum(),
+            );
             for (_, sample) in groups.iter().flat_map(KnownSamples::samples) {
                 whole.push_as(sample.labels, &sample);
             }
@@ -200,8 +229,14 @@ impl SampleBatch {
     fn forget_series(&mut self) {
         self.whole();
         if let SeriesState::Groups(_, whole) = std::mem::take(&mut self.series) {
-            let whole = whole.into_inner().map_or_else(SampleBatch::default, |whole| *whole);
-            *self = SampleBatch { lane: self.lane, source: self.source, ..whole };
+            let whole = whole
+                .into_inner()
+                .map_or_else(SampleBatch::default, |whole| *whole);
+            *self = SampleBatch {
+                lane: self.lane,
+                source: self.source,
+                ..whole
+            };
         }
     }
 
@@ -217,7 +252,8 @@ impl SampleBatch {
     /// step by step is copied several times.
     pub fn reserve_times(&mut self, times: usize) {
         self.make_whole();
-        self.samples.reserve(self.samples.len().saturating_mul(times));
+        self.samples
+            .reserve(self.samples.len().saturating_mul(times));
         self.packed.reserve(self.packed.len().saturating_mul(times));
     }
 
@@ -225,7 +261,10 @@ impl SampleBatch {
     /// number of samples.
     pub fn with_room_of(other: &SampleBatch) -> Self {
         let (lane, source, other) = (other.lane, other.source, other.whole());
-        let (packed, samples) = (Vec::with_capacity(other.packed.len()), Vec::with_capacity(other.len()));
+        let (packed, samples) = (
+            Vec::with_capacity(other.packed.len()),
+            Vec::with_capacity(other.len()),
+        );
         SampleBatch {
             packed,
             samples,
@@ -305,7 +344,12 @@ impl SampleBatch {
     fn close(&mut self, timestamp_ms: i64, value: f64) {
         let labels_end =
             u32::try_from(self.packed.len()).expect("a scrape's body is limited far below 4 GiB");
-        self.samples.push(Packed { labels_end, extras: 0, timestamp_ms, value });
+        self.samples.push(Packed {
+            labels_end,
+            extras: 0,
+            timestamp_ms,
+            value,
+        });
     }
 
     /// Adds exemplars or a native histogram to the last sample.
@@ -329,8 +373,12 @@ impl SampleBatch {
         match (sample.extras as usize).checked_sub(1) {
             Some(extras) => self.extras[extras].exemplars.extend(exemplars),
             None => {
-                self.extras.push(Extras { histogram: None, exemplars });
-                sample.extras = u32::try_from(self.extras.len()).expect("no more extras than samples");
+                self.extras.push(Extras {
+                    histogram: None,
+                    exemplars,
+                });
+                sample.extras =
+                    u32::try_from(self.extras.len()).expect("no more extras than samples");
             }
         }
     }
@@ -343,7 +391,10 @@ impl SampleBatch {
 
     /// Returns the metadata of the samples' families, as far as it is known.
     pub fn metadata(&self) -> &[Metadata] {
-        self.metadata.as_deref().or_else(|| self.whole().metadata.as_deref()).map_or(&[], Vec::as_slice)
+        self.metadata
+            .as_deref()
+            .or_else(|| self.whole().metadata.as_deref())
+            .map_or(&[], Vec::as_slice)
     }
 
     /// Returns the metadata that is known without reading labels. The next batch of a source mostly has the same pointer.
@@ -369,8 +420,15 @@ impl SampleBatch {
             let end = sample.labels_end as usize;
             let labels = LabelsRef::from_packed(&whole.packed[start..end]);
             start = end;
-            let extras = (sample.extras as usize).checked_sub(1).map(|index| &whole.extras[index]);
-            Sample { labels, timestamp_ms: sample.timestamp_ms, value: sample.value, extras }
+            let extras = (sample.extras as usize)
+                .checked_sub(1)
+                .map(|index| &whole.extras[index]);
+            Sample {
+                labels,
+                timestamp_ms: sample.timestamp_ms,
+                value: sample.value,
+                extras,
+            }
         })
     }
 
@@ -396,16 +454,27 @@ mod tests {
     fn points_are_never_given_to_another_number_of_series() {
         let read: ReadSeries = Arc::new(|| {
             let mut batch = SampleBatch::new(1);
-            ["a", "b"].into_iter().for_each(|name| batch.push([("__name__", name)], 0, 0.0));
+            ["a", "b"]
+                .into_iter()
+                .for_each(|name| batch.push([("__name__", name)], 0, 0.0));
             batch
         });
-        let samples = |points| SampleBatch::again(1, SeriesId::new(), vec![(5, 1.0); points], read.clone());
-        assert_eq!([1, 2, 3].map(|points| samples(points).iter().len()), [0, 2, 0]);
+        let samples =
+            |points| SampleBatch::again(1, SeriesId::new(), vec![(5, 1.0); points], read.clone());
+        assert_eq!(
+            [1, 2, 3].map(|points| samples(points).iter().len()),
+            [0, 2, 0]
+        );
     }
 
     #[test]
     fn a_copy_has_the_lane_and_source_of_the_batch_and_not_those_of_its_series() {
-        let mut batch = SampleBatch::again(1, SeriesId::new(), Vec::new(), Arc::new(|| SampleBatch::new(2)));
+        let mut batch = SampleBatch::again(
+            1,
+            SeriesId::new(),
+            Vec::new(),
+            Arc::new(|| SampleBatch::new(2)),
+        );
         batch.set_source(3);
         let copy = SampleBatch::with_room_of(&batch);
         assert_eq!((copy.lane(), copy.source()), (1, 3));
@@ -416,10 +485,18 @@ mod tests {
         let mut batch = SampleBatch::new(7);
         batch.push([("__name__", "up"), ("job", "a")], 10, 1.0);
         batch.push([("__name__", "x")], 11, f64::NAN);
-        let seen: Vec<_> =
-            batch.iter().map(|s| (s.labels.to_string(), s.timestamp_ms, s.value.to_bits())).collect();
-        assert_eq!(seen[0], (r#"{__name__="up", job="a"}"#.to_owned(), 10, 1f64.to_bits()));
-        assert_eq!(seen[1], (r#"{__name__="x"}"#.to_owned(), 11, f64::NAN.to_bits()));
+        let seen: Vec<_> = batch
+            .iter()
+            .map(|s| (s.labels.to_string(), s.timestamp_ms, s.value.to_bits()))
+            .collect();
+        assert_eq!(
+            seen[0],
+            (r#"{__name__="up", job="a"}"#.to_owned(), 10, 1f64.to_bits())
+        );
+        assert_eq!(
+            seen[1],
+            (r#"{__name__="x"}"#.to_owned(), 11, f64::NAN.to_bits())
+        );
     }
 
     #[test]
@@ -431,22 +508,36 @@ mod tests {
             batch
         };
         let text = |batch: &SampleBatch| {
-            let all = batch
-                .iter()
-                .map(|sample| format!("{} {} {}", sample.labels, sample.timestamp_ms, sample.value));
+            let all = batch.iter().map(|sample| {
+                format!("{} {} {}", sample.labels, sample.timestamp_ms, sample.value)
+            });
             all.collect::<Vec<_>>().join("; ")
         };
         let series = SeriesId::new();
         let mut again = SampleBatch::again(7, series, vec![(20, 3.0), (21, 4.0)], Arc::new(first));
         assert_eq!(
-            (again.len(), again.lane(), again.series_id(), again.was_read()),
+            (
+                again.len(),
+                again.lane(),
+                again.series_id(),
+                again.was_read()
+            ),
             (2, 7, Some(series), false)
         );
         assert_eq!(text(&again), r#"{__name__="a"} 20 3; {__name__="b"} 21 4"#);
-        assert_eq!((again.was_read(), again.points()), (true, Some(&[(20, 3.0), (21, 4.0)][..])));
+        assert_eq!(
+            (again.was_read(), again.points()),
+            (true, Some(&[(20, 3.0), (21, 4.0)][..]))
+        );
         again.push([("__name__", "c")], 22, 5.0);
-        assert_eq!(text(&again), r#"{__name__="a"} 20 3; {__name__="b"} 21 4; {__name__="c"} 22 5"#);
-        assert_eq!((again.len(), again.lane(), again.series_id(), again.points()), (3, 7, None, None));
+        assert_eq!(
+            text(&again),
+            r#"{__name__="a"} 20 3; {__name__="b"} 21 4; {__name__="c"} 22 5"#
+        );
+        assert_eq!(
+            (again.len(), again.lane(), again.series_id(), again.points()),
+            (3, 7, None, None)
+        );
         let mut known = first();
         known.set_series_id(series);
         assert_eq!((known.series_id(), known.was_read()), (Some(series), true));
@@ -457,8 +548,15 @@ mod tests {
     #[test]
     fn extras_stay_with_their_sample_and_cost_others_nothing() {
         assert_eq!(size_of::<Packed>(), 24);
-        let exemplar = Exemplar { labels: Labels::new([("id", "7")]), value: 0.5, timestamp_ms: None };
-        let extras = Extras { exemplars: vec![exemplar], histogram: None };
+        let exemplar = Exemplar {
+            labels: Labels::new([("id", "7")]),
+            value: 0.5,
+            timestamp_ms: None,
+        };
+        let extras = Extras {
+            exemplars: vec![exemplar],
+            histogram: None,
+        };
         let mut batch = SampleBatch::new(7);
         batch.push([("__name__", "a")], 10, 1.0);
         batch.push([("__name__", "b")], 10, 2.0);
@@ -468,7 +566,12 @@ mod tests {
         for sample in batch.iter().skip(1) {
             renamed.push_as(Labels::new([("__name__", "x")]).as_ref(), &sample);
         }
-        let of = |batch: &SampleBatch| batch.iter().map(|sample| sample.extras.cloned()).collect::<Vec<_>>();
+        let of = |batch: &SampleBatch| {
+            batch
+                .iter()
+                .map(|sample| sample.extras.cloned())
+                .collect::<Vec<_>>()
+        };
         assert_eq!(of(&batch), [None, Some(extras.clone()), None]);
         assert_eq!(of(&renamed), [Some(extras), None]);
     }

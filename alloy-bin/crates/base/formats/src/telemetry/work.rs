@@ -14,7 +14,10 @@ const WAITING_MAX: usize = 4096;
 
 /// The share of pieces that are recorded, as a fraction of 2^64.
 static SHARE: AtomicU64 = AtomicU64::new(0);
-static WAITING: Mutex<Waiting> = Mutex::new(Waiting { done: Vec::new(), left_out: 0 });
+static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
+    done: Vec::new(),
+    left_out: 0,
+});
 
 struct Waiting {
     done: Vec<WorkDone>,
@@ -49,7 +52,13 @@ impl Work {
         }
         let (began, took) = (SystemTime::now(), Duration::ZERO);
         Work(Some(Box::new((
-            WorkDone { name, began, took, attributes: Vec::new(), error: None },
+            WorkDone {
+                name,
+                began,
+                took,
+                attributes: Vec::new(),
+                error: None,
+            },
             Instant::now(),
         ))))
     }
@@ -71,7 +80,9 @@ impl Work {
 
 impl Drop for Work {
     fn drop(&mut self) {
-        let Some((mut done, began)) = self.0.take().map(|noted| *noted) else { return };
+        let Some((mut done, began)) = self.0.take().map(|noted| *noted) else {
+            return;
+        };
         done.took = began.elapsed();
         let mut waiting = waiting();
         if waiting.done.len() < WAITING_MAX {

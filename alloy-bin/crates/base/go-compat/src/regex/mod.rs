@@ -29,7 +29,10 @@ fn compile(text: &str, translated: &str) -> Result<Regex, String> {
     Regex::new(translated).map_err(|error| {
         let error = error.to_string();
         // The first lines of the error show the translated text; the last one states the problem.
-        format!("{text:?} is not a regular expression: {}", error.lines().last().unwrap_or_default())
+        format!(
+            "{text:?} is not a regular expression: {}",
+            error.lines().last().unwrap_or_default()
+        )
     })
 }
 

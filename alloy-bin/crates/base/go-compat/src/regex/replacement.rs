@@ -21,7 +21,8 @@ pub fn expand(groups: &Captures<'_>, replacement: &str) -> String {
         match piece {
             Piece::Text(text) => out.push_str(text),
             Piece::Group(name) => {
-                let group = number(name).map_or_else(|| groups.name(name), |index| groups.get(index));
+                let group =
+                    number(name).map_or_else(|| groups.name(name), |index| groups.get(index));
                 out.push_str(group.map_or("", |group| group.as_str()));
             }
         }
@@ -57,7 +58,10 @@ impl Replacement {
                 }
             }
         }
-        Replacement { text: text.to_owned(), parts }
+        Replacement {
+            text: text.to_owned(),
+            parts,
+        }
     }
 
     /// Returns the original text.
@@ -108,15 +112,28 @@ fn next_piece<'t>(rest: &mut &'t str) -> Option<Piece<'t>> {
 /// Splits off the name at the start, which is in braces or as long as possible. Returns the name
 /// and the rest.
 fn name(text: &str) -> Option<(&str, &str)> {
-    let (inside, is_braced) = text.strip_prefix('{').map_or((text, false), |inside| (inside, true));
-    let end = inside.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(inside.len());
+    let (inside, is_braced) = text
+        .strip_prefix('{')
+        .map_or((text, false), |inside| (inside, true));
+    let end = inside
+        .find(|c: char| !c.is_alphanumeric() && c != '_')
+        .unwrap_or(inside.len());
     let (name, behind) = inside.split_at(end);
-    let behind = if is_braced { behind.strip_prefix('}')? } else { behind };
+    let behind = if is_braced {
+        behind.strip_prefix('}')?
+    } else {
+        behind
+    };
     (!name.is_empty()).then_some((name, behind))
 }
 
 /// Parses a number below 10^8 without leading zeros.
 fn number(name: &str) -> Option<usize> {
-    let is_number = name.bytes().all(|byte| byte.is_ascii_digit()) && (name == "0" || !name.starts_with('0'));
-    if is_number && name.len() <= 8 { name.parse().ok() } else { None }
+    let is_number =
+        name.bytes().all(|byte| byte.is_ascii_digit()) && (name == "0" || !name.starts_with('0'));
+    if is_number && name.len() <= 8 {
+        name.parse().ok()
+    } else {
+        None
+    }
 }

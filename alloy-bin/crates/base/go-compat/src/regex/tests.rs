@@ -7,26 +7,48 @@ use crate::tables;
 #[test]
 fn expressions_match_what_they_match_in_go() {
     let table = include_str!("../../fixtures/regex.jsonl");
-    tables::check(table, |(pattern, text, marked): (String, String, Option<String>)| {
-        (go_regex(&pattern).ok().map(|regex| replace_all(&regex, &text, "<$0|$1>").into_owned()), marked)
-    });
+    tables::check(
+        table,
+        |(pattern, text, marked): (String, String, Option<String>)| {
+            (
+                go_regex(&pattern)
+                    .ok()
+                    .map(|regex| replace_all(&regex, &text, "<$0|$1>").into_owned()),
+                marked,
+            )
+        },
+    );
 }
 
 #[test]
 fn replacements_expand_as_in_go() {
     let regex = go_regex("(a)(?P<name>b)(x)?").unwrap();
     let groups = regex.captures("ab").unwrap();
-    tables::check(include_str!("../../fixtures/replacement.jsonl"), |(text, expanded): (String, String)| {
-        let parsed = Replacement::new(&text, |name| (name == "name").then_some(2));
-        let from_parsed = parsed.expand(|index| Some(groups.get(index)?.as_str()));
-        ([expand(&groups, &text), from_parsed], [expanded.clone(), expanded])
-    });
+    tables::check(
+        include_str!("../../fixtures/replacement.jsonl"),
+        |(text, expanded): (String, String)| {
+            let parsed = Replacement::new(&text, |name| (name == "name").then_some(2));
+            let from_parsed = parsed.expand(|index| Some(groups.get(index)?.as_str()));
+            (
+                [expand(&groups, &text), from_parsed],
+                [expanded.clone(), expanded],
+            )
+        },
+    );
 }
 
 #[test]
 fn some_expressions_differ_from_go_on_purpose() {
     // Go refuses these. Configurations that use them keep working.
-    for pattern in ["a**", "a{1001}", "(?x) a", r"\u0041", r"\p{Alphabetic}", "(?P<é>a)", "[[:name:]]"] {
+    for pattern in [
+        "a**",
+        "a{1001}",
+        "(?x) a",
+        r"\u0041",
+        r"\p{Alphabetic}",
+        "(?P<é>a)",
+        "[[:name:]]",
+    ] {
         assert!(go_regex(pattern).is_ok(), "{pattern}");
     }
     // Go accepts these. The crate `regex` cannot keep such names of groups, and refuses flags without a meaning.
@@ -40,8 +62,10 @@ fn some_expressions_differ_from_go_on_purpose() {
 fn expressions_are_read_as_go_reads_them() {
     let check = |pattern: &str, yes: &[&str], no: &[&str]| {
         let compiled = anchored_go_regex(pattern).unwrap();
-        yes.iter().for_each(|text| assert!(compiled.is_match(text), "{pattern} on {text:?}"));
-        no.iter().for_each(|text| assert!(!compiled.is_match(text), "{pattern} on {text:?}"));
+        yes.iter()
+            .for_each(|text| assert!(compiled.is_match(text), "{pattern} on {text:?}"));
+        no.iter()
+            .for_each(|text| assert!(!compiled.is_match(text), "{pattern} on {text:?}"));
     };
     check(r"\d+", &["42"], &["٣", ""]);
     check(r"\w", &["a", "_"], &["é"]);
@@ -87,7 +111,11 @@ fn replacements_are_read_as_go_reads_them() {
     let check = |template: &str, expected: &str| {
         let template = Replacement::new(template, |name| (name == "name").then_some(2));
         let groups = ["whole", "one", "named"];
-        assert_eq!(template.expand(|index| groups.get(index).copied()), expected, "{template:?}");
+        assert_eq!(
+            template.expand(|index| groups.get(index).copied()),
+            expected,
+            "{template:?}"
+        );
     };
     check("$1-${1}-$name-${name}-$0", "one-one-named-named-whole");
     check("$1x|$01|$9|$none|${none}", "||||");

@@ -48,7 +48,10 @@ fn set(rest: &mut &str, out: &mut String) -> Result<(), String> {
             // Between two characters, `-` is a range; anywhere else it stands for itself.
             Item::Char(first) if !rest.starts_with("-]") && skip(rest, "-") => {
                 let Item::Char(last) = set_item(rest)? else {
-                    return Err("a range of the regular expression does not end with a character".to_owned());
+                    return Err(
+                        "a range of the regular expression does not end with a character"
+                            .to_owned(),
+                    );
                 };
                 push_range(first, last, out);
             }
@@ -78,7 +81,9 @@ fn set_item(rest: &mut &str) -> Result<Item, String> {
 
 /// Reads an escape sequence from behind its backslash.
 fn escape(rest: &mut &str) -> Result<Item, String> {
-    let Some(c) = next(rest) else { return Err("the regular expression ends with a backslash".to_owned()) };
+    let Some(c) = next(rest) else {
+        return Err("the regular expression ends with a backslash".to_owned());
+    };
     let class = match c {
         'd' => "[0-9]",
         'D' => "[^0-9]",
@@ -97,7 +102,10 @@ fn unicode_class(letter: char, rest: &mut &str) -> Item {
     let name = braced(rest).map_or_else(|| next(rest).into_iter().collect(), str::to_owned);
     let is_negated = (letter == 'P') != name.starts_with('^');
     let letter = if is_negated { 'P' } else { 'p' };
-    Item::Translated(format!(r"\{letter}{{{}}}", name.strip_prefix('^').unwrap_or(&name)))
+    Item::Translated(format!(
+        r"\{letter}{{{}}}",
+        name.strip_prefix('^').unwrap_or(&name)
+    ))
 }
 
 /// Reads an escape sequence that is no class. `c` is its first character.
@@ -122,7 +130,11 @@ fn character(c: char, rest: &mut &str) -> Result<Item, String> {
 
 /// Reads a number of up to three octal digits.
 fn octal(first: char, rest: &mut &str) -> Result<u32, String> {
-    let count = rest.bytes().take(2).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
+    let count = rest
+        .bytes()
+        .take(2)
+        .take_while(|byte| matches!(byte, b'0'..=b'7'))
+        .count();
     if first != '0' && count == 0 {
         return Err(format!(
             "the regular expression refers back to a group by \\{first}, which cannot be done"
@@ -145,20 +157,26 @@ fn hexadecimal(rest: &mut &str, count: usize) -> Result<u32, String> {
     });
     match u32::from_str_radix(digits, 16) {
         Ok(code) if code <= char::MAX.into() && !digits.starts_with('+') => Ok(code),
-        _ => Err("a hexadecimal number in the regular expression is not the code of a character".to_owned()),
+        _ => Err(
+            "a hexadecimal number in the regular expression is not the code of a character"
+                .to_owned(),
+        ),
     }
 }
 
 /// True if the text after a `{` begins with `2}`, `2,}` or `2,3}`.
 fn is_repetition(rest: &str) -> bool {
-    let Some((counts, _)) = rest.split_once('}') else { return false };
+    let Some((counts, _)) = rest.split_once('}') else {
+        return false;
+    };
     let (least, most) = counts.split_once(',').unwrap_or((counts, ""));
     is_count(least) && (most.is_empty() || is_count(most))
 }
 
 /// True for a number without leading zeros.
 fn is_count(text: &str) -> bool {
-    matches!(text.as_bytes(), b"0" | [b'1'..=b'9', ..]) && text.bytes().all(|byte| byte.is_ascii_digit())
+    matches!(text.as_bytes(), b"0" | [b'1'..=b'9', ..])
+        && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn push_item(item: Item, out: &mut String) {
@@ -197,7 +215,9 @@ fn next(rest: &mut &str) -> Option<char> {
 
 /// Skips `prefix` if the text begins with it.
 fn skip(rest: &mut &str, prefix: &str) -> bool {
-    let Some(behind) = rest.strip_prefix(prefix) else { return false };
+    let Some(behind) = rest.strip_prefix(prefix) else {
+        return false;
+    };
     *rest = behind;
     true
 }

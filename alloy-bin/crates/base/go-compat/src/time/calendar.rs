@@ -20,8 +20,15 @@ pub const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-pub(super) const WEEKDAYS: [&str; 7] =
-    ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+pub(super) const WEEKDAYS: [&str; 7] = [
+    "Sunday",
+    "Monday",
+    "Tuesday",
+    "Wednesday",
+    "Thursday",
+    "Friday",
+    "Saturday",
+];
 
 /// The values that were read from a text.
 #[derive(Default)]
@@ -44,7 +51,12 @@ impl Fields<'_> {
     /// Returns the date and the time of day in that year, if they exist.
     pub(super) fn local(&self, year: i16) -> Option<DateTime> {
         let date = match self.year_day {
-            Some(year_day) => Date::new(year, 1, 1).ok()?.with().day_of_year(year_day).build().ok()?,
+            Some(year_day) => Date::new(year, 1, 1)
+                .ok()?
+                .with()
+                .day_of_year(year_day)
+                .build()
+                .ok()?,
             None => Date::new(year, self.month.unwrap_or(1), self.day.unwrap_or(1)).ok()?,
         };
         // A text with the day of the year may also have the month and its day.
@@ -81,7 +93,10 @@ pub(super) fn offset_of_name(zone: &TimeZone, name: &str, local: DateTime) -> Op
     let time = Offset::UTC.to_timestamp(local).ok()?;
     // `time` is off by the offset, so the days next to it are asked before the other seasons.
     [0, -1, 1, -91, 91, -182, 182].into_iter().find_map(|days| {
-        let info = zone.to_offset_info(time.checked_add(SignedDuration::from_hours(24 * days)).ok()?);
+        let info = zone.to_offset_info(
+            time.checked_add(SignedDuration::from_hours(24 * days))
+                .ok()?,
+        );
         (info.abbreviation() == name).then(|| info.offset())
     })
 }
@@ -118,7 +133,9 @@ pub(super) fn name<'t>(text: &'t str, names: &[&str], length: Length) -> Option<
 
 /// Reads a fraction of a second with its `.` or `,`, if there is one, and returns the rest.
 pub(super) fn fraction<'t>(text: &'t str, fields: &mut Fields<'_>) -> &'t str {
-    let Some(digits) = text.strip_prefix(['.', ',']) else { return text };
+    let Some(digits) = text.strip_prefix(['.', ',']) else {
+        return text;
+    };
     let count = digits.bytes().take_while(u8::is_ascii_digit).count();
     if count == 0 {
         return text;

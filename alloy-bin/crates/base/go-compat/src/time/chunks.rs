@@ -52,7 +52,9 @@ impl Chunk {
     /// Returns true if the piece is a part of a date or of the time of day. Texts, weekdays, AM/PM,
     /// zones and fractions alone do not make a time.
     pub(super) fn is_of_a_time(&self) -> bool {
-        use Chunk::{Fraction, FractionMaybe, LongWeekday, Pm, PmLower, Text, Weekday, Zone, ZoneName};
+        use Chunk::{
+            Fraction, FractionMaybe, LongWeekday, Pm, PmLower, Text, Weekday, Zone, ZoneName,
+        };
         !matches!(
             self,
             Text(_)
@@ -93,16 +95,86 @@ const PIECES: &[(&str, Chunk)] = &[
     ("5", Chunk::Second { padded: false }),
     ("PM", Chunk::Pm),
     ("pm", Chunk::PmLower),
-    ("-07:00:00", Chunk::Zone { z: false, colon: true, parts: 3 }),
-    ("-070000", Chunk::Zone { z: false, colon: false, parts: 3 }),
-    ("-07:00", Chunk::Zone { z: false, colon: true, parts: 2 }),
-    ("-0700", Chunk::Zone { z: false, colon: false, parts: 2 }),
-    ("-07", Chunk::Zone { z: false, colon: false, parts: 1 }),
-    ("Z07:00:00", Chunk::Zone { z: true, colon: true, parts: 3 }),
-    ("Z070000", Chunk::Zone { z: true, colon: false, parts: 3 }),
-    ("Z07:00", Chunk::Zone { z: true, colon: true, parts: 2 }),
-    ("Z0700", Chunk::Zone { z: true, colon: false, parts: 2 }),
-    ("Z07", Chunk::Zone { z: true, colon: false, parts: 1 }),
+    (
+        "-07:00:00",
+        Chunk::Zone {
+            z: false,
+            colon: true,
+            parts: 3,
+        },
+    ),
+    (
+        "-070000",
+        Chunk::Zone {
+            z: false,
+            colon: false,
+            parts: 3,
+        },
+    ),
+    (
+        "-07:00",
+        Chunk::Zone {
+            z: false,
+            colon: true,
+            parts: 2,
+        },
+    ),
+    (
+        "-0700",
+        Chunk::Zone {
+            z: false,
+            colon: false,
+            parts: 2,
+        },
+    ),
+    (
+        "-07",
+        Chunk::Zone {
+            z: false,
+            colon: false,
+            parts: 1,
+        },
+    ),
+    (
+        "Z07:00:00",
+        Chunk::Zone {
+            z: true,
+            colon: true,
+            parts: 3,
+        },
+    ),
+    (
+        "Z070000",
+        Chunk::Zone {
+            z: true,
+            colon: false,
+            parts: 3,
+        },
+    ),
+    (
+        "Z07:00",
+        Chunk::Zone {
+            z: true,
+            colon: true,
+            parts: 2,
+        },
+    ),
+    (
+        "Z0700",
+        Chunk::Zone {
+            z: true,
+            colon: false,
+            parts: 2,
+        },
+    ),
+    (
+        "Z07",
+        Chunk::Zone {
+            z: true,
+            colon: false,
+            parts: 1,
+        },
+    ),
 ];
 
 pub(super) fn chunks(layout: &str) -> Vec<Chunk> {
@@ -129,10 +201,20 @@ pub(super) fn chunks(layout: &str) -> Vec<Chunk> {
 
 fn piece(rest: &str) -> Option<(usize, Chunk)> {
     if rest.starts_with(['.', ',']) {
-        let digit = rest[1..].chars().next().filter(|digit| matches!(digit, '0' | '9'))?;
-        let count = rest[1..].chars().take_while(|other| *other == digit).count();
+        let digit = rest[1..]
+            .chars()
+            .next()
+            .filter(|digit| matches!(digit, '0' | '9'))?;
+        let count = rest[1..]
+            .chars()
+            .take_while(|other| *other == digit)
+            .count();
         let is_end = !rest[1 + count..].starts_with(|next: char| next.is_ascii_digit());
-        let chunk = if digit == '0' { Chunk::Fraction(count) } else { Chunk::FractionMaybe };
+        let chunk = if digit == '0' {
+            Chunk::Fraction(count)
+        } else {
+            Chunk::FractionMaybe
+        };
         return is_end.then_some((1 + count, chunk));
     }
     // `_2006` is an underscore and a year. `Janet` is not a month, because lower-case letters
@@ -158,7 +240,12 @@ pub(super) fn fields<'t>(chunks: &[Chunk], text: &'t str) -> Option<Fields<'t>> 
     rest.is_empty().then_some(fields)
 }
 
-fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fields<'t>) -> Option<&'t str> {
+fn read<'t>(
+    chunk: &Chunk,
+    next: Option<&Chunk>,
+    text: &'t str,
+    fields: &mut Fields<'t>,
+) -> Option<&'t str> {
     match chunk {
         Chunk::Text(expected) => skip(text, expected),
         Chunk::LongYear => {
@@ -172,23 +259,37 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
             Some(rest)
         }
         Chunk::LongMonth | Chunk::Month => {
-            let length = if *chunk == Chunk::Month { Length::ThreeLetters } else { Length::Whole };
+            let length = if *chunk == Chunk::Month {
+                Length::ThreeLetters
+            } else {
+                Length::Whole
+            };
             let (month, rest) = name(text, &MONTHS, length)?;
             fields.month = Some(month);
             Some(rest)
         }
         Chunk::LongWeekday => Some(name(text, &WEEKDAYS, Length::Whole)?.1),
         Chunk::Weekday => Some(name(text, &WEEKDAYS, Length::ThreeLetters)?.1),
-        Chunk::NumMonth { padded } => number(text, *padded, 1..=12, |month| fields.month = Some(month)),
+        Chunk::NumMonth { padded } => {
+            number(text, *padded, 1..=12, |month| fields.month = Some(month))
+        }
         Chunk::Day { padded } => number(text, *padded, 0..=99, |day| fields.day = Some(day)),
         Chunk::UnderDay => {
             let text = text.strip_prefix(' ').unwrap_or(text);
             number(text, false, 0..=99, |day| fields.day = Some(day))
         }
         Chunk::YearDay { padded } => {
-            let blanks = if *padded { 0 } else { text.bytes().take(2).take_while(|b| *b == b' ').count() };
+            let blanks = if *padded {
+                0
+            } else {
+                text.bytes().take(2).take_while(|b| *b == b' ').count()
+            };
             let text = &text[blanks..];
-            let count = if *padded { 3 } else { text.bytes().take(3).take_while(u8::is_ascii_digit).count() };
+            let count = if *padded {
+                3
+            } else {
+                text.bytes().take(3).take_while(u8::is_ascii_digit).count()
+            };
             let (day, rest) = fixed(text, count)?;
             fields.year_day = Some(day);
             Some(rest)
@@ -200,10 +301,18 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
             let rest = number(text, *padded, 0..=59, |second| fields.second = second)?;
             // A fraction may follow even if the layout has none.
             let is_said = matches!(next, Some(Chunk::Fraction(_) | Chunk::FractionMaybe));
-            if is_said { Some(rest) } else { Some(fraction(rest, fields)) }
+            if is_said {
+                Some(rest)
+            } else {
+                Some(fraction(rest, fields))
+            }
         }
         Chunk::Pm | Chunk::PmLower => {
-            let (pm, am) = if *chunk == Chunk::Pm { ("PM", "AM") } else { ("pm", "am") };
+            let (pm, am) = if *chunk == Chunk::Pm {
+                ("PM", "AM")
+            } else {
+                ("pm", "am")
+            };
             fields.is_pm = Some(text.starts_with(pm));
             text.strip_prefix(pm).or_else(|| text.strip_prefix(am))
         }
@@ -212,8 +321,10 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
         Chunk::Fraction(count) => {
             let digits = text.strip_prefix(['.', ','])?;
             let (digits, rest) = digits.split_at_checked(*count)?;
-            fields.nanosecond =
-                digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| nanosecond(digits))?;
+            fields.nanosecond = digits
+                .bytes()
+                .all(|byte| byte.is_ascii_digit())
+                .then(|| nanosecond(digits))?;
             Some(rest)
         }
         Chunk::FractionMaybe => Some(fraction(text, fields)),
@@ -241,7 +352,9 @@ fn skip<'t>(mut text: &'t str, expected: &str) -> Option<&'t str> {
 
 /// Parses a number of exactly `count` digits, which are at most four.
 fn fixed(text: &str, count: usize) -> Option<(i16, &str)> {
-    let digits = text.get(..count).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let digits = text
+        .get(..count)
+        .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
     Some((digits.parse().ok()?, &text[count..]))
 }
 
@@ -296,11 +409,19 @@ fn zone_name<'t>(text: &'t str, fields: &mut Fields<'t>) -> Option<&'t str> {
         return Some(rest);
     }
     let signed = |text: &str| -> Option<usize> {
-        let digits = text.strip_prefix(['+', '-'])?.bytes().take_while(u8::is_ascii_digit).count();
+        let digits = text
+            .strip_prefix(['+', '-'])?
+            .bytes()
+            .take_while(u8::is_ascii_digit)
+            .count();
         let hours: i64 = text.get(1..1 + digits)?.parse().ok()?;
         (hours < 24).then_some(1 + digits)
     };
-    let capitals = text.bytes().take(6).take_while(u8::is_ascii_uppercase).count();
+    let capitals = text
+        .bytes()
+        .take(6)
+        .take_while(u8::is_ascii_uppercase)
+        .count();
     let length = match capitals {
         _ if text.starts_with("ChST") || text.starts_with("MeST") => 4,
         _ if text.starts_with("GMT") => 3 + signed(&text[3..]).unwrap_or(0),

@@ -51,7 +51,13 @@ const NAMED: &[(&str, &str)] = &[
 /// The format RFC 3339, whose layout is split once.
 static RFC3339: LazyLock<TimeFormat> = LazyLock::new(|| {
     let chunks = chunks("2006-01-02T15:04:05.999999999Z07:00");
-    TimeFormat(Kind::Layout { chunks, zone: None, names: TimeZone::UTC, has_year: true, is_rfc3339: true })
+    TimeFormat(Kind::Layout {
+        chunks,
+        zone: None,
+        names: TimeZone::UTC,
+        has_year: true,
+        is_rfc3339: true,
+    })
 });
 
 impl TimeFormat {
@@ -70,7 +76,11 @@ impl TimeFormat {
     /// for the zone of the machine. The error is human-readable.
     pub fn new(format: &str, location: Option<&str>) -> Result<Self, String> {
         // Go also uses UTC if the machine has no time zone.
-        TimeFormat::seen_from(TimeZone::try_system().unwrap_or(TimeZone::UTC), format, location)
+        TimeFormat::seen_from(
+            TimeZone::try_system().unwrap_or(TimeZone::UTC),
+            format,
+            location,
+        )
     }
 
     fn seen_from(local: TimeZone, format: &str, location: Option<&str>) -> Result<Self, String> {
@@ -85,7 +95,9 @@ impl TimeFormat {
                 // As in Promtail, the location is used only for custom layouts.
                 let location = location.filter(|_| named.is_none());
                 let layout = named.map_or(other, |(_, layout)| layout);
-                let zone = location.map(|location| zone(location, &local)).transpose()?;
+                let zone = location
+                    .map(|location| zone(location, &local))
+                    .transpose()?;
                 let has_year = named.is_some() || layout.contains("06");
                 let chunks = chunks(layout);
                 if !chunks.iter().any(Chunk::is_of_a_time) {
@@ -94,7 +106,13 @@ impl TimeFormat {
                     ));
                 }
                 let names = zone.clone().unwrap_or(local);
-                Kind::Layout { chunks, zone, names, has_year, is_rfc3339: false }
+                Kind::Layout {
+                    chunks,
+                    zone,
+                    names,
+                    has_year,
+                    is_rfc3339: false,
+                }
             }
         };
         Ok(TimeFormat(kind))
@@ -106,8 +124,16 @@ impl TimeFormat {
     pub fn parse(&self, text: &str, now_ns: i64) -> Option<i64> {
         match &self.0 {
             Kind::Unix => unix(text),
-            Kind::Count(nanoseconds) => i64::try_from(i128::from(integer(text)?) * nanoseconds).ok(),
-            Kind::Layout { chunks, zone, names, has_year, is_rfc3339 } => {
+            Kind::Count(nanoseconds) => {
+                i64::try_from(i128::from(integer(text)?) * nanoseconds).ok()
+            }
+            Kind::Layout {
+                chunks,
+                zone,
+                names,
+                has_year,
+                is_rfc3339,
+            } => {
                 if *is_rfc3339 && let Some(time) = rfc3339(text.as_bytes()) {
                     return Some(time);
                 }
@@ -122,11 +148,17 @@ impl TimeFormat {
                     (Some(offset), _, _) => offset,
                     (None, Some("UTC"), _) | (None, None, None) => Offset::UTC,
                     // Names of other zones, also `GMT+3`, count as UTC.
-                    (None, Some(name), _) => offset_of_name(names, name, local).unwrap_or(Offset::UTC),
+                    (None, Some(name), _) => {
+                        offset_of_name(names, name, local).unwrap_or(Offset::UTC)
+                    }
                     (None, None, Some(zone)) => offset_of_local(zone, local)?,
                 };
                 let of_day_s = seconds_of(local.hour(), local.minute(), local.second());
-                unix_ns(local.date(), of_day_s - offset.seconds(), local.subsec_nanosecond())
+                unix_ns(
+                    local.date(),
+                    of_day_s - offset.seconds(),
+                    local.subsec_nanosecond(),
+                )
             }
         }
     }
@@ -190,8 +222,11 @@ fn rfc3339(text: &[u8]) -> Option<i64> {
     };
     let year = i16::from(two_digits(head, 0, 99)?) * 100 + i16::from(two_digits(head, 2, 99)?);
     let date = Date::new(year, two_digits(head, 5, 12)?, two_digits(head, 8, 31)?).ok()?;
-    let of_day_s =
-        seconds_of(two_digits(head, 11, 23)?, two_digits(head, 14, 59)?, two_digits(head, 17, 59)?);
+    let of_day_s = seconds_of(
+        two_digits(head, 11, 23)?,
+        two_digits(head, 14, 59)?,
+        two_digits(head, 17, 59)?,
+    );
     unix_ns(date, of_day_s - offset_s, nanosecond)
 }
 
@@ -214,9 +249,17 @@ mod tests {
     #[test]
     fn layouts_are_read_as_in_go() {
         let table = include_str!("../../fixtures/layout.jsonl");
-        tables::check(table, |(layout, location, text, go): (String, String, String, Option<i64>)| {
-            (TimeFormat::seen_from(TimeZone::UTC, &layout, Some(&location)).unwrap().parse(&text, 0), go)
-        });
+        tables::check(
+            table,
+            |(layout, location, text, go): (String, String, String, Option<i64>)| {
+                (
+                    TimeFormat::seen_from(TimeZone::UTC, &layout, Some(&location))
+                        .unwrap()
+                        .parse(&text, 0),
+                    go,
+                )
+            },
+        );
     }
 
     #[test]
@@ -226,7 +269,12 @@ mod tests {
         assert_eq!(TimeFormat::parse_rfc3339("2263-01-01T00:00:00Z"), None);
         // Go accepts a sign in place of the first digit of a short year and of a fraction.
         assert_eq!(TimeFormat::new("06", None).unwrap().parse("+5", 0), None);
-        assert_eq!(TimeFormat::new("2006 05.000", None).unwrap().parse("2024 01.+25", 0), None);
+        assert_eq!(
+            TimeFormat::new("2006 05.000", None)
+                .unwrap()
+                .parse("2024 01.+25", 0),
+            None
+        );
     }
 
     #[test]
@@ -234,10 +282,19 @@ mod tests {
         const NOW: i64 = 1_700_000_000_000_000_000;
         let check = |format: &str, location: Option<&str>, text: &str, expected: Option<&str>| {
             let found = TimeFormat::new(format, location).unwrap().parse(text, NOW);
-            let found = found.map(|time| jiff::Timestamp::from_nanosecond(time.into()).unwrap().to_string());
+            let found = found.map(|time| {
+                jiff::Timestamp::from_nanosecond(time.into())
+                    .unwrap()
+                    .to_string()
+            });
             assert_eq!(found.as_deref(), expected, "{format} {text}");
         };
-        check("RFC3339", None, "2024-02-29T12:00:01+02:00", Some("2024-02-29T10:00:01Z"));
+        check(
+            "RFC3339",
+            None,
+            "2024-02-29T12:00:01+02:00",
+            Some("2024-02-29T10:00:01Z"),
+        );
         check(
             "RFC3339Nano",
             None,
@@ -247,24 +304,74 @@ mod tests {
         check("RFC3339", None, "2023-02-29T12:00:01Z", None);
         check("RFC3339", None, "2023-02-28T24:00:01Z", None);
         check("RFC3339", None, "2023-02-28t12:00:01Z", None);
-        check("ANSIC", None, "Mon Jan  2 15:04:05 2006", Some("2006-01-02T15:04:05Z"));
-        check("RFC1123Z", None, "Tue, 03 Jan 2006 15:04:05 -0700", Some("2006-01-03T22:04:05Z"));
-        check("RFC822", None, "02 Jan 70 15:04 GMT+3", Some("1970-01-02T15:04:00Z"));
-        check("Unix", None, "1700000000.25", Some("2023-11-14T22:13:20.25Z"));
+        check(
+            "ANSIC",
+            None,
+            "Mon Jan  2 15:04:05 2006",
+            Some("2006-01-02T15:04:05Z"),
+        );
+        check(
+            "RFC1123Z",
+            None,
+            "Tue, 03 Jan 2006 15:04:05 -0700",
+            Some("2006-01-03T22:04:05Z"),
+        );
+        check(
+            "RFC822",
+            None,
+            "02 Jan 70 15:04 GMT+3",
+            Some("1970-01-02T15:04:00Z"),
+        );
+        check(
+            "Unix",
+            None,
+            "1700000000.25",
+            Some("2023-11-14T22:13:20.25Z"),
+        );
         check("Unix", None, "x", None);
-        check("UnixMs", None, "1700000000001", Some("2023-11-14T22:13:20.001Z"));
+        check(
+            "UnixMs",
+            None,
+            "1700000000001",
+            Some("2023-11-14T22:13:20.001Z"),
+        );
         check(
             "2006-01-02 15:04:05",
             Some("Europe/Berlin"),
             "2024-07-01 12:00:00",
             Some("2024-07-01T10:00:00Z"),
         );
-        check("2006-01-02 15:04:05.000", None, "2024-07-01 12:00:00,250", Some("2024-07-01T12:00:00.25Z"));
-        check("2006-01-02 15:04:05", None, "2024-07-01 12:00:00.25", Some("2024-07-01T12:00:00.25Z"));
+        check(
+            "2006-01-02 15:04:05.000",
+            None,
+            "2024-07-01 12:00:00,250",
+            Some("2024-07-01T12:00:00.25Z"),
+        );
+        check(
+            "2006-01-02 15:04:05",
+            None,
+            "2024-07-01 12:00:00.25",
+            Some("2024-07-01T12:00:00.25Z"),
+        );
         check("2006-01-02 15:04:05", None, "2024-07-01 12:00:00 ", None);
-        check("Jan _2 15:04:05", None, "Nov  4 01:02:03", Some("2023-11-04T01:02:03Z"));
-        check("2006-002 3:4PM", None, "2024-060 3:07AM", Some("2024-02-29T03:07:00Z"));
-        check("02/Jan/2006:15:04:05 -0700", None, "10/Oct/2000:13:55:36 -0700", Some("2000-10-10T20:55:36Z"));
+        check(
+            "Jan _2 15:04:05",
+            None,
+            "Nov  4 01:02:03",
+            Some("2023-11-04T01:02:03Z"),
+        );
+        check(
+            "2006-002 3:4PM",
+            None,
+            "2024-060 3:07AM",
+            Some("2024-02-29T03:07:00Z"),
+        );
+        check(
+            "02/Jan/2006:15:04:05 -0700",
+            None,
+            "10/Oct/2000:13:55:36 -0700",
+            Some("2000-10-10T20:55:36Z"),
+        );
     }
 
     #[test]
@@ -273,26 +380,75 @@ mod tests {
         let check = |format: &str, location: Option<&str>, text: &str, expected: &str| {
             let format = TimeFormat::seen_from(local.clone(), format, location).unwrap();
             let expected: jiff::Timestamp = expected.parse().unwrap();
-            assert_eq!(format.parse(text, 0).map(i128::from), Some(expected.as_nanosecond()), "{text}");
+            assert_eq!(
+                format.parse(text, 0).map(i128::from),
+                Some(expected.as_nanosecond()),
+                "{text}"
+            );
         };
         let layout = "2006-01-02 15:04:05";
-        check(layout, Some("Local"), "2026-01-05 12:00:00", "2026-01-05T17:00:00Z");
-        check(layout, Some("Local"), "2026-07-05 12:00:00", "2026-07-05T16:00:00Z");
+        check(
+            layout,
+            Some("Local"),
+            "2026-01-05 12:00:00",
+            "2026-01-05T17:00:00Z",
+        );
+        check(
+            layout,
+            Some("Local"),
+            "2026-07-05 12:00:00",
+            "2026-07-05T16:00:00Z",
+        );
         check(layout, None, "2026-01-05 12:00:00", "2026-01-05T12:00:00Z");
         let named = "2006-01-02 15:04:05 MST";
-        check(named, None, "2026-01-05 12:00:00 EST", "2026-01-05T17:00:00Z");
-        check(named, None, "2026-07-05 12:00:00 EDT", "2026-07-05T16:00:00Z");
-        check(named, None, "2012-11-04 02:32:27 EST", "2012-11-04T07:32:27Z");
-        check(named, None, "2026-01-05 12:00:00 CET", "2026-01-05T12:00:00Z");
-        check(named, Some("Europe/Berlin"), "2026-01-05 12:00:00 CET", "2026-01-05T11:00:00Z");
-        check("UnixDate", None, "Mon Jan  5 12:00:00 EST 2026", "2026-01-05T17:00:00Z");
+        check(
+            named,
+            None,
+            "2026-01-05 12:00:00 EST",
+            "2026-01-05T17:00:00Z",
+        );
+        check(
+            named,
+            None,
+            "2026-07-05 12:00:00 EDT",
+            "2026-07-05T16:00:00Z",
+        );
+        check(
+            named,
+            None,
+            "2012-11-04 02:32:27 EST",
+            "2012-11-04T07:32:27Z",
+        );
+        check(
+            named,
+            None,
+            "2026-01-05 12:00:00 CET",
+            "2026-01-05T12:00:00Z",
+        );
+        check(
+            named,
+            Some("Europe/Berlin"),
+            "2026-01-05 12:00:00 CET",
+            "2026-01-05T11:00:00Z",
+        );
+        check(
+            "UnixDate",
+            None,
+            "Mon Jan  5 12:00:00 EST 2026",
+            "2026-01-05T17:00:00Z",
+        );
     }
 
     #[test]
     fn a_layout_without_a_part_of_a_time_is_refused() {
-        for layout in
-            ["yyyy-MM-dd HH:mm:ss,SSS", "%Y-%m-%dT%H:%M:%S", "dd/MMM/yyyy:HH:mm:ss Z", "unix", "MST", "-0700"]
-        {
+        for layout in [
+            "yyyy-MM-dd HH:mm:ss,SSS",
+            "%Y-%m-%dT%H:%M:%S",
+            "dd/MMM/yyyy:HH:mm:ss Z",
+            "unix",
+            "MST",
+            "-0700",
+        ] {
             let error = TimeFormat::new(layout, None).expect_err(layout);
             assert!(error.contains("names no part of a time"), "{error}");
         }
@@ -303,7 +459,11 @@ mod tests {
         let format = TimeFormat::new("Jan 2", None).unwrap();
         let at = |text: &str| text.parse::<jiff::Timestamp>().unwrap().as_nanosecond() as i64;
         let check = |text: &str, now: &str, expected: &str| {
-            assert_eq!(format.parse(text, at(now)), Some(at(expected)), "{text} at {now}");
+            assert_eq!(
+                format.parse(text, at(now)),
+                Some(at(expected)),
+                "{text} at {now}"
+            );
         };
         check("Dec 31", "2024-01-01T00:00:01Z", "2023-12-31T00:00:00Z");
         check("Jan 1", "2024-12-31T23:59:59Z", "2025-01-01T00:00:00Z");

@@ -5,7 +5,9 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
-use super::calendar::{Fields, Length, MONTHS, WEEKDAYS, fraction, name, offset_of_local, offset_of_name};
+use super::calendar::{
+    Fields, Length, MONTHS, WEEKDAYS, fraction, name, offset_of_local, offset_of_name,
+};
 
 /// Checks a time format before it is used. The error is human-readable.
 pub fn check_format(format: &str) -> Result<(), String> {
@@ -19,7 +21,9 @@ pub fn check_format(format: &str) -> Result<(), String> {
     for (at, _) in format.match_indices('%') {
         let is_fraction = matches!(bytes.get(at + 1), Some(b'L' | b'f' | b's'));
         if is_fraction && !(at > 0 && matches!(bytes[at - 1], b'.' | b',')) {
-            return Err("%L, %f and %s are fractions of a second and stand behind `.` or `,`".to_owned());
+            return Err(
+                "%L, %f and %s are fractions of a second and stand behind `.` or `,`".to_owned(),
+            );
         }
     }
     self::format(format, Timestamp::UNIX_EPOCH, Offset::UTC).map(drop)
@@ -36,7 +40,9 @@ pub fn parse(
     let mut fields = Fields::default();
     let rest = read(format, text, &mut fields).map_err(|at| mismatch(format, text, at))?;
     if !rest.is_empty() {
-        return Err(format!("{text:?} goes on behind the time format {format:?}"));
+        return Err(format!(
+            "{text:?} goes on behind the time format {format:?}"
+        ));
     }
     if let Some(year) = fields.year {
         return in_year(year, &fields, zone, text);
@@ -46,12 +52,20 @@ pub fn parse(
     let this_year = zone.to_datetime(now).year();
     let (at, offset) = in_year(this_year, &fields, zone, text)?;
     let is_ahead = at.as_second() > now.as_second() + 7 * 86_400;
-    if is_ahead { in_year(this_year - 1, &fields, zone, text) } else { Ok((at, offset)) }
+    if is_ahead {
+        in_year(this_year - 1, &fields, zone, text)
+    } else {
+        Ok((at, offset))
+    }
 }
 
 /// Returns the text of RFC 3339, with the digits that the fraction needs.
 pub fn format_rfc3339(at: Timestamp, offset: Offset) -> String {
-    let directives = if offset.is_zero() { "%Y-%m-%dT%H:%M:%S.%sZ" } else { "%Y-%m-%dT%H:%M:%S.%s%j" };
+    let directives = if offset.is_zero() {
+        "%Y-%m-%dT%H:%M:%S.%sZ"
+    } else {
+        "%Y-%m-%dT%H:%M:%S.%s%j"
+    };
     format(directives, at, offset).expect("the directives are known")
 }
 
@@ -68,7 +82,11 @@ pub fn format(format: &str, at: Timestamp, offset: Offset) -> Result<String, Str
         let directive = rest.next().unwrap_or_default();
         let month = MONTHS[local.month() as usize - 1];
         let day = WEEKDAYS[local.weekday().to_sunday_zero_offset() as usize];
-        let hour = if local.hour() % 12 == 0 { 12 } else { local.hour() % 12 };
+        let hour = if local.hour() % 12 == 0 {
+            12
+        } else {
+            local.hour() % 12
+        };
         let written = match directive {
             'Y' => write!(out, "{:04}", local.year()),
             'y' => write!(out, "{:02}", local.year() % 100),
@@ -145,9 +163,20 @@ fn push_fraction(out: &mut String, nanos: i32, directive: char) {
 /// Returns `+02`, `+02:00` or `+02:00:00`.
 fn offset_text(offset: Offset, separator: &str, parts: usize) -> String {
     let seconds = offset.seconds();
-    let all = [seconds.abs() / 3600, seconds.abs() / 60 % 60, seconds.abs() % 60];
-    let all: Vec<String> = all[..parts].iter().map(|part| format!("{part:02}")).collect();
-    format!("{}{}", if seconds < 0 { '-' } else { '+' }, all.join(separator))
+    let all = [
+        seconds.abs() / 3600,
+        seconds.abs() / 60 % 60,
+        seconds.abs() % 60,
+    ];
+    let all: Vec<String> = all[..parts]
+        .iter()
+        .map(|part| format!("{part:02}"))
+        .collect();
+    format!(
+        "{}{}",
+        if seconds < 0 { '-' } else { '+' },
+        all.join(separator)
+    )
 }
 
 /// Returns the time that the fields of `text` mean in that year.
@@ -157,7 +186,9 @@ fn in_year(
     zone: &TimeZone,
     text: &str,
 ) -> Result<(Timestamp, Offset), String> {
-    let local = fields.local(year).ok_or_else(|| format!("{text:?} is no valid time"))?;
+    let local = fields
+        .local(year)
+        .ok_or_else(|| format!("{text:?} is no valid time"))?;
     let named_zone;
     let (offset, zone) = match (fields.offset, fields.zone_name) {
         (Some(offset), _) => (Some(offset), None),
@@ -189,7 +220,10 @@ fn read<'t>(format: &str, text: &'t str, fields: &mut Fields<'t>) -> Result<&'t 
     let mut rest = format.chars();
     while let Some(c) = rest.next() {
         if c != '%' {
-            text = text.strip_prefix(c).or_else(|| optional_dot(c, rest.as_str(), text)).ok_or(text)?;
+            text = text
+                .strip_prefix(c)
+                .or_else(|| optional_dot(c, rest.as_str(), text))
+                .ok_or(text)?;
             continue;
         }
         let letter = rest.next().unwrap_or_default();
@@ -204,13 +238,21 @@ fn read<'t>(format: &str, text: &'t str, fields: &mut Fields<'t>) -> Result<&'t 
 
 /// The fraction of a second may be missing together with its `.`, or was read with the seconds.
 fn optional_dot<'t>(c: char, format: &str, text: &'t str) -> Option<&'t str> {
-    (matches!(c, '.' | ',') && ["%L", "%f", "%s"].iter().any(|next| format.starts_with(next))).then_some(text)
+    (matches!(c, '.' | ',')
+        && ["%L", "%f", "%s"]
+            .iter()
+            .any(|next| format.starts_with(next)))
+    .then_some(text)
 }
 
 /// Reads month, day and year. The year may have two digits.
 fn american_date<'t>(text: &'t str, fields: &mut Fields<'t>) -> Result<&'t str, &'t str> {
     let rest = read("%m/%d/%Y", text, fields)?;
-    if fields.year.is_some_and(|year| year < 100) { read("%m/%d/%y", text, fields) } else { Ok(rest) }
+    if fields.year.is_some_and(|year| year < 100) {
+        read("%m/%d/%y", text, fields)
+    } else {
+        Ok(rest)
+    }
 }
 
 /// Reads the value of one directive, and returns the rest.
@@ -219,7 +261,8 @@ fn directive<'t>(letter: char, text: &'t str, fields: &mut Fields<'t>) -> Option
     match letter {
         'Y' => fields.year = Some(number(&mut rest, 4)?),
         'y' => {
-            fields.year = number(&mut rest, 2).map(|year| Some(year + if year < 69 { 2000 } else { 1900 }))?
+            fields.year =
+                number(&mut rest, 2).map(|year| Some(year + if year < 69 { 2000 } else { 1900 }))?
         }
         'm' | 'o' | 'q' => fields.month = Some(number(&mut rest, 2)? as i8),
         'd' | 'e' | 'g' => fields.day = Some(number(&mut rest, 2)? as i8),
@@ -232,7 +275,11 @@ fn directive<'t>(letter: char, text: &'t str, fields: &mut Fields<'t>) -> Option
         // The seconds have read the fraction already.
         'L' | 'f' | 's' => {}
         'b' | 'h' | 'B' => {
-            let length = if letter == 'B' { Length::Whole } else { Length::ThreeLetters };
+            let length = if letter == 'B' {
+                Length::Whole
+            } else {
+                Length::ThreeLetters
+            };
             let (month, behind) = name(text, &MONTHS, length)?;
             fields.month = Some(month);
             rest = behind;
@@ -240,7 +287,11 @@ fn directive<'t>(letter: char, text: &'t str, fields: &mut Fields<'t>) -> Option
         'a' => rest = name(text, &WEEKDAYS, Length::ThreeLetters)?.1,
         'A' => rest = name(text, &WEEKDAYS, Length::Whole)?.1,
         'p' | 'P' => {
-            let [am, pm] = if letter == 'p' { ["AM", "PM"] } else { ["am", "pm"] };
+            let [am, pm] = if letter == 'p' {
+                ["AM", "PM"]
+            } else {
+                ["am", "pm"]
+            };
             fields.is_pm = Some(text.starts_with(pm));
             rest = text.strip_prefix(pm).or_else(|| text.strip_prefix(am))?;
         }
@@ -250,7 +301,11 @@ fn directive<'t>(letter: char, text: &'t str, fields: &mut Fields<'t>) -> Option
             rest = behind;
         }
         'Z' => {
-            let last = text.bytes().take_while(u8::is_ascii_uppercase).count().checked_sub(1)?;
+            let last = text
+                .bytes()
+                .take_while(u8::is_ascii_uppercase)
+                .count()
+                .checked_sub(1)?;
             fields.zone_name = Some(&text[..=last]);
             rest = &text[last + 1..];
         }
@@ -263,8 +318,12 @@ fn directive<'t>(letter: char, text: &'t str, fields: &mut Fields<'t>) -> Option
 /// Reads a number of at most `digits_max` digits. Blanks may precede it.
 fn number(rest: &mut &str, digits_max: usize) -> Option<i16> {
     let text = rest.trim_start_matches(' ');
-    let (digits, behind) =
-        text.split_at(text.bytes().take(digits_max).take_while(u8::is_ascii_digit).count());
+    let (digits, behind) = text.split_at(
+        text.bytes()
+            .take(digits_max)
+            .take_while(u8::is_ascii_digit)
+            .count(),
+    );
     *rest = behind;
     digits.parse().ok()
 }
@@ -282,8 +341,14 @@ fn offset(text: &str) -> Option<(Offset, &str)> {
     let mut rest = &text[1..];
     let mut seconds = 0;
     for (index, unit) in [3600, 60, 1].into_iter().enumerate() {
-        let after = if index == 0 { rest } else { rest.strip_prefix(':').unwrap_or(rest) };
-        let two = after.get(..2).filter(|two| two.bytes().all(|byte| byte.is_ascii_digit()));
+        let after = if index == 0 {
+            rest
+        } else {
+            rest.strip_prefix(':').unwrap_or(rest)
+        };
+        let two = after
+            .get(..2)
+            .filter(|two| two.bytes().all(|byte| byte.is_ascii_digit()));
         let Some(value) = two.and_then(|two| two.parse::<i32>().ok()) else {
             if index == 0 {
                 return None;
@@ -310,39 +375,53 @@ mod tests {
     #[test]
     fn directives_write_and_read_as_the_layouts_of_go() {
         let table = include_str!("../../fixtures/strptime.jsonl");
-        tables::check(table, |(directives, location, ns, text, read): (String, String, i64, String, i64)| {
-            let zone = TimeZone::get(&location).unwrap();
-            let at = Timestamp::from_nanosecond(ns.into()).unwrap();
-            // An offset has no abbreviation, so `%Z` is only read.
-            let written = if directives.contains("%Z") {
-                Ok(text.clone())
-            } else {
-                format(&directives, at, zone.to_offset(at))
-            };
-            let parsed = parse(&directives, &text, &zone, now).map(|(at, _)| at.as_nanosecond());
-            ((written, parsed), (Ok(text), Ok(read.into())))
-        });
+        tables::check(
+            table,
+            |(directives, location, ns, text, read): (String, String, i64, String, i64)| {
+                let zone = TimeZone::get(&location).unwrap();
+                let at = Timestamp::from_nanosecond(ns.into()).unwrap();
+                // An offset has no abbreviation, so `%Z` is only read.
+                let written = if directives.contains("%Z") {
+                    Ok(text.clone())
+                } else {
+                    format(&directives, at, zone.to_offset(at))
+                };
+                let parsed =
+                    parse(&directives, &text, &zone, now).map(|(at, _)| at.as_nanosecond());
+                ((written, parsed), (Ok(text), Ok(read.into())))
+            },
+        );
     }
 
     #[test]
     fn some_texts_differ_from_go_on_purpose() {
         let cases = [
             // Go takes both abbreviations for UTC, which is wrong by hours.
-            ("%F %R %Z", "2024-01-15 10:30 CET", Ok("2024-01-15T10:30:00+01:00")),
+            (
+                "%F %R %Z",
+                "2024-01-15 10:30 CET",
+                Ok("2024-01-15T10:30:00+01:00"),
+            ),
             (
                 "%F %R %Z",
                 "2024-07-15 10:30 PDT",
-                Err("the time zone \"PDT\" of \"2024-07-15 10:30 PDT\" is not known; set the location"),
+                Err(
+                    "the time zone \"PDT\" of \"2024-07-15 10:30 PDT\" is not known; set the location",
+                ),
             ),
             // Go wants all digits, and the offset in the form of the layout.
-            ("%F %T%z", "2024-7-5 1:2:3.5+02:30", Ok("2024-07-05T01:02:03.5+02:30")),
+            (
+                "%F %T%z",
+                "2024-7-5 1:2:3.5+02:30",
+                Ok("2024-07-05T01:02:03.5+02:30"),
+            ),
             // Go has the year 0 for a text without one.
             ("%b %e", "Mar  7", Ok("2024-03-07T00:00:00Z")),
             ("%b %e", "Mar  9", Ok("2023-03-09T00:00:00Z")),
         ];
         for (directives, text, expected) in cases {
-            let time =
-                parse(directives, text, &TimeZone::UTC, now).map(|(at, offset)| format_rfc3339(at, offset));
+            let time = parse(directives, text, &TimeZone::UTC, now)
+                .map(|(at, offset)| format_rfc3339(at, offset));
             assert_eq!(time.as_deref().map_err(String::as_str), expected, "{text}");
         }
     }

@@ -44,8 +44,16 @@ pub(super) struct SampleFamily<'b> {
 const OWN: [(&str, &str, &str); 5] = [
     ("up", "The scraping was successful", ""),
     ("scrape_duration_seconds", "Duration of the scrape", "s"),
-    ("scrape_samples_scraped", "The number of samples the target exposed", ""),
-    ("scrape_series_added", "The approximate number of new series in this scrape", ""),
+    (
+        "scrape_samples_scraped",
+        "The number of samples the target exposed",
+        "",
+    ),
+    (
+        "scrape_series_added",
+        "The approximate number of new series in this scrape",
+        "",
+    ),
     (
         "scrape_samples_post_metric_relabeling",
         "The number of samples remaining after metric relabeling was applied",
@@ -55,7 +63,12 @@ const OWN: [(&str, &str, &str); 5] = [
 
 impl<'b> FamilyMetadata<'b> {
     pub(super) fn of(metadata: &'b [Metadata]) -> Self {
-        FamilyMetadata(metadata.iter().map(|metadata| (metadata.family.as_str(), metadata)).collect())
+        FamilyMetadata(
+            metadata
+                .iter()
+                .map(|metadata| (metadata.family.as_str(), metadata))
+                .collect(),
+        )
     }
 
     /// Returns the family of a sample with this name.
@@ -64,25 +77,49 @@ impl<'b> FamilyMetadata<'b> {
         let own = self.0.get(name).copied();
         if let Some(histogram) = sample.histogram() {
             let is_custom = histogram.schema == CUSTOM_BUCKETS_SCHEMA;
-            let shape = if is_custom { Shape::Histogram } else { Shape::Exponential };
-            return SampleFamily { name, shape, role: Value, metadata: own };
+            let shape = if is_custom {
+                Shape::Histogram
+            } else {
+                Shape::Exponential
+            };
+            return SampleFamily {
+                name,
+                shape,
+                role: Value,
+                metadata: own,
+            };
         }
         let plain = |name, metadata: Option<&'b Metadata>| {
             let shape = match metadata.map(|metadata| metadata.metric_type) {
                 Some(MetricType::Counter) => Shape::Sum { is_monotonic: true },
-                Some(MetricType::Info | MetricType::StateSet) => Shape::Sum { is_monotonic: false },
+                Some(MetricType::Info | MetricType::StateSet) => Shape::Sum {
+                    is_monotonic: false,
+                },
                 _ => Shape::Gauge,
             };
-            SampleFamily { name, shape, role: Value, metadata }
+            SampleFamily {
+                name,
+                shape,
+                role: Value,
+                metadata,
+            }
         };
         if let Some(metadata) = own {
             return match metadata.metric_type {
-                MetricType::Summary => {
-                    SampleFamily { name, shape: Shape::Summary, role: Part, metadata: own }
-                }
+                MetricType::Summary => SampleFamily {
+                    name,
+                    shape: Shape::Summary,
+                    role: Part,
+                    metadata: own,
+                },
                 // The end of a native histogram is marked with a plain sample.
                 MetricType::Histogram if sample.value.to_bits() == STALE_NAN.to_bits() => {
-                    SampleFamily { name, shape: Shape::Exponential, role: Value, metadata: own }
+                    SampleFamily {
+                        name,
+                        shape: Shape::Exponential,
+                        role: Value,
+                        metadata: own,
+                    }
                 }
                 _ => plain(name, own),
             };
@@ -95,15 +132,23 @@ impl<'b> FamilyMetadata<'b> {
             ("_total", Value),
             ("_info", Value),
         ] {
-            let Some(family) = name.strip_suffix(suffix) else { continue };
+            let Some(family) = name.strip_suffix(suffix) else {
+                continue;
+            };
             let metadata = self.0.get(family).copied();
             return match (metadata.map(|metadata| metadata.metric_type), role) {
-                (Some(MetricType::Histogram), Part | Sum | Count | Created) => {
-                    SampleFamily { name: family, shape: Shape::Histogram, role, metadata }
-                }
-                (Some(MetricType::Summary), Sum | Count | Created) => {
-                    SampleFamily { name: family, shape: Shape::Summary, role, metadata }
-                }
+                (Some(MetricType::Histogram), Part | Sum | Count | Created) => SampleFamily {
+                    name: family,
+                    shape: Shape::Histogram,
+                    role,
+                    metadata,
+                },
+                (Some(MetricType::Summary), Sum | Count | Created) => SampleFamily {
+                    name: family,
+                    shape: Shape::Summary,
+                    role,
+                    metadata,
+                },
                 // A counter keeps the end of its name.
                 (Some(MetricType::Counter), Value) => plain(name, metadata),
                 (Some(MetricType::Info), Value) => plain(family, metadata),
@@ -127,7 +172,10 @@ impl Shape {
     fn kind(self) -> MetricKind {
         match self {
             Shape::Gauge => MetricKind::Gauge,
-            Shape::Sum { is_monotonic } => MetricKind::Sum { is_monotonic, is_delta: false },
+            Shape::Sum { is_monotonic } => MetricKind::Sum {
+                is_monotonic,
+                is_delta: false,
+            },
             Shape::Histogram => MetricKind::Histogram { is_delta: false },
             Shape::Exponential => MetricKind::ExponentialHistogram { is_delta: false },
             Shape::Summary => MetricKind::Summary,
@@ -146,8 +194,19 @@ pub(super) struct Family<'b> {
 
 impl<'b> Family<'b> {
     pub(super) fn new(found: &SampleFamily<'b>) -> Self {
-        let SampleFamily { name, shape, metadata, .. } = *found;
-        Family { name, shape, metadata, points: Vec::new(), places: HashMap::new() }
+        let SampleFamily {
+            name,
+            shape,
+            metadata,
+            ..
+        } = *found;
+        Family {
+            name,
+            shape,
+            metadata,
+            points: Vec::new(),
+            places: HashMap::new(),
+        }
     }
 
     /// Returns the data point of a series, or a new one.
@@ -161,7 +220,11 @@ impl<'b> Family<'b> {
 
     /// Returns the metric if it has a complete data point.
     pub(super) fn finish(&self, dropped: &mut u64) -> Option<NewMetric<'_>> {
-        let points: Vec<_> = self.points.iter().filter_map(|point| point.finish(self.shape)).collect();
+        let points: Vec<_> = self
+            .points
+            .iter()
+            .filter_map(|point| point.finish(self.shape))
+            .collect();
         *dropped += (self.points.len() - points.len()) as u64;
         if points.is_empty() {
             return None;
@@ -185,7 +248,14 @@ impl<'b> Family<'b> {
             Some(MetricType::StateSet) => "stateset",
         };
         let metadata = vec![("prometheus.type", AnyValue::text(type_name))];
-        Some(NewMetric { name: self.name, description, unit, metadata, kind: self.shape.kind(), points })
+        Some(NewMetric {
+            name: self.name,
+            description,
+            unit,
+            metadata,
+            kind: self.shape.kind(),
+            points,
+        })
     }
 }
 
@@ -220,5 +290,8 @@ const UNITS: [(&str, &str); 26] = [
 ];
 
 fn ucum(unit: &str) -> &str {
-    UNITS.iter().find(|(name, _)| *name == unit).map_or(unit, |(_, ucum)| ucum)
+    UNITS
+        .iter()
+        .find(|(name, _)| *name == unit)
+        .map_or(unit, |(_, ucum)| ucum)
 }

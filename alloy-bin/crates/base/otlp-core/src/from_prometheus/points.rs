@@ -5,7 +5,8 @@ use super::super::build::{ExponentialValue, NewExemplar, NewPoint, NewValue};
 use super::NOT_ATTRIBUTES;
 use super::families::{Role, Shape};
 use alloy_formats::telemetry::{
-    CUSTOM_BUCKETS_SCHEMA, Exemplar, HistogramCounts, LabelsRef, NativeHistogram, STALE_NAN, Sample, Span,
+    CUSTOM_BUCKETS_SCHEMA, Exemplar, HistogramCounts, LabelsRef, NativeHistogram, STALE_NAN,
+    Sample, Span,
 };
 use alloy_formats::unhex;
 
@@ -55,20 +56,29 @@ impl<'b> Point<'b> {
             Role::Count => self.count = Some(sample.value),
             Role::Created => self.created = sample.value,
             Role::Part => {
-                let bound = sample.labels.get(self.bound).and_then(|bound| bound.parse().ok());
+                let bound = sample
+                    .labels
+                    .get(self.bound)
+                    .and_then(|bound| bound.parse().ok());
                 let Some(bound) = bound else { return false };
                 self.parts.push((bound, sample.value));
             }
         }
-        self.exemplars.extend(sample.extras.into_iter().flat_map(|extras| &extras.exemplars));
+        self.exemplars.extend(
+            sample
+                .extras
+                .into_iter()
+                .flat_map(|extras| &extras.exemplars),
+        );
         true
     }
 
     /// Returns the data point, or `None` if an important part is missing.
     pub(super) fn finish(&self, shape: Shape) -> Option<NewPoint<'_>> {
         let is_stale = |value: f64| value.to_bits() == STALE_NAN.to_bits();
-        let is_end =
-            is_stale(self.value) || self.sum.is_some_and(is_stale) || self.count.is_some_and(is_stale);
+        let is_end = is_stale(self.value)
+            || self.sum.is_some_and(is_stale)
+            || self.count.is_some_and(is_stale);
         let value = match (shape, self.histogram) {
             (Shape::Gauge | Shape::Sum { .. }, _) => NewValue::Double(self.value),
             (Shape::Histogram, Some(histogram)) => custom(histogram)?,
@@ -77,15 +87,25 @@ impl<'b> Point<'b> {
             (Shape::Exponential, None) => NewValue::Exponential(ExponentialValue::default()),
             (Shape::Summary, _) => self.summary(is_end)?,
         };
-        let is_attribute = |(name, _): &(&str, &str)| !NOT_ATTRIBUTES.contains(name) && *name != self.bound;
+        let is_attribute =
+            |(name, _): &(&str, &str)| !NOT_ATTRIBUTES.contains(name) && *name != self.bound;
         let attributes = self.labels.iter().filter(is_attribute);
-        let exemplars = if shape == Shape::Summary { &[][..] } else { &self.exemplars };
+        let exemplars = if shape == Shape::Summary {
+            &[][..]
+        } else {
+            &self.exemplars
+        };
         Some(NewPoint {
-            attributes: attributes.map(|(name, value)| (name, AnyValue::text(value))).collect(),
+            attributes: attributes
+                .map(|(name, value)| (name, AnyValue::text(value)))
+                .collect(),
             start_ns: (self.created * 1e9) as u64,
             time_ns: nanoseconds(self.time_ms),
             value,
-            exemplars: exemplars.iter().map(|exemplar| example(exemplar, self.time_ms)).collect(),
+            exemplars: exemplars
+                .iter()
+                .map(|exemplar| example(exemplar, self.time_ms))
+                .collect(),
             is_end,
         })
     }
@@ -104,7 +124,9 @@ impl<'b> Point<'b> {
         let mut below = 0.0;
         let ends = parts.iter().map(|(_, count)| *count).chain([total]);
         // Prometheus counts what is below a bound, and OTLP what is between two.
-        let counts = ends.map(|count| (count - std::mem::replace(&mut below, count)) as u64).collect();
+        let counts = ends
+            .map(|count| (count - std::mem::replace(&mut below, count)) as u64)
+            .collect();
         let bounds: Vec<f64> = parts.iter().map(|(bound, _)| *bound).collect();
         Some(if is_end {
             NewValue::Histogram {
@@ -115,7 +137,13 @@ impl<'b> Point<'b> {
                 range: None,
             }
         } else {
-            NewValue::Histogram { count: total as u64, sum: self.sum, bounds, counts, range: None }
+            NewValue::Histogram {
+                count: total as u64,
+                sum: self.sum,
+                bounds,
+                counts,
+                range: None,
+            }
         })
     }
 
@@ -123,10 +151,21 @@ impl<'b> Point<'b> {
         let count = self.count?;
         let quantiles = self.sorted();
         Some(if is_end {
-            let quantiles = quantiles.into_iter().map(|(quantile, _)| (quantile, 0.0)).collect();
-            NewValue::Summary { count: 0, sum: 0.0, quantiles }
+            let quantiles = quantiles
+                .into_iter()
+                .map(|(quantile, _)| (quantile, 0.0))
+                .collect();
+            NewValue::Summary {
+                count: 0,
+                sum: 0.0,
+                quantiles,
+            }
         } else {
-            NewValue::Summary { count: count as u64, sum: self.sum.unwrap_or_default(), quantiles }
+            NewValue::Summary {
+                count: count as u64,
+                sum: self.sum.unwrap_or_default(),
+                quantiles,
+            }
         })
     }
 }
@@ -148,7 +187,13 @@ fn example(exemplar: &Exemplar, time_ms: i64) -> NewExemplar<'_> {
         }
     }
     let time_ns = nanoseconds(exemplar.timestamp_ms.unwrap_or(time_ms));
-    NewExemplar { attributes, time_ns, value: exemplar.value, trace_id, span_id }
+    NewExemplar {
+        attributes,
+        time_ns,
+        value: exemplar.value,
+        trace_id,
+        span_id,
+    }
 }
 
 /// Returns an ID of this many bytes. A shorter one gets zeros in front.
@@ -168,7 +213,12 @@ struct Counts {
 impl Counts {
     fn of(counts: &HistogramCounts) -> Self {
         match counts {
-            HistogramCounts::Integer { count, zero_count, positive, negative } => {
+            HistogramCounts::Integer {
+                count,
+                zero_count,
+                positive,
+                negative,
+            } => {
                 let absolute = |differences: &[i64]| {
                     let sums = differences.iter().scan(0_i64, |sum, difference| {
                         *sum = sum.saturating_add(*difference);
@@ -177,12 +227,27 @@ impl Counts {
                     sums.collect()
                 };
                 let (positive, negative) = (absolute(positive), absolute(negative));
-                Counts { count: *count, zero_count: *zero_count, positive, negative }
+                Counts {
+                    count: *count,
+                    zero_count: *zero_count,
+                    positive,
+                    negative,
+                }
             }
-            HistogramCounts::Float { count, zero_count, positive, negative } => {
+            HistogramCounts::Float {
+                count,
+                zero_count,
+                positive,
+                negative,
+            } => {
                 let whole = |counts: &[f64]| counts.iter().map(|count| *count as u64).collect();
                 let (positive, negative) = (whole(positive), whole(negative));
-                Counts { count: *count as u64, zero_count: *zero_count as u64, positive, negative }
+                Counts {
+                    count: *count as u64,
+                    zero_count: *zero_count as u64,
+                    positive,
+                    negative,
+                }
             }
         }
     }
@@ -198,8 +263,17 @@ fn dense(spans: &[Span], counts: &[u64]) -> Option<(i32, Vec<u64>)> {
     let mut counts = counts.iter();
     let mut all = Vec::new();
     for (index, span) in spans.iter().enumerate() {
-        let gap = if index == 0 { 0 } else { usize::try_from(span.offset).ok()? };
-        if all.len().saturating_add(gap).saturating_add(span.length as usize) > BUCKETS_MAX {
+        let gap = if index == 0 {
+            0
+        } else {
+            usize::try_from(span.offset).ok()?
+        };
+        if all
+            .len()
+            .saturating_add(gap)
+            .saturating_add(span.length as usize)
+            > BUCKETS_MAX
+        {
             return None;
         }
         all.resize(all.len() + gap, 0);
@@ -209,11 +283,23 @@ fn dense(spans: &[Span], counts: &[u64]) -> Option<(i32, Vec<u64>)> {
 }
 
 fn exponential(histogram: &NativeHistogram) -> Option<ExponentialValue> {
-    let Counts { count, zero_count, positive, negative } = Counts::of(&histogram.counts);
+    let Counts {
+        count,
+        zero_count,
+        positive,
+        negative,
+    } = Counts::of(&histogram.counts);
     // The same bucket has an index that is one higher in Prometheus.
     let side = |spans: &[Span], counts: &[u64]| {
         let (first, counts) = dense(spans, counts)?;
-        Some((if counts.is_empty() { 0 } else { first.saturating_sub(1) }, counts))
+        Some((
+            if counts.is_empty() {
+                0
+            } else {
+                first.saturating_sub(1)
+            },
+            counts,
+        ))
     };
     Some(ExponentialValue {
         count,

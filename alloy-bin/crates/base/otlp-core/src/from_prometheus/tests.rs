@@ -4,8 +4,8 @@ use super::*;
 use crate::{otlp_from_json, print_otlp};
 use alloy_formats::telemetry::Signal;
 use alloy_formats::telemetry::{
-    Exemplar, Extras, HistogramCounts, Labels, Metadata, MetricType, NativeHistogram, ResetHint, STALE_NAN,
-    Span,
+    Exemplar, Extras, HistogramCounts, Labels, Metadata, MetricType, NativeHistogram, ResetHint,
+    STALE_NAN, Span,
 };
 
 const TARGET: [(&str, &str); 2] = [("instance", "10.0.0.1:9090"), ("job", "shop")];
@@ -19,18 +19,37 @@ type Row<'r> = (&'r str, &'r [(&'r str, &'r str)], f64);
 fn batch(metadata: &[(&str, MetricType)], samples: &[Row<'_>]) -> SampleBatch {
     let mut batch = SampleBatch::new(0);
     for (name, labels, value) in samples {
-        let labels = Labels::new(labels.iter().copied().chain(TARGET).chain([("__name__", *name)]));
+        let labels = Labels::new(
+            labels
+                .iter()
+                .copied()
+                .chain(TARGET)
+                .chain([("__name__", *name)]),
+        );
         batch.push(labels.iter(), 5, *value);
     }
     for (family, metric_type) in metadata {
-        let (family, help, unit) = ((*family).to_owned(), "help".to_owned(), "seconds".to_owned());
-        batch.add_metadata(Metadata { family, help, unit, metric_type: *metric_type });
+        let (family, help, unit) = (
+            (*family).to_owned(),
+            "help".to_owned(),
+            "seconds".to_owned(),
+        );
+        batch.add_metadata(Metadata {
+            family,
+            help,
+            unit,
+            metric_type: *metric_type,
+        });
     }
     batch
 }
 
 fn metric(name: &str, type_name: &str, more: &str) -> String {
-    let described = if type_name == "unknown" { "" } else { r#""description":"help","unit":"s","# };
+    let described = if type_name == "unknown" {
+        ""
+    } else {
+        r#""description":"help","unit":"s","#
+    };
     format!(
         r#"{{"name":"{name}",{described}"metadata":[{{"key":"prometheus.type","value":{{"stringValue":"{type_name}"}}}}],{more}}}"#
     )
@@ -56,7 +75,10 @@ fn lines(batch: &OtlpBatch) -> Vec<String> {
     for line in print_otlp(batch).lines() {
         let (name, value) = line.split_once(':').unwrap_or((line, ""));
         let is_list = ["bucket_counts", "explicit_bounds"].contains(&name.trim());
-        for value in value.split(' ').filter(|value| is_list && !value.is_empty()) {
+        for value in value
+            .split(' ')
+            .filter(|value| is_list && !value.is_empty())
+        {
             lines.push(format!("{name}: {value}"));
         }
         if !is_list {
@@ -100,8 +122,16 @@ fn types_come_from_the_metadata() {
                 "attributes":[{{"key":"x","value":{{"stringValue":"1"}}}}]}}]}}"#
             ),
         ),
-        metric("b", "gauge", &format!(r#""gauge":{{"dataPoints":[{{{time},"asDouble":2.5}}]}}"#)),
-        metric("c", "unknown", &format!(r#""gauge":{{"dataPoints":[{{{time},"asDouble":1}}]}}"#)),
+        metric(
+            "b",
+            "gauge",
+            &format!(r#""gauge":{{"dataPoints":[{{{time},"asDouble":2.5}}]}}"#),
+        ),
+        metric(
+            "c",
+            "unknown",
+            &format!(r#""gauge":{{"dataPoints":[{{{time},"asDouble":1}}]}}"#),
+        ),
         metric(
             "d",
             "histogram",
@@ -132,13 +162,21 @@ fn types_come_from_the_metadata() {
 fn information_metrics_describe_the_resource_and_the_scope() {
     let scope = [("otel_scope_name", "lib"), ("otel_scope_version", "2")];
     let info = [scope[0], scope[1], ("a", "b")];
-    let samples: &[Row<'_>] =
-        &[("x", &scope, 1.0), ("target_info", &[("region", "eu")], 1.0), ("otel_scope_info", &info, 1.0)];
+    let samples: &[Row<'_>] = &[
+        ("x", &scope, 1.0),
+        ("target_info", &[("region", "eu")], 1.0),
+        ("otel_scope_info", &info, 1.0),
+    ];
     let resource = format!(r#"{RESOURCE},{{"key":"region","value":{{"stringValue":"eu"}}}}"#);
-    let scope =
-        r#""scope":{"name":"lib","version":"2","attributes":[{"key":"a","value":{"stringValue":"b"}}]}"#;
+    let scope = r#""scope":{"name":"lib","version":"2","attributes":[{"key":"a","value":{"stringValue":"b"}}]}"#;
     let point = r#""gauge":{"dataPoints":[{"timeUnixNano":"5000000","asDouble":1}]}"#;
-    check(&batch(&[], samples), &resource, scope, &[metric("x", "unknown", point)], 0);
+    check(
+        &batch(&[], samples),
+        &resource,
+        scope,
+        &[metric("x", "unknown", point)],
+        0,
+    );
 }
 
 #[test]
@@ -148,7 +186,16 @@ fn native_histograms_are_exponential_ones() {
         schema: 1,
         sum: 6.0,
         zero_threshold: 0.25,
-        positive_spans: vec![Span { offset: 1, length: 2 }, Span { offset: 1, length: 1 }],
+        positive_spans: vec![
+            Span {
+                offset: 1,
+                length: 2,
+            },
+            Span {
+                offset: 1,
+                length: 1,
+            },
+        ],
         negative_spans: Vec::new(),
         counts: HistogramCounts::Integer {
             count: 8,
@@ -160,22 +207,44 @@ fn native_histograms_are_exponential_ones() {
         custom_values: Vec::new(),
     };
     let labels = Labels::new([("trace_id", "0A0b"), ("user", "7")]);
-    let exemplars = vec![Exemplar { labels, value: 3.0, timestamp_ms: None }];
-    batch.add_extras(Extras { histogram: Some(histogram), exemplars });
+    let exemplars = vec![Exemplar {
+        labels,
+        value: 3.0,
+        timestamp_ms: None,
+    }];
+    batch.add_extras(Extras {
+        histogram: Some(histogram),
+        exemplars,
+    });
     let point = r#""exponentialHistogram":{"aggregationTemporality":2,"dataPoints":[{"timeUnixNano":"5000000","count":"8","sum":6,"scale":1,
         "zeroCount":"1","zeroThreshold":0.25,"positive":{"bucketCounts":["1","2","0","4"]},"exemplars":[{"timeUnixNano":"5000000","asDouble":3,
         "traceId":"00000000000000000000000000000a0b","filteredAttributes":[{"key":"user","value":{"stringValue":"7"}}]}]}]}"#;
-    check(&batch, RESOURCE, SCOPE_JSON, &[metric("h", "histogram", point)], 0);
+    check(
+        &batch,
+        RESOURCE,
+        SCOPE_JSON,
+        &[metric("h", "histogram", point)],
+        0,
+    );
 }
 
 #[test]
 fn incomplete_points_are_counted() {
-    let samples: &[Row<'_>] =
-        &[("d_bucket", &[("le", "0.5")], 1.0), ("e", &[("quantile", "x")], 9.0), ("x", &[], 1.0)];
+    let samples: &[Row<'_>] = &[
+        ("d_bucket", &[("le", "0.5")], 1.0),
+        ("e", &[("quantile", "x")], 9.0),
+        ("x", &[], 1.0),
+    ];
     let types = [("d", MetricType::Histogram), ("e", MetricType::Summary)];
     let point = r#""gauge":{"dataPoints":[{"timeUnixNano":"5000000","asDouble":1}]}"#;
     // The histogram and the summary have no count, and the quantile is no number.
-    check(&batch(&types, samples), RESOURCE, SCOPE_JSON, &[metric("x", "unknown", point)], 3);
+    check(
+        &batch(&types, samples),
+        RESOURCE,
+        SCOPE_JSON,
+        &[metric("x", "unknown", point)],
+        3,
+    );
 }
 
 #[test]

@@ -58,7 +58,9 @@ impl Total {
                 Total::Explicit(Explicit {
                     count: total.count.saturating_add(delta.count),
                     sum: total.sum.zip(delta.sum).map(|(total, delta)| total + delta),
-                    counts: counts.map(|(total, delta)| total.saturating_add(*delta)).collect(),
+                    counts: counts
+                        .map(|(total, delta)| total.saturating_add(*delta))
+                        .collect(),
                     bounds: total.bounds.clone(),
                 })
             }
@@ -92,7 +94,9 @@ impl Total {
             + match self {
                 Total::Sum(_) => 1,
                 Total::Explicit(total) => total.counts.len() + total.bounds.len(),
-                Total::Exponential(total) => total.buckets.iter().map(|side| side.counts.len()).sum(),
+                Total::Exponential(total) => {
+                    total.buckets.iter().map(|side| side.counts.len()).sum()
+                }
             }
     }
 }
@@ -131,7 +135,9 @@ impl Deltas {
         if writer == Writer::Single {
             return false;
         }
-        let Some(stream) = self.stream(additions, key) else { return true };
+        let Some(stream) = self.stream(additions, key) else {
+            return true;
+        };
         let was_single = matches!(writer, Writer::SingleSince(since) if since <= stream.seen);
         let has_room_between = milliseconds(interval_ns.end) > milliseconds(stream.last_ns) + 1;
         if was_single || interval_ns.start == stream.last_ns || !has_room_between {
@@ -169,10 +175,15 @@ impl Deltas {
             }
             None => delta,
         };
-        let more_cells = total.cells().saturating_sub(before.map_or(0, |before| before.total.cells()));
+        let more_cells = total
+            .cells()
+            .saturating_sub(before.map_or(0, |before| before.total.cells()));
         additions.cells += more_cells;
-        let stream =
-            additions.streams.entry(key).insert_entry(Some(Stream { last_ns: time_ns, seen: now, total }));
+        let stream = additions.streams.entry(key).insert_entry(Some(Stream {
+            last_ns: time_ns,
+            seen: now,
+            total,
+        }));
         Ok(&stream.into_mut().as_ref().expect("just inserted").total)
     }
 
@@ -196,8 +207,13 @@ impl Deltas {
     /// Removes the streams that got no delta for longer than `age`. If such a stream returns, it
     /// starts at zero.
     pub fn forget(&mut self, now: Instant, age: Duration) {
-        self.streams.retain(|_, stream| now.saturating_duration_since(stream.seen) <= age);
-        self.cells = self.streams.values().map(|stream| stream.total.cells()).sum();
+        self.streams
+            .retain(|_, stream| now.saturating_duration_since(stream.seen) <= age);
+        self.cells = self
+            .streams
+            .values()
+            .map(|stream| stream.total.cells())
+            .sum();
     }
 
     /// Returns the number of streams.
@@ -226,16 +242,28 @@ mod tests {
     fn a_new_stream_is_refused_when_there_is_no_room_and_a_known_one_goes_on() {
         let (mut deltas, now) = (Deltas::default(), Instant::now());
         let mut additions = Additions::default();
-        assert_eq!(deltas.add(&mut additions, (1, 1), Total::Sum(1.0), now), Ok(&Total::Sum(1.0)));
+        assert_eq!(
+            deltas.add(&mut additions, (1, 1), Total::Sum(1.0), now),
+            Ok(&Total::Sum(1.0))
+        );
         deltas.commit(additions);
         assert_eq!(deltas.cells, CELLS_OF_STREAM + 1);
         deltas.cells = CELLS_MAX;
         let mut additions = Additions::default();
         let refused = deltas.add(&mut additions, (2, 1), Total::Sum(1.0), now);
-        assert_eq!(refused, Err("there are more streams of deltas than are added up"));
-        assert_eq!(deltas.add(&mut additions, (1, 2), Total::Sum(1.0), now), Ok(&Total::Sum(2.0)));
+        assert_eq!(
+            refused,
+            Err("there are more streams of deltas than are added up")
+        );
+        assert_eq!(
+            deltas.add(&mut additions, (1, 2), Total::Sum(1.0), now),
+            Ok(&Total::Sum(2.0))
+        );
         Deltas::end(&mut additions, 1);
         deltas.commit(additions);
-        assert_eq!((deltas.cells, deltas.len()), (CELLS_MAX - CELLS_OF_STREAM - 1, 0));
+        assert_eq!(
+            (deltas.cells, deltas.len()),
+            (CELLS_MAX - CELLS_OF_STREAM - 1, 0)
+        );
     }
 }

@@ -25,16 +25,34 @@ pub(super) fn exemplars(point: &[u8], wanted: u64) -> Vec<Exemplar> {
                 _ => {}
             }
         }
-        let ids = [("trace_id", exemplar::TRACE_ID), ("span_id", exemplar::SPAN_ID)]
-            .map(|(name, number)| (name, hex(last(message, number))));
-        let ids: Vec<_> = ids.into_iter().filter(|(_, id)| id.bytes().any(|digit| digit != b'0')).collect();
-        let base: Base = ids.into_iter().map(|(name, id)| (name.into(), 0, id.into())).collect();
+        let ids = [
+            ("trace_id", exemplar::TRACE_ID),
+            ("span_id", exemplar::SPAN_ID),
+        ]
+        .map(|(name, number)| (name, hex(last(message, number))));
+        let ids: Vec<_> = ids
+            .into_iter()
+            .filter(|(_, id)| id.bytes().any(|digit| digit != b'0'))
+            .collect();
+        let base: Base = ids
+            .into_iter()
+            .map(|(name, id)| (name.into(), 0, id.into()))
+            .collect();
         let with_attributes = labels(&base, attributes(message, exemplar::FILTERED_ATTRIBUTES));
-        let pairs = with_attributes.iter().map(|(name, value)| name.chars().count() + value.chars().count());
+        let pairs = with_attributes
+            .iter()
+            .map(|(name, value)| name.chars().count() + value.chars().count());
         let fit = pairs.sum::<usize>() <= EXEMPLAR_CHARACTERS_MAX;
-        let labels =
-            if fit { Labels::new(with_attributes) } else { Labels::new(labels(&base, std::iter::empty())) };
-        value.map(|value| Exemplar { labels, value, timestamp_ms })
+        let labels = if fit {
+            Labels::new(with_attributes)
+        } else {
+            Labels::new(labels(&base, std::iter::empty()))
+        };
+        value.map(|value| Exemplar {
+            labels,
+            value,
+            timestamp_ms,
+        })
     };
     let mut exemplars: Vec<Exemplar> = all(point, wanted).filter_map(read).collect();
     exemplars.sort_by(|one, other| one.value.total_cmp(&other.value));

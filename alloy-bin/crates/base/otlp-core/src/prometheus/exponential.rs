@@ -80,7 +80,11 @@ impl Exponential {
     fn side_at(&self, side: usize, scale: i64) -> (i64, i64) {
         let (buckets, shift) = (&self.buckets[side], (self.scale - scale).clamp(0, 63));
         let end = buckets.offset + buckets.counts.len() as i64;
-        if buckets.counts.is_empty() { (0, 0) } else { (buckets.offset >> shift, ((end - 1) >> shift) + 1) }
+        if buckets.counts.is_empty() {
+            (0, 0)
+        } else {
+            (buckets.offset >> shift, ((end - 1) >> shift) + 1)
+        }
     }
 
     /// Returns the native histogram, or the reason why Prometheus can't represent it.
@@ -94,8 +98,12 @@ impl Exponential {
             buckets.coarser(self.scale - schema).spans()
         });
         let (positive, negative) = (positive?, negative?);
-        let held: u128 =
-            self.buckets.iter().flat_map(|side| &side.counts).map(|count| u128::from(*count)).sum();
+        let held: u128 = self
+            .buckets
+            .iter()
+            .flat_map(|side| &side.counts)
+            .map(|count| u128::from(*count))
+            .sum();
         let (held, count) = (held + u128::from(self.zero_count), u128::from(self.count));
         // Observations of NaN are in no bucket, and make the sum NaN.
         if held > count || (held < count && !self.sum.is_some_and(f64::is_nan)) {
@@ -104,7 +112,11 @@ impl Exponential {
         let histogram = NativeHistogram {
             schema: schema as i32,
             sum: self.sum.unwrap_or_default(),
-            zero_threshold: if self.zero_threshold > 0.0 { self.zero_threshold } else { ZERO_THRESHOLD },
+            zero_threshold: if self.zero_threshold > 0.0 {
+                self.zero_threshold
+            } else {
+                ZERO_THRESHOLD
+            },
             positive_spans: positive.0,
             negative_spans: negative.0,
             counts: HistogramCounts::Integer {
@@ -140,7 +152,10 @@ impl Buckets {
     /// Merges groups of `2^halvings` buckets.
     fn coarser(&self, halvings: i64) -> Buckets {
         let halvings = halvings.min(63);
-        let mut coarser = Buckets { offset: self.offset >> halvings, counts: Vec::new() };
+        let mut coarser = Buckets {
+            offset: self.offset >> halvings,
+            counts: Vec::new(),
+        };
         for (index, count) in (self.offset..).zip(&self.counts) {
             let place = ((index >> halvings) - coarser.offset) as usize;
             coarser.counts.resize(place + 1, 0);
@@ -160,7 +175,14 @@ impl Buckets {
         }
         let place = (other.offset - self.offset).max(0) as usize;
         let behind = (place + other.counts.len()).max(self.counts.len());
-        self.counts.resize(if other.counts.is_empty() { self.counts.len() } else { behind }, 0);
+        self.counts.resize(
+            if other.counts.is_empty() {
+                self.counts.len()
+            } else {
+                behind
+            },
+            0,
+        );
         for (mine, theirs) in self.counts.iter_mut().skip(place).zip(&other.counts) {
             *mine = mine.saturating_add(*theirs);
         }
@@ -172,7 +194,10 @@ impl Buckets {
         let far = "a bucket of an exponential histogram is too far out";
         let (mut spans, mut differences): (Vec<Span>, Vec<i64>) = (Vec::new(), Vec::new());
         let (mut behind, mut before) = (0, 0);
-        for (index, count) in (self.offset + 1..).zip(&self.counts).filter(|(_, count)| **count > 0) {
+        for (index, count) in (self.offset + 1..)
+            .zip(&self.counts)
+            .filter(|(_, count)| **count > 0)
+        {
             let gap = index - behind;
             match spans.last_mut() {
                 Some(span) if gap <= GAP_MAX => {
@@ -182,9 +207,13 @@ impl Buckets {
                     }
                     span.length += gap as u32 + 1;
                 }
-                _ => spans.push(Span { offset: i32::try_from(gap).map_err(|_| far)?, length: 1 }),
+                _ => spans.push(Span {
+                    offset: i32::try_from(gap).map_err(|_| far)?,
+                    length: 1,
+                }),
             }
-            let count = i64::try_from(*count).map_err(|_| "a bucket holds more than 63 bits can say")?;
+            let count =
+                i64::try_from(*count).map_err(|_| "a bucket holds more than 63 bits can say")?;
             differences.push(count - before);
             (before, behind) = (count, index + 1);
         }

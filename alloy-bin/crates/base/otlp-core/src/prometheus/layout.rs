@@ -29,7 +29,13 @@ enum Place {
 
 impl<'m> Layout<'m> {
     pub(super) fn new(base: &'m Base<'m>) -> Self {
-        Layout { base, keys: Vec::new(), values: Vec::new(), order: None, is_current: false }
+        Layout {
+            base,
+            keys: Vec::new(),
+            values: Vec::new(),
+            order: None,
+            is_current: false,
+        }
     }
 
     /// Begins a point without attributes.
@@ -41,7 +47,11 @@ impl<'m> Layout<'m> {
     pub(super) fn add(&mut self, attribute: &'m [u8]) {
         let ((key, value), index) = (pair(attribute), self.values.len());
         self.values.push(Value::of(value));
-        if self.keys.get(index).is_none_or(|before| before.as_bytes() != key) {
+        if self
+            .keys
+            .get(index)
+            .is_none_or(|before| before.as_bytes() != key)
+        {
             self.keys.truncate(index);
             self.keys.push(text(key));
             self.is_current = false;
@@ -56,7 +66,10 @@ impl<'m> Layout<'m> {
             self.is_current = true;
         }
         let Some(order) = &self.order else {
-            return labels(self.base, self.keys.iter().copied().zip(self.values.iter().copied()));
+            return labels(
+                self.base,
+                self.keys.iter().copied().zip(self.values.iter().copied()),
+            );
         };
         let mut labels = Vec::with_capacity(order.len());
         labels.extend(order.iter().filter_map(|(name, place)| {
@@ -70,12 +83,25 @@ impl<'m> Layout<'m> {
     }
 
     fn arranged(&self) -> Option<Vec<(Cow<'m, str>, Place)>> {
-        let base = self.base.iter().enumerate().filter(|(_, (.., value))| !value.is_empty());
+        let base = self
+            .base
+            .iter()
+            .enumerate()
+            .filter(|(_, (.., value))| !value.is_empty());
         let base = base.map(|(index, (name, ..))| (Cow::Borrowed(&**name), Place::Base(index)));
-        let own = self.keys.iter().enumerate().map(|(index, key)| (label_name(key), Place::Point(index)));
-        let mut order: Vec<_> = base.chain(own).filter(|(name, _)| name != "__name__").collect();
+        let own = self
+            .keys
+            .iter()
+            .enumerate()
+            .map(|(index, key)| (label_name(key), Place::Point(index)));
+        let mut order: Vec<_> = base
+            .chain(own)
+            .filter(|(name, _)| name != "__name__")
+            .collect();
         order.sort_by(|(one, _), (other, _)| one.cmp(other));
-        order.is_sorted_by(|(one, _), (other, _)| one != other).then_some(order)
+        order
+            .is_sorted_by(|(one, _), (other, _)| one != other)
+            .then_some(order)
     }
 }
 
@@ -86,8 +112,16 @@ pub(super) struct BoundTexts(Vec<(u64, String)>);
 impl BoundTexts {
     /// Returns the texts of these bounds, in order.
     pub(super) fn of(&mut self, bounds: &[f64]) -> impl Iterator<Item = &str> {
-        if !self.0.iter().map(|(bits, _)| *bits).eq(bounds.iter().map(|bound| bound.to_bits())) {
-            self.0 = bounds.iter().map(|bound| (bound.to_bits(), bound.to_string())).collect();
+        if !self
+            .0
+            .iter()
+            .map(|(bits, _)| *bits)
+            .eq(bounds.iter().map(|bound| bound.to_bits()))
+        {
+            self.0 = bounds
+                .iter()
+                .map(|bound| (bound.to_bits(), bound.to_string()))
+                .collect();
         }
         self.0.iter().map(|(_, text)| &**text)
     }

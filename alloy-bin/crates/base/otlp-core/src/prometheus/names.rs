@@ -56,14 +56,21 @@ const PER_UNITS: [(&str, &str); 7] = [
 /// Returns the Prometheus name of a metric, or `None` if no valid character is left.
 pub(super) fn metric_name(name: &str, unit: &str, kind: Kind, suffixes: bool) -> Option<String> {
     let mut built = if suffixes {
-        let mut tokens: Vec<&str> = name.split(|c| !is_plain(c)).filter(|token| !token.is_empty()).collect();
+        let mut tokens: Vec<&str> = name
+            .split(|c| !is_plain(c))
+            .filter(|token| !token.is_empty())
+            .collect();
         let (main, per) = unit_parts(unit);
         let per = format!("per_{per}");
         let wanted = [main.as_str(), if per == "per_" { "" } else { &per }];
         // Both suffixes are looked up before either is added.
         let missing = wanted.map(|suffix| !suffix.is_empty() && !tokens.contains(&suffix));
         tokens.extend(
-            wanted.into_iter().zip(missing).filter(|(_, missing)| *missing).map(|(suffix, _)| suffix),
+            wanted
+                .into_iter()
+                .zip(missing)
+                .filter(|(_, missing)| *missing)
+                .map(|(suffix, _)| suffix),
         );
         let last = match kind {
             Kind::Counter => "total",
@@ -76,7 +83,9 @@ pub(super) fn metric_name(name: &str, unit: &str, kind: Kind, suffixes: bool) ->
         }
         tokens.join("_")
     } else {
-        let parts = name.split(|c| !is_plain(c) && c != '_').filter(|part| !part.is_empty());
+        let parts = name
+            .split(|c| !is_plain(c) && c != '_')
+            .filter(|part| !part.is_empty());
         parts.collect::<Vec<_>>().join("_")
     };
     if built.starts_with(|c: char| c.is_ascii_digit()) {
@@ -92,7 +101,11 @@ pub(crate) fn label_name(name: &str) -> Cow<'_, str> {
     let name = if name.chars().all(is_taken) {
         Cow::Borrowed(name)
     } else {
-        Cow::Owned(name.chars().map(|c| if is_taken(c) { c } else { '_' }).collect())
+        Cow::Owned(
+            name.chars()
+                .map(|c| if is_taken(c) { c } else { '_' })
+                .collect(),
+        )
     };
     let is_reserved = name.starts_with("__") && name.bytes().any(|byte| byte != b'_');
     if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) {
@@ -123,8 +136,13 @@ fn unit_parts(unit: &str) -> (String, String) {
         if part.contains(['{', '}']) {
             return String::new();
         }
-        let word = known.iter().find(|(short, _)| *short == part).map_or(part, |(_, long)| long);
-        let tokens = word.split(|c| !is_plain(c)).filter(|token| !token.is_empty());
+        let word = known
+            .iter()
+            .find(|(short, _)| *short == part)
+            .map_or(part, |(_, long)| long);
+        let tokens = word
+            .split(|c| !is_plain(c))
+            .filter(|token| !token.is_empty());
         tokens.collect::<Vec<_>>().join("_")
     };
     (word(main, &UNITS), word(per, &PER_UNITS))

@@ -9,8 +9,8 @@ use twox_hash::xxhash3_128::Hasher;
 use super::{PrometheusOptions, Resource, fixed64s, milliseconds};
 use crate::value::all;
 use alloy_formats::proto::otlp::{
-    data_point, data_point_flags, histogram_point, metric, metric_data, number_point, resource_items,
-    scope_items, summary_point, temporality, value_at_quantile,
+    data_point, data_point_flags, histogram_point, metric, metric_data, number_point,
+    resource_items, scope_items, summary_point, temporality, value_at_quantile,
 };
 use alloy_formats::wire::{Field, Fields, WholeField};
 
@@ -74,19 +74,36 @@ impl<'m> Reader<'m> {
             resource_labels,
             keep_identifying,
         } = options;
-        let options = [target_info, scope_info, scope_labels, suffixes, resource_labels, keep_identifying];
+        let options = [
+            target_info,
+            scope_info,
+            scope_labels,
+            suffixes,
+            resource_labels,
+            keep_identifying,
+        ];
         let mut outline = Vec::with_capacity(2 * OUTLINE_BYTES);
         outline.extend(options.map(u8::from));
         // A point of an SDK takes 60 bytes or more.
         let points = Vec::with_capacity(message.len() / 64);
         let (counts, bounds) = (Vec::new(), Vec::new());
-        Reader { message, done: 0, outline, hasher: Hasher::new(), points, latest_ms: 0, counts, bounds }
+        Reader {
+            message,
+            done: 0,
+            outline,
+            hasher: Hasher::new(),
+            points,
+            latest_ms: 0,
+            counts,
+            bounds,
+        }
     }
 
     /// Leaves the last `length` bytes of a field out of the outline.
     fn skip(&mut self, field: &WholeField<'_>, length: usize) {
         let end = field.whole.as_ptr().addr() - self.message.as_ptr().addr() + field.whole.len();
-        self.outline.extend_from_slice(&self.message[self.done..end - length]);
+        self.outline
+            .extend_from_slice(&self.message[self.done..end - length]);
         self.done = end;
         if self.outline.len() >= OUTLINE_BYTES {
             self.hasher.write(&self.outline);
@@ -97,7 +114,10 @@ impl<'m> Reader<'m> {
     fn finish(mut self) -> ResourcePoints {
         self.hasher.write(&self.outline);
         self.hasher.write(&self.message[self.done..]);
-        ResourcePoints { points: self.points, outline: self.hasher.finish_128() }
+        ResourcePoints {
+            points: self.points,
+            outline: self.hasher.finish_128(),
+        }
     }
 
     fn metric(&mut self, metric: &[u8]) -> Option<()> {
@@ -133,9 +153,13 @@ impl<'m> Reader<'m> {
                 ((metric_data::DATA_POINTS, Field::Bytes(point)), metric::HISTOGRAM) => {
                     self.histogram(point)?
                 }
-                ((metric_data::DATA_POINTS, Field::Bytes(point)), metric::SUMMARY) => self.summary(point)?,
+                ((metric_data::DATA_POINTS, Field::Bytes(point)), metric::SUMMARY) => {
+                    self.summary(point)?
+                }
                 ((metric_data::DATA_POINTS, Field::Bytes(point)), _) => self.number(point)?,
-                ((metric_data::AGGREGATION_TEMPORALITY, Field::Varint(value)), _) => temporality = value,
+                ((metric_data::AGGREGATION_TEMPORALITY, Field::Varint(value)), _) => {
+                    temporality = value
+                }
                 _ => {}
             }
         }
@@ -150,7 +174,9 @@ impl<'m> Reader<'m> {
             match (field.number, field.value) {
                 (data_point::START_TIME_UNIX_NANO, Field::Fixed64(_)) => {}
                 (data_point::TIME_UNIX_NANO, Field::Fixed64(time)) => time_ns = time,
-                (number_point::AS_DOUBLE, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
+                (number_point::AS_DOUBLE, Field::Fixed64(bits)) => {
+                    value = Some(f64::from_bits(bits))
+                }
                 (number_point::AS_INT, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
                 (number_point::EXEMPLARS, _) => return None,
                 (number_point::FLAGS, Field::Varint(flags))
@@ -173,7 +199,11 @@ impl<'m> Reader<'m> {
         self.bounds.clear();
         for field in Fields::whole(point) {
             let field = field?;
-            let length = if let Field::Bytes(packed) = field.value { packed.len() } else { 8 };
+            let length = if let Field::Bytes(packed) = field.value {
+                packed.len()
+            } else {
+                8
+            };
             match (field.number, field.value) {
                 // The start, the minimum and the maximum do not become samples.
                 (
@@ -183,7 +213,9 @@ impl<'m> Reader<'m> {
                 (data_point::TIME_UNIX_NANO, Field::Fixed64(time)) => time_ns = time,
                 (data_point::COUNT, Field::Fixed64(value)) => count = value,
                 (data_point::SUM, Field::Fixed64(bits)) => sum = Some(f64::from_bits(bits)),
-                (histogram_point::BUCKET_COUNTS, counts) => fixed64s(counts, |count| self.counts.push(count)),
+                (histogram_point::BUCKET_COUNTS, counts) => {
+                    fixed64s(counts, |count| self.counts.push(count))
+                }
                 (histogram_point::EXPLICIT_BOUNDS, bounds) => {
                     fixed64s(bounds, |bits| self.bounds.push(f64::from_bits(bits)));
                     continue;
@@ -208,10 +240,11 @@ impl<'m> Reader<'m> {
         self.points.extend(sum.map(|sum| (time_ms, sum)));
         self.points.push((time_ms, count as f64));
         let mut below = 0_u64;
-        self.points.extend(self.counts.iter().take(self.bounds.len()).map(|count| {
-            below = below.saturating_add(*count);
-            (time_ms, below as f64)
-        }));
+        self.points
+            .extend(self.counts.iter().take(self.bounds.len()).map(|count| {
+                below = below.saturating_add(*count);
+                (time_ms, below as f64)
+            }));
         self.points.push((time_ms, count as f64));
         Some(())
     }
@@ -243,7 +276,9 @@ impl<'m> Reader<'m> {
         }
         let time_ms = self.time(time_ns)?;
         (self.points[start].1, self.points[start + 1].1) = (sum, count as f64);
-        self.points[start..].iter_mut().for_each(|(time, _)| *time = time_ms);
+        self.points[start..]
+            .iter_mut()
+            .for_each(|(time, _)| *time = time_ms);
         Some(())
     }
 
@@ -295,8 +330,18 @@ mod tests {
     type Translation = (Vec<String>, Vec<(i64, u64)>);
 
     fn translated(resource: &Resource<'_>) -> Translation {
-        let samples = resource.translate(OPTIONS, &Deltas::default(), Instant::now()).samples;
-        samples.iter().map(|one| (one.labels.to_string(), (one.timestamp_ms, one.value.to_bits()))).unzip()
+        let samples = resource
+            .translate(OPTIONS, &Deltas::default(), Instant::now())
+            .samples;
+        samples
+            .iter()
+            .map(|one| {
+                (
+                    one.labels.to_string(),
+                    (one.timestamp_ms, one.value.to_bits()),
+                )
+            })
+            .unzip()
     }
 
     /// Returns the outline if the points are those of the translation.
@@ -306,7 +351,10 @@ mod tests {
     }
 
     fn bits(points: &[(i64, f64)]) -> Vec<(i64, u64)> {
-        points.iter().map(|(time, value)| (*time, value.to_bits())).collect()
+        points
+            .iter()
+            .map(|(time, value)| (*time, value.to_bits()))
+            .collect()
     }
 
     /// Checks that the points of the second message are those of its translation if it has the outline of the first
@@ -314,11 +362,16 @@ mod tests {
     fn count_known(first: &Bytes, second: &Bytes) -> usize {
         let pairs = Resource::all(first).zip(Resource::all(second));
         let same = pairs.filter(|(first, second)| {
-            let Some(known) = outline(first) else { return false };
+            let Some(known) = outline(first) else {
+                return false;
+            };
             let Some(read) = second.points(OPTIONS).filter(|read| read.outline == known) else {
                 return false;
             };
-            assert_eq!((translated(first).0, bits(&read.points)), translated(second));
+            assert_eq!(
+                (translated(first).0, bits(&read.points)),
+                translated(second)
+            );
             true
         });
         same.count()
@@ -369,11 +422,21 @@ mod tests {
             (r#"{"quantile":0.5,"value":40},"#, ""),
         ] {
             assert!(second.contains(old), "{old}");
-            assert_eq!(count_known(&first, &from_json(&second.replace(old, new))), 0, "{old} -> {new}");
+            assert_eq!(
+                count_known(&first, &from_json(&second.replace(old, new))),
+                0,
+                "{old} -> {new}"
+            );
         }
-        let other = PrometheusOptions { suffixes: false, ..OPTIONS };
+        let other = PrometheusOptions {
+            suffixes: false,
+            ..OPTIONS
+        };
         let resource = Resource::all(&first).next().expect("a resource");
-        assert_ne!(resource.points(other).map(|read| read.outline), outline(&resource));
+        assert_ne!(
+            resource.points(other).map(|read| read.outline),
+            outline(&resource)
+        );
     }
 
     #[test]
@@ -382,12 +445,21 @@ mod tests {
         let body = from_json(&whole);
         assert!(outline(&Resource::all(&body).next().expect("a resource")).is_some());
         for (old, new) in [
-            (r#""aggregationTemporality":2"#, r#""aggregationTemporality":1"#),
+            (
+                r#""aggregationTemporality":2"#,
+                r#""aggregationTemporality":1"#,
+            ),
             (r#""flags":2"#, r#""flags":1"#),
             (r#","asInt":"3""#, ""),
             (r#""timeUnixNano":"5000000""#, r#""timeUnixNano":"999999""#),
-            (r#""asInt":"3""#, r#""asInt":"3","exemplars":[{"asInt":"1"}]"#),
-            (r#""count":"3""#, r#""count":"3","exemplars":[{"asInt":"1"}]"#),
+            (
+                r#""asInt":"3""#,
+                r#""asInt":"3","exemplars":[{"asInt":"1"}]"#,
+            ),
+            (
+                r#""count":"3""#,
+                r#""count":"3","exemplars":[{"asInt":"1"}]"#,
+            ),
             (r#""gauge""#, r#""exponentialHistogram""#),
             (r#"[0.5,10]"#, r#"[0.5]"#),
             (r#"[0.5,10]"#, r#"[0.5,"Infinity"]"#),
@@ -395,7 +467,11 @@ mod tests {
             assert!(whole.contains(old), "{old}");
             let body = from_json(&whole.replace(old, new));
             let mut all = Resource::all(&body);
-            assert_eq!(all.next().expect("a resource").points(OPTIONS), None, "{old} -> {new}");
+            assert_eq!(
+                all.next().expect("a resource").points(OPTIONS),
+                None,
+                "{old} -> {new}"
+            );
         }
     }
 

@@ -56,12 +56,24 @@ impl<'b> Resource<'b> {
         let identity: Base<'b> = [("job", job), ("instance", instance)]
             .into_iter()
             .filter_map(|(label, value)| {
-                Some((label.into(), IDENTITY, value.filter(|value| !value.is_empty())?))
+                Some((
+                    label.into(),
+                    IDENTITY,
+                    value.filter(|value| !value.is_empty())?,
+                ))
             })
             .collect();
-        let text: String = identity.iter().flat_map(|(name, _, value)| [name, "\0", value, "\0"]).collect();
+        let text: String = identity
+            .iter()
+            .flat_map(|(name, _, value)| [name, "\0", value, "\0"])
+            .collect();
         let lane = XxHash3_64::oneshot(text.as_bytes());
-        Resource { metrics, attributes: resource, identity, lane }
+        Resource {
+            metrics,
+            attributes: resource,
+            identity,
+            lane,
+        }
     }
 
     /// Returns a hash of all attributes. Resources with the same hash have the same series `target_info`.
@@ -71,12 +83,15 @@ impl<'b> Resource<'b> {
 
     /// Returns a hash of all attributes, whatever their order is.
     pub fn unordered_attributes_hash(&self) -> u64 {
-        all(self.attributes, resource::ATTRIBUTES).map(XxHash3_64::oneshot).fold(0, u64::wrapping_add)
+        all(self.attributes, resource::ATTRIBUTES)
+            .map(XxHash3_64::oneshot)
+            .fold(0, u64::wrapping_add)
     }
 
     /// Returns the attributes that do not belong to the resource's identity.
     pub(super) fn described(&self) -> impl Iterator<Item = (&'b str, Value<'b>)> {
-        attributes(self.attributes, resource::ATTRIBUTES).filter(|(key, _)| !IDENTIFYING.contains(key))
+        attributes(self.attributes, resource::ATTRIBUTES)
+            .filter(|(key, _)| !IDENTIFYING.contains(key))
     }
 
     /// Returns true if `target_info` has something to say: the resource has an identity and further attributes.
@@ -85,15 +100,33 @@ impl<'b> Resource<'b> {
     }
 
     /// Returns the labels that all series of a scope share.
-    pub(super) fn base(&self, options: PrometheusOptions, scope: &'b [u8], schema_url: &'b [u8]) -> Base<'b> {
-        let mut base = if options.scope_labels { self.scope_identity(scope) } else { self.identity.clone() };
+    pub(super) fn base(
+        &self,
+        options: PrometheusOptions,
+        scope: &'b [u8],
+        schema_url: &'b [u8],
+    ) -> Base<'b> {
+        let mut base = if options.scope_labels {
+            self.scope_identity(scope)
+        } else {
+            self.identity.clone()
+        };
         if options.scope_labels {
-            base.push(("otel_scope_schema_url".into(), IDENTITY, text(schema_url).into()));
+            base.push((
+                "otel_scope_schema_url".into(),
+                IDENTITY,
+                text(schema_url).into(),
+            ));
             // These labels are reserved for the scope's own name, version and schema URL.
             let taken = ["name", "version", "schema_url"];
-            let others = attributes(scope, scope::ATTRIBUTES).filter(|(key, _)| !taken.contains(key));
+            let others =
+                attributes(scope, scope::ATTRIBUTES).filter(|(key, _)| !taken.contains(key));
             base.extend(others.map(|(key, value)| {
-                (label_name(&format!("otel_scope_{key}")).into_owned().into(), IDENTITY, value.text())
+                (
+                    label_name(&format!("otel_scope_{key}")).into_owned().into(),
+                    IDENTITY,
+                    value.text(),
+                )
             }));
         }
         if options.resource_labels {
@@ -106,7 +139,10 @@ impl<'b> Resource<'b> {
     /// Returns the labels that identify the resource and the scope.
     pub(super) fn scope_identity(&self, scope: &'b [u8]) -> Base<'b> {
         let mut base = self.identity.clone();
-        for (label, number) in [("otel_scope_name", scope::NAME), ("otel_scope_version", scope::VERSION)] {
+        for (label, number) in [
+            ("otel_scope_name", scope::NAME),
+            ("otel_scope_version", scope::VERSION),
+        ] {
             base.push((label.into(), IDENTITY, text(last(scope, number)).into()));
         }
         base
@@ -125,9 +161,15 @@ pub(super) fn labels<'l>(
         .iter()
         .map(|(name, rank, value)| (Cow::Borrowed(&**name), *rank, Cow::Borrowed(&**value)))
         .collect();
-    all.extend(own.into_iter().map(|(key, value)| (label_name(key), POINT, value.text())));
-    all.sort_by(|(one, one_rank, _), (other, other_rank, _)| (one, one_rank).cmp(&(other, other_rank)));
-    let (mut labels, mut rank_before): (Vec<Label<'l>>, u8) = (Vec::with_capacity(all.len()), RESOURCE);
+    all.extend(
+        own.into_iter()
+            .map(|(key, value)| (label_name(key), POINT, value.text())),
+    );
+    all.sort_by(|(one, one_rank, _), (other, other_rank, _)| {
+        (one, one_rank).cmp(&(other, other_rank))
+    });
+    let (mut labels, mut rank_before): (Vec<Label<'l>>, u8) =
+        (Vec::with_capacity(all.len()), RESOURCE);
     for (name, rank, value) in all {
         if value.is_empty() || name == "__name__" {
             continue;

@@ -36,7 +36,8 @@ fn message(metrics: &str) -> Bytes {
 }
 
 fn translate(body: &Bytes, options: PrometheusOptions, deltas: &Deltas) -> Translated {
-    let mut all = Resource::all(body).map(|resource| resource.translate(options, deltas, Instant::now()));
+    let mut all =
+        Resource::all(body).map(|resource| resource.translate(options, deltas, Instant::now()));
     let one = all.next().expect("a resource");
     assert!(all.next().is_none());
     one
@@ -51,8 +52,16 @@ fn lines(translated: &Translated) -> Vec<String> {
             .filter(|(name, _)| !["job", "__name__"].contains(name))
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        let name = sample.labels.get("__name__").expect("every series has a name");
-        format!("{name}{{{}}} {} {}", labels.join(","), sample.value, sample.timestamp_ms)
+        let name = sample
+            .labels
+            .get("__name__")
+            .expect("every series has a name");
+        format!(
+            "{name}{{{}}} {} {}",
+            labels.join(","),
+            sample.value,
+            sample.timestamp_ms
+        )
     };
     translated.samples.iter().map(line).collect()
 }
@@ -75,17 +84,35 @@ fn numbers_become_gauges_and_counters() {
         &["g_ratio{} 3 1"],
         "",
     );
-    let sum = |more: &str| format!(r#"{{"name":"s","unit":"By","sum":{{{more}"dataPoints":[{point}]}}}}"#);
-    check(&sum(r#""aggregationTemporality":2,"isMonotonic":true,"#), &["s_bytes_total{} 3 1"], "");
-    check(&sum(r#""aggregationTemporality":2,"#), &["s_bytes{} 3 1"], "");
+    let sum = |more: &str| {
+        format!(r#"{{"name":"s","unit":"By","sum":{{{more}"dataPoints":[{point}]}}}}"#)
+    };
+    check(
+        &sum(r#""aggregationTemporality":2,"isMonotonic":true,"#),
+        &["s_bytes_total{} 3 1"],
+        "",
+    );
+    check(
+        &sum(r#""aggregationTemporality":2,"#),
+        &["s_bytes{} 3 1"],
+        "",
+    );
     check(
         &sum(r#""aggregationTemporality":1,"#),
         &[],
         "deltas of a sum that may fall can't be added up: nobody knows where it began",
     );
     check(&sum(""), &[], "a metric has no temporality");
-    check(r#"{"name":"g","gauge":{"dataPoints":[{"asInt":"3"}]}}"#, &[], "a point has no time");
-    check(r#"{"name":"g","gauge":{"dataPoints":[{"timeUnixNano":"1000000"}]}}"#, &[], "a point has no value");
+    check(
+        r#"{"name":"g","gauge":{"dataPoints":[{"asInt":"3"}]}}"#,
+        &[],
+        "a point has no time",
+    );
+    check(
+        r#"{"name":"g","gauge":{"dataPoints":[{"timeUnixNano":"1000000"}]}}"#,
+        &[],
+        "a point has no value",
+    );
     check(
         r#"{"name":"日本","gauge":{"dataPoints":[{"timeUnixNano":"1000000","asInt":1}]}}"#,
         &[],
@@ -93,7 +120,11 @@ fn numbers_become_gauges_and_counters() {
     );
     let stale = r#"{"name":"g","gauge":{"dataPoints":[{"timeUnixNano":"1000000","flags":1}]}}"#;
     let translated = translate(&message(stale), OPTIONS, &Deltas::default());
-    let bits: Vec<u64> = translated.samples.iter().map(|sample| sample.value.to_bits()).collect();
+    let bits: Vec<u64> = translated
+        .samples
+        .iter()
+        .map(|sample| sample.value.to_bits())
+        .collect();
     assert_eq!(bits, [STALE_NAN.to_bits()]);
 }
 
@@ -105,7 +136,9 @@ fn buckets_are_counted_up_and_those_that_fit_no_bounds_are_refused() {
         )
     };
     check(
-        &histogram(r#""count":"6","sum":3.25,"bucketCounts":["1","2","3"],"explicitBounds":[0.5,10]"#),
+        &histogram(
+            r#""count":"6","sum":3.25,"bucketCounts":["1","2","3"],"explicitBounds":[0.5,10]"#,
+        ),
         &[
             "h_sum{} 3.25 1",
             "h_count{} 6 1",
@@ -115,12 +148,28 @@ fn buckets_are_counted_up_and_those_that_fit_no_bounds_are_refused() {
         ],
         "",
     );
-    check(&histogram(r#""count":"6""#), &["h_count{} 6 1", "h_bucket{le=+Inf} 6 1"], "");
+    check(
+        &histogram(r#""count":"6""#),
+        &["h_count{} 6 1", "h_bucket{le=+Inf} 6 1"],
+        "",
+    );
     let unfit = "the buckets of a histogram are not one more than its bounds";
-    check(&histogram(r#""count":"6","bucketCounts":["1","2","3"],"explicitBounds":[0.5]"#), &[], unfit);
+    check(
+        &histogram(r#""count":"6","bucketCounts":["1","2","3"],"explicitBounds":[0.5]"#),
+        &[],
+        unfit,
+    );
     let falling = "the bounds of a histogram do not grow";
-    check(&histogram(r#""count":"6","bucketCounts":["1","2","3"],"explicitBounds":[2,1]"#), &[], falling);
-    check(&histogram(r#""count":"6","bucketCounts":["1","2"],"explicitBounds":["NaN"]"#), &[], falling);
+    check(
+        &histogram(r#""count":"6","bucketCounts":["1","2","3"],"explicitBounds":[2,1]"#),
+        &[],
+        falling,
+    );
+    check(
+        &histogram(r#""count":"6","bucketCounts":["1","2"],"explicitBounds":["NaN"]"#),
+        &[],
+        falling,
+    );
     check(
         r#"{"name":"q","summary":{"dataPoints":[{"timeUnixNano":"1000000","count":1,"sum":2,"quantileValues":[{"quantile":0.99,"value":2}]}]}}"#,
         &["q_sum{} 2 1", "q_count{} 1 1", "q{quantile=0.99} 2 1"],
@@ -140,23 +189,52 @@ fn exponential_histograms_that_prometheus_would_refuse_are_told() {
             (reason, u64::from(!reason.is_empty())),
             "{inside}"
         );
-        translated.samples.iter().find_map(|sample| sample.histogram().cloned())
+        translated
+            .samples
+            .iter()
+            .find_map(|sample| sample.histogram().cloned())
     };
-    let buckets = r#""count":"4","zeroCount":"1","positive":{"offset":-1,"bucketCounts":["1","0","2"]}"#;
-    let fine = check_one(&format!(r#""scale":9,"zeroThreshold":0.25,{buckets}"#), "").expect("a histogram");
+    let buckets =
+        r#""count":"4","zeroCount":"1","positive":{"offset":-1,"bucketCounts":["1","0","2"]}"#;
+    let fine = check_one(&format!(r#""scale":9,"zeroThreshold":0.25,{buckets}"#), "")
+        .expect("a histogram");
     assert_eq!((fine.schema, fine.zero_threshold), (8, 0.25));
     // At scale 9 the buckets are -1, 0 and 1; at scale 8 they are -1, 0 and 0. Prometheus' indexes
     // are one higher.
-    assert_eq!(fine.positive_spans, [Span { offset: 0, length: 2 }]);
+    assert_eq!(
+        fine.positive_spans,
+        [Span {
+            offset: 0,
+            length: 2
+        }]
+    );
     assert!(matches!(fine.counts, HistogramCounts::Integer { positive, .. } if positive == [1, 1]));
-    check_one(&format!(r#""scale":-5,{buckets}"#), "the scale of an exponential histogram is below -4");
+    check_one(
+        &format!(r#""scale":-5,{buckets}"#),
+        "the scale of an exponential histogram is below -4",
+    );
     let count = "the count of an exponential histogram is not that of its buckets";
-    check_one(r#""count":"5","zeroCount":"1","positive":{"bucketCounts":["1"]}"#, count);
-    check_one(r#""count":"5","sum":"NaN","zeroCount":"1","positive":{"bucketCounts":["1"]}"#, "");
-    check_one(r#""count":"1","sum":"NaN","zeroCount":"1","positive":{"bucketCounts":["1"]}"#, count);
+    check_one(
+        r#""count":"5","zeroCount":"1","positive":{"bucketCounts":["1"]}"#,
+        count,
+    );
+    check_one(
+        r#""count":"5","sum":"NaN","zeroCount":"1","positive":{"bucketCounts":["1"]}"#,
+        "",
+    );
+    check_one(
+        r#""count":"1","sum":"NaN","zeroCount":"1","positive":{"bucketCounts":["1"]}"#,
+        count,
+    );
     let far = "a bucket of an exponential histogram is too far out";
-    check_one(r#""count":"1","positive":{"offset":2147483647,"bucketCounts":["1"]}"#, far);
-    check_one(r#""scale":2147483647,"count":"1","positive":{"offset":-2147483648,"bucketCounts":["1"]}"#, "");
+    check_one(
+        r#""count":"1","positive":{"offset":2147483647,"bucketCounts":["1"]}"#,
+        far,
+    );
+    check_one(
+        r#""scale":2147483647,"count":"1","positive":{"offset":-2147483648,"bucketCounts":["1"]}"#,
+        "",
+    );
 }
 
 #[test]
@@ -180,7 +258,11 @@ fn attributes_that_become_one_label_are_joined() {
         r#"{{"name":"g","gauge":{{"dataPoints":[{{"timeUnixNano":"1000000","asInt":1,"attributes":[{}]}}]}}}}"#,
         all.join(",")
     );
-    check(&text, &[r#"g{b_c=1;2,key_=true,key_7=1e-7,key__=1,list=[2,"NaN","AAEC"]} 1 1"#], "");
+    check(
+        &text,
+        &[r#"g{b_c=1;2,key_=true,key_7=1e-7,key__=1,list=[2,"NaN","AAEC"]} 1 1"#],
+        "",
+    );
 }
 
 /// The labels of a point have the order of those of the point before if the attributes have the same keys.
@@ -198,33 +280,57 @@ fn each_point_has_its_own_labels() {
     ];
     let point = |(attributes, _): &(&str, &str)| {
         let pairs: Vec<[String; 2]> = serde_json::from_str(attributes).expect("pairs");
-        let all: Vec<_> =
-            pairs.iter().map(|[key, value]| json!({"key": key, "value": {"stringValue": value}})).collect();
+        let all: Vec<_> = pairs
+            .iter()
+            .map(|[key, value]| json!({"key": key, "value": {"stringValue": value}}))
+            .collect();
         json!({"timeUnixNano": "1000000", "asInt": 1, "attributes": all})
     };
-    let metric = json!({"name": "g", "gauge": {"dataPoints": points.iter().map(point).collect::<Vec<_>>()}});
+    let metric =
+        json!({"name": "g", "gauge": {"dataPoints": points.iter().map(point).collect::<Vec<_>>()}});
     let expected = points.map(|(_, labels)| format!("g{{{labels}}} 1 1"));
-    check(&metric.to_string(), &expected.each_ref().map(String::as_str), "");
+    check(
+        &metric.to_string(),
+        &expected.each_ref().map(String::as_str),
+        "",
+    );
 }
 
 /// The precedence is the same as in Alloy.
 #[test]
 fn an_attribute_goes_before_job_and_one_of_the_resource_before_that_of_the_point() {
-    let text = |key: &str, value: &str| format!(r#"{{"key":"{key}","value":{{"stringValue":"{value}"}}}}"#);
-    let resource =
-        [text("service.name", "shop"), text("service.instance.id", "1"), text("k.a", "resource")].join(",");
-    let point =
-        [text("job", "mine"), text("instance", ""), text("k-a", "point"), text("b", "point")].join(",");
+    let text = |key: &str, value: &str| {
+        format!(r#"{{"key":"{key}","value":{{"stringValue":"{value}"}}}}"#)
+    };
+    let resource = [
+        text("service.name", "shop"),
+        text("service.instance.id", "1"),
+        text("k.a", "resource"),
+    ]
+    .join(",");
+    let point = [
+        text("job", "mine"),
+        text("instance", ""),
+        text("k-a", "point"),
+        text("b", "point"),
+    ]
+    .join(",");
     let body = format!(
         r#"{{"resourceMetrics":[{{"resource":{{"attributes":[{resource}]}},"scopeMetrics":[{{"metrics":[{{"name":"g","gauge":{{
             "dataPoints":[{{"timeUnixNano":"1000000","asInt":1,"attributes":[{point}]}}]}}}}]}}]}}]}}"#
     );
-    let body = crate::otlp_from_json(Signal::Metrics, body.as_bytes(), 1 << 20).expect("a message").body;
+    let body = crate::otlp_from_json(Signal::Metrics, body.as_bytes(), 1 << 20)
+        .expect("a message")
+        .body;
     let labels = |resource_labels: bool| {
-        let options = PrometheusOptions { resource_labels, ..OPTIONS };
+        let options = PrometheusOptions {
+            resource_labels,
+            ..OPTIONS
+        };
         let translated = translate(&body, options, &Deltas::default());
         let sample = translated.samples.iter().next().expect("a sample");
-        ["job", "instance", "k_a", "b"].map(|name| sample.labels.get(name).unwrap_or_default().to_owned())
+        ["job", "instance", "k_a", "b"]
+            .map(|name| sample.labels.get(name).unwrap_or_default().to_owned())
     };
     assert_eq!(labels(false), ["mine", "1", "point", "point"]);
     assert_eq!(labels(true), ["mine", "1", "resource", "point"]);
@@ -240,7 +346,11 @@ fn a_point_does_not_become_any_size() {
         "0,".repeat(2000),
         bounds.join(",")
     );
-    check(&text, &[], "the message becomes too many series with too long labels: send smaller ones");
+    check(
+        &text,
+        &[],
+        "the message becomes too many series with too long labels: send smaller ones",
+    );
 }
 
 /// Returns a message with one delta of each kind, which adds one observation at this second.
@@ -259,30 +369,60 @@ fn deltas_are_added_up_once_however_often_they_are_sent() {
     let mut deltas = Deltas::default();
     let mut send = |second: u64, scale: i64, is_taken: bool| {
         let translated = translate(&delta(second, scale, 5.0), OPTIONS, &deltas);
-        let values: Vec<f64> = translated.samples.iter().map(|sample| sample.value).collect();
-        let native = translated.samples.iter().find_map(|sample| sample.histogram().cloned()).map(|native| {
-            (
-                native.schema,
-                native.positive_spans.iter().map(|span| (span.offset, span.length)).collect::<Vec<_>>(),
-            )
-        });
+        let values: Vec<f64> = translated
+            .samples
+            .iter()
+            .map(|sample| sample.value)
+            .collect();
+        let native = translated
+            .samples
+            .iter()
+            .find_map(|sample| sample.histogram().cloned())
+            .map(|native| {
+                (
+                    native.schema,
+                    native
+                        .positive_spans
+                        .iter()
+                        .map(|span| (span.offset, span.length))
+                        .collect::<Vec<_>>(),
+                )
+            });
         if is_taken {
             deltas.commit(translated.additions);
         }
         (values, native, translated.reason)
     };
-    assert_eq!(send(1, 1, true), (vec![1.0, 2.0, 1.0, 1.0, 1.0, 3.0], Some((1, vec![(2, 1)])), ""));
+    assert_eq!(
+        send(1, 1, true),
+        (
+            vec![1.0, 2.0, 1.0, 1.0, 1.0, 3.0],
+            Some((1, vec![(2, 1)])),
+            ""
+        )
+    );
     // The message is refused and sent again; then it is accepted, and sent again because the answer
     // was lost.
-    let second = (vec![2.0, 4.0, 2.0, 2.0, 2.0, 6.0], Some((1, vec![(2, 2)])), "");
+    let second = (
+        vec![2.0, 4.0, 2.0, 2.0, 2.0, 6.0],
+        Some((1, vec![(2, 2)])),
+        "",
+    );
     assert_eq!(send(2, 1, false), second);
     assert_eq!(send(2, 1, true), second);
     assert_eq!(send(2, 1, true), second);
     // From here on the resolution is lower: buckets 1, 2 and 3 become 0, 1 and 3, the last of which
     // already has the low resolution.
-    let third = (vec![3.0, 6.0, 3.0, 3.0, 3.0, 9.0], Some((0, vec![(1, 4)])), "");
+    let third = (
+        vec![3.0, 6.0, 3.0, 3.0, 3.0, 9.0],
+        Some((0, vec![(1, 4)])),
+        "",
+    );
     assert_eq!(send(3, 0, true), third);
-    assert_eq!(send(1, 1, true), (vec![], None, "a delta is older than the one before it"));
+    assert_eq!(
+        send(1, 1, true),
+        (vec![], None, "a delta is older than the one before it")
+    );
     // This bucket is too far from the others, so the stream starts again.
     let (values, native, _) = send(4_000_000, -4, true);
     assert_eq!((values[5], native), (3.0, Some((-4, vec![(4_000_001, 1)]))));
@@ -294,7 +434,11 @@ fn streams_of_deltas_end_begin_anew_and_are_forgotten() {
     let value = |deltas: &mut Deltas, second: u64, bound: f64| {
         let translated = translate(&delta(second, 0, bound), OPTIONS, deltas);
         deltas.commit(translated.additions);
-        let values: Vec<f64> = translated.samples.iter().map(|sample| sample.value).collect();
+        let values: Vec<f64> = translated
+            .samples
+            .iter()
+            .map(|sample| sample.value)
+            .collect();
         (values[0], values[2])
     };
     assert_eq!(value(&mut deltas, 1, 5.0), (1.0, 1.0));
@@ -303,7 +447,14 @@ fn streams_of_deltas_end_begin_anew_and_are_forgotten() {
     assert_eq!(value(&mut deltas, 3, 6.0), (3.0, 1.0));
     let end = r#"{"name":"s","sum":{"aggregationTemporality":1,"isMonotonic":true,"dataPoints":[{"timeUnixNano":"4000000000","flags":1}]}}"#;
     let ended = translate(&message(end), OPTIONS, &deltas);
-    assert_eq!(ended.samples.iter().next().map(|sample| sample.value.to_bits()), Some(STALE_NAN.to_bits()));
+    assert_eq!(
+        ended
+            .samples
+            .iter()
+            .next()
+            .map(|sample| sample.value.to_bits()),
+        Some(STALE_NAN.to_bits())
+    );
     deltas.commit(ended.additions);
     assert_eq!((deltas.len(), value(&mut deltas, 5, 6.0)), (2, (1.0, 2.0)));
     deltas.forget(begin, Duration::from_secs(60));
@@ -339,7 +490,13 @@ fn bits(value: f64) -> String {
 }
 
 fn of_histogram(histogram: &NativeHistogram) -> Value {
-    let HistogramCounts::Integer { count, zero_count, positive, negative } = &histogram.counts else {
+    let HistogramCounts::Integer {
+        count,
+        zero_count,
+        positive,
+        negative,
+    } = &histogram.counts
+    else {
         panic!("whole counts")
     };
     let buckets = |spans: &[Span], differences: &[i64]| {
@@ -367,17 +524,25 @@ fn of_histogram(histogram: &NativeHistogram) -> Value {
 
 fn of_sample(sample: alloy_formats::telemetry::Sample<'_>) -> Value {
     let labels = |labels: alloy_formats::telemetry::LabelsRef<'_>| {
-        Value::Object(labels.iter().map(|(name, value)| (name.to_owned(), json!(value))).collect())
+        Value::Object(
+            labels
+                .iter()
+                .map(|(name, value)| (name.to_owned(), json!(value)))
+                .collect(),
+        )
     };
-    let mut object =
-        json!({"labels": labels(sample.labels), "time": sample.timestamp_ms, "value": bits(sample.value)});
+    let mut object = json!({"labels": labels(sample.labels), "time": sample.timestamp_ms, "value": bits(sample.value)});
     if let Some(histogram) = sample.histogram() {
         object["histogram"] = of_histogram(histogram);
     }
     let exemplars: &[Exemplar] = sample.extras.map_or(&[], |extras| &extras.exemplars);
     if !exemplars.is_empty() {
         let one = |exemplar: &Exemplar| {
-            json!([labels(exemplar.labels.as_ref()), bits(exemplar.value), exemplar.timestamp_ms])
+            json!([
+                labels(exemplar.labels.as_ref()),
+                bits(exemplar.value),
+                exemplar.timestamp_ms
+            ])
         };
         object["exemplars"] = exemplars.iter().map(one).collect();
     }
@@ -399,8 +564,9 @@ fn of_sample(sample: alloy_formats::telemetry::Sample<'_>) -> Value {
 fn the_same_is_made_of_a_message_as_by_prometheus() {
     let more = std::env::var("ALLOY_TEST_OTLP_CASES")
         .map(|path| std::fs::read_to_string(path).expect("it is there"));
-    let cases =
-        more.unwrap_or_else(|_| include_str!("../../fixtures/otlp_to_prometheus/expected.jsonl").to_owned());
+    let cases = more.unwrap_or_else(|_| {
+        include_str!("../../fixtures/otlp_to_prometheus/expected.jsonl").to_owned()
+    });
     let mut samples = 0;
     for (index, case) in cases.lines().enumerate() {
         let case: Value = serde_json::from_str(case).expect("a case");
@@ -413,14 +579,26 @@ fn the_same_is_made_of_a_message_as_by_prometheus() {
             resource_labels: option(3),
             keep_identifying: option(4),
         };
-        let body = STANDARD.decode(case["message"].as_str().expect("base64")).expect("base64");
+        let body = STANDARD
+            .decode(case["message"].as_str().expect("base64"))
+            .expect("base64");
         let batch = check_otlp(Signal::Metrics, body.into()).expect("a message");
         let (mut got, mut families) = (Vec::new(), serde_json::Map::new());
         for resource in Resource::all(&batch.body) {
             let translated = resource.translate(options, &Deltas::default(), Instant::now());
-            assert_eq!((translated.dropped, translated.reason), (0, ""), "case {index}");
+            assert_eq!(
+                (translated.dropped, translated.reason),
+                (0, ""),
+                "case {index}"
+            );
             got.extend(translated.samples.iter().map(of_sample));
-            for Metadata { family, help, unit, metric_type } in translated.samples.metadata() {
+            for Metadata {
+                family,
+                help,
+                unit,
+                metric_type,
+            } in translated.samples.metadata()
+            {
                 let kind = format!("{metric_type:?}").to_lowercase();
                 families.insert(family.clone(), json!([kind, unit, help]));
             }
@@ -441,7 +619,12 @@ fn the_same_is_made_of_a_message_as_by_prometheus() {
 /// Returns only the lines that differ, which are easier to read than two long lists.
 fn pretty(index: usize, got: &[String], expected: &[String]) {
     let only = |these: &[String], those: &[String]| {
-        these.iter().filter(|line| !those.contains(line)).cloned().collect::<Vec<_>>().join("\n")
+        these
+            .iter()
+            .filter(|line| !those.contains(line))
+            .cloned()
+            .collect::<Vec<_>>()
+            .join("\n")
     };
     assert!(
         got == expected,

@@ -57,7 +57,11 @@ impl Span {
     /// Returns the span if it has IDs.
     pub(super) fn identified(self) -> Result<Self, JaegerError> {
         let has_ids = self.id != 0 && self.trace != [0; 16];
-        if has_ids { Ok(self) } else { Err(JaegerError::NoId(self.name)) }
+        if has_ids {
+            Ok(self)
+        } else {
+            Err(JaegerError::NoId(self.name))
+        }
     }
 
     /// Returns the ID of the parent, or 0: the first span of the same trace that this one is a child of, or else

@@ -125,12 +125,17 @@ mod api {
 
 pub(super) fn read(message: &[u8]) -> Result<Batch, JaegerError> {
     let request = api::PostSpansRequest::decode(Bytes::copy_from_slice(message));
-    let batch = request.map_err(|_| JaegerError::Protobuf("a valid Batch"))?.batch;
+    let batch = request
+        .map_err(|_| JaegerError::Protobuf("a valid Batch"))?
+        .batch;
     let mut spans = Vec::new();
     for encoded in batch.spans {
         spans.push(span(encoded)?.identified()?);
     }
-    Ok(Batch { process: process(batch.process)?, spans })
+    Ok(Batch {
+        process: process(batch.process)?,
+        spans,
+    })
 }
 
 fn span(encoded: Bytes) -> Result<Span, JaegerError> {
@@ -171,17 +176,23 @@ fn reference(reference: api::SpanRef) -> Reference {
 }
 
 fn nanoseconds(time: &api::Time) -> u64 {
-    time.seconds.saturating_mul(1_000_000_000).saturating_add(time.nanos)
+    time.seconds
+        .saturating_mul(1_000_000_000)
+        .saturating_add(time.nanos)
 }
 
 fn process(process: api::Process) -> Result<Process, JaegerError> {
-    Ok(Process { service: process.service_name, tags: tags(process.tags)? })
+    Ok(Process {
+        service: process.service_name,
+        tags: tags(process.tags)?,
+    })
 }
 
 fn tags(encoded: Vec<Bytes>) -> Result<Vec<Tag>, JaegerError> {
     let mut tags = Vec::with_capacity(encoded.len());
     for tag in encoded {
-        let tag = api::KeyValue::decode(tag).map_err(|_| JaegerError::Protobuf("a valid KeyValue"))?;
+        let tag =
+            api::KeyValue::decode(tag).map_err(|_| JaegerError::Protobuf("a valid KeyValue"))?;
         let value = match tag.v_type() {
             api::ValueType::String => TagValue::Text(tag.v_str),
             api::ValueType::Bool => TagValue::Bool(tag.v_bool),

@@ -66,13 +66,20 @@ fn expected() -> OtlpBatch {
 fn a_span_is_the_same_in_all_encodings() {
     for (name, batch) in [
         ("HTTP", jaeger_thrift_to_otlp(&bytes(BATCH).into())),
-        ("binary", jaeger_packet_to_otlp(&bytes(BINARY), ThriftProtocol::Binary)),
-        ("compact", jaeger_packet_to_otlp(&bytes(COMPACT), ThriftProtocol::Compact)),
+        (
+            "binary",
+            jaeger_packet_to_otlp(&bytes(BINARY), ThriftProtocol::Binary),
+        ),
+        (
+            "compact",
+            jaeger_packet_to_otlp(&bytes(COMPACT), ThriftProtocol::Compact),
+        ),
         ("gRPC", jaeger_protobuf_to_otlp(&bytes(PROTOBUF))),
     ] {
         let batch = batch.unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(print_otlp(&batch), print_otlp(&expected()), "{name}");
-        let checked = alloy_otlp_core::check_otlp(Signal::Traces, batch.body.clone()).expect("valid");
+        let checked =
+            alloy_otlp_core::check_otlp(Signal::Traces, batch.body.clone()).expect("valid");
         assert_eq!((checked.items, batch.items), (1, 1));
     }
 }
@@ -81,9 +88,15 @@ fn a_span_is_the_same_in_all_encodings() {
 fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
     let whole = bytes(BATCH);
     for length in 0..whole.len() {
-        assert!(jaeger_thrift_to_otlp(&whole[..length].to_vec().into()).is_err(), "{length}");
+        assert!(
+            jaeger_thrift_to_otlp(&whole[..length].to_vec().into()).is_err(),
+            "{length}"
+        );
     }
-    for (recorded, protocol) in [(BINARY, ThriftProtocol::Binary), (COMPACT, ThriftProtocol::Compact)] {
+    for (recorded, protocol) in [
+        (BINARY, ThriftProtocol::Binary),
+        (COMPACT, ThriftProtocol::Compact),
+    ] {
         let whole = bytes(recorded);
         for at in 0..whole.len() {
             for change in [0x01, 0x80, 0xff] {
@@ -109,14 +122,25 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
     let deep = [12, 0, 1].repeat(1000);
     assert!(jaeger_thrift_to_otlp(&deep.into()).is_err());
     let no_id = jaeger_protobuf_to_otlp(&[10, 2, 10, 0]).expect_err("the span has no ID");
-    assert_eq!(no_id.to_string(), "the span \"\" has no trace ID or no span ID");
+    assert_eq!(
+        no_id.to_string(),
+        "the span \"\" has no trace ID or no span ID"
+    );
 }
 
 #[test]
 fn of_many_tags_with_the_same_name_the_last_one_counts() {
-    let tags: Vec<Tag> =
-        (0..1000).map(|number| ((number % 100).to_string(), TagValue::Int(number))).collect();
-    let pairs: Vec<String> =
-        attributes_of(&tags).iter().map(|(name, value)| format!("{name}={}", value.to_text())).collect();
-    assert_eq!(pairs, (0..100).map(|number| format!("{number}={}", number + 900)).collect::<Vec<_>>());
+    let tags: Vec<Tag> = (0..1000)
+        .map(|number| ((number % 100).to_string(), TagValue::Int(number)))
+        .collect();
+    let pairs: Vec<String> = attributes_of(&tags)
+        .iter()
+        .map(|(name, value)| format!("{name}={}", value.to_text()))
+        .collect();
+    assert_eq!(
+        pairs,
+        (0..100)
+            .map(|number| format!("{number}={}", number + 900))
+            .collect::<Vec<_>>()
+    );
 }

@@ -65,7 +65,12 @@ pub(super) struct Reader<'b> {
 
 impl<'b> Reader<'b> {
     pub(super) fn new(protocol: ThriftProtocol, message: &'b [u8], values_max: usize) -> Self {
-        Reader { protocol, rest: message, values: 0, values_max }
+        Reader {
+            protocol,
+            rest: message,
+            values: 0,
+            values_max,
+        }
     }
 
     fn take(&mut self, count: usize) -> Result<&'b [u8]> {
@@ -86,7 +91,9 @@ impl<'b> Reader<'b> {
         let mut value = 0;
         for shift in (0..70).step_by(7) {
             let byte = self.byte()?;
-            value |= u64::from(byte & 0x7f).checked_shl(shift).unwrap_or_default();
+            value |= u64::from(byte & 0x7f)
+                .checked_shl(shift)
+                .unwrap_or_default();
             if byte < 0x80 {
                 return Ok(value);
             }
@@ -105,7 +112,11 @@ impl<'b> Reader<'b> {
             ThriftProtocol::Compact => usize::try_from(self.varint()?).unwrap_or(usize::MAX),
         };
         // Each member takes at least one byte, so a length alone uses no memory.
-        if length <= self.rest.len() { Ok(length) } else { Err(SHORT) }
+        if length <= self.rest.len() {
+            Ok(length)
+        } else {
+            Err(SHORT)
+        }
     }
 
     fn kind(&self, number: u8) -> Result<Kind> {
@@ -199,8 +210,15 @@ impl<'b> Reader<'b> {
             ThriftProtocol::Compact if head >> 4 == 15 => (self.kind(head & 0x0f)?, self.length()?),
             ThriftProtocol::Compact => (self.kind(head & 0x0f)?, usize::from(head >> 4)),
         };
-        let kind = if let Kind::Bool(_) = kind { Kind::Bool(None) } else { kind };
-        (0..count).map(|_| self.value(kind, depth - 1)).collect::<Result<_>>().map(Value::List)
+        let kind = if let Kind::Bool(_) = kind {
+            Kind::Bool(None)
+        } else {
+            kind
+        };
+        (0..count)
+            .map(|_| self.value(kind, depth - 1))
+            .collect::<Result<_>>()
+            .map(Value::List)
     }
 
     fn map(&mut self, depth: usize) -> Result<Value<'b>> {
@@ -217,7 +235,14 @@ impl<'b> Reader<'b> {
         for _ in 0..count {
             for kind in kinds {
                 let kind = self.kind(kind)?;
-                self.value(if let Kind::Bool(_) = kind { Kind::Bool(None) } else { kind }, depth - 1)?;
+                self.value(
+                    if let Kind::Bool(_) = kind {
+                        Kind::Bool(None)
+                    } else {
+                        kind
+                    },
+                    depth - 1,
+                )?;
             }
         }
         Ok(Value::Other)
@@ -228,7 +253,9 @@ impl<'b> Reader<'b> {
         let name = match self.protocol {
             ThriftProtocol::Compact => {
                 if self.byte()? != 0x82 {
-                    return Err(JaegerError::Thrift("it does not begin like a call in the compact protocol"));
+                    return Err(JaegerError::Thrift(
+                        "it does not begin like a call in the compact protocol",
+                    ));
                 }
                 // The version and the type of the message, and its number.
                 self.byte()?;
@@ -239,7 +266,11 @@ impl<'b> Reader<'b> {
             ThriftProtocol::Binary => {
                 let first = i32::from_be_bytes(self.array()?);
                 // In the older form, the length of the name comes first, and the type behind the name.
-                let length = if first < 0 { self.length()? } else { first as usize };
+                let length = if first < 0 {
+                    self.length()?
+                } else {
+                    first as usize
+                };
                 let name = self.take(length)?;
                 if first >= 0 {
                     self.byte()?;

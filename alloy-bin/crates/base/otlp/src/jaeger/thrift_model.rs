@@ -25,8 +25,13 @@ pub(super) fn read_call(packet: &[u8], protocol: ThriftProtocol) -> Result<Batch
 }
 
 fn field<'v, 'b>(of: &'v Value<'b>, number: i16) -> Option<&'v Value<'b>> {
-    let Value::Struct(fields) = of else { return None };
-    fields.iter().find(|(known, _)| *known == number).map(|(_, value)| value)
+    let Value::Struct(fields) = of else {
+        return None;
+    };
+    fields
+        .iter()
+        .find(|(known, _)| *known == number)
+        .map(|(_, value)| value)
 }
 
 fn list<'v, 'b>(of: &'v Value<'b>, number: i16) -> &'v [Value<'b>] {
@@ -37,7 +42,11 @@ fn list<'v, 'b>(of: &'v Value<'b>, number: i16) -> &'v [Value<'b>] {
 }
 
 fn int(of: &Value<'_>, number: i16) -> i64 {
-    if let Some(Value::Int(value)) = field(of, number) { *value } else { 0 }
+    if let Some(Value::Int(value)) = field(of, number) {
+        *value
+    } else {
+        0
+    }
 }
 
 fn text(of: &Value<'_>, number: i16) -> String {
@@ -51,10 +60,18 @@ fn batch(value: &Value<'_>) -> Result<Batch> {
     if field(value, 2).is_none() {
         return Err(JaegerError::Thrift("there are no spans"));
     }
-    let process =
-        field(value, 1).map(|process| Process { service: text(process, 1), tags: tags(process, 2) });
-    let spans: Result<Vec<Span>> = list(value, 2).iter().map(|value| span(value).identified()).collect();
-    Ok(Batch { process: process.unwrap_or_default(), spans: spans? })
+    let process = field(value, 1).map(|process| Process {
+        service: text(process, 1),
+        tags: tags(process, 2),
+    });
+    let spans: Result<Vec<Span>> = list(value, 2)
+        .iter()
+        .map(|value| span(value).identified())
+        .collect();
+    Ok(Batch {
+        process: process.unwrap_or_default(),
+        spans: spans?,
+    })
 }
 
 fn trace(low: i64, high: i64) -> [u8; 16] {
@@ -63,7 +80,9 @@ fn trace(low: i64, high: i64) -> [u8; 16] {
 
 /// Converts microseconds.
 fn time_ns(time_us: i64) -> u64 {
-    u64::try_from(time_us).unwrap_or_default().saturating_mul(1000)
+    u64::try_from(time_us)
+        .unwrap_or_default()
+        .saturating_mul(1000)
 }
 
 fn span(value: &Value<'_>) -> Span {
@@ -82,7 +101,10 @@ fn span(value: &Value<'_>) -> Span {
         start_ns: time_ns(int(value, 8)),
         duration_ns: time_ns(int(value, 9)),
         tags: tags(value, 10),
-        logs: list(value, 11).iter().map(|log| (time_ns(int(log, 1)), tags(log, 2))).collect(),
+        logs: list(value, 11)
+            .iter()
+            .map(|log| (time_ns(int(log, 1)), tags(log, 2)))
+            .collect(),
         process: None,
     }
 }
@@ -93,7 +115,11 @@ fn tags(of: &Value<'_>, number: i16) -> Vec<Tag> {
 
 fn tag(value: &Value<'_>) -> Tag {
     let of_kind = match int(value, 2) {
-        1 => TagValue::Double(if let Some(Value::Double(value)) = field(value, 4) { *value } else { 0.0 }),
+        1 => TagValue::Double(if let Some(Value::Double(value)) = field(value, 4) {
+            *value
+        } else {
+            0.0
+        }),
         2 => TagValue::Bool(field(value, 5) == Some(&Value::Bool(true))),
         3 => TagValue::Int(int(value, 6)),
         4 => TagValue::Bytes(match field(value, 7) {

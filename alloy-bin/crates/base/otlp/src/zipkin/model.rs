@@ -68,8 +68,14 @@ fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u128, D::Er
         return Ok(0);
     }
     let is_valid = text.len() <= 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let number = is_valid.then(|| u128::from_str_radix(&text, 16).ok()).flatten();
-    number.ok_or_else(|| D::Error::custom(format!("{text:?} is not an ID of at most 32 hexadecimal digits")))
+    let number = is_valid
+        .then(|| u128::from_str_radix(&text, 16).ok())
+        .flatten();
+    number.ok_or_else(|| {
+        D::Error::custom(format!(
+            "{text:?} is not an ID of at most 32 hexadecimal digits"
+        ))
+    })
 }
 
 /// Reads the JSON form, one span after the other.
@@ -78,7 +84,12 @@ pub(super) fn each_in_json(
     take: impl FnMut(Span) -> Result<(), ZipkinError>,
 ) -> Result<(), ZipkinError> {
     let (mut json, mut refused) = (serde_json::Deserializer::from_slice(text), None);
-    let read = json.deserialize_seq(List { take, refused: &mut refused }).and_then(|()| json.end());
+    let read = json
+        .deserialize_seq(List {
+            take,
+            refused: &mut refused,
+        })
+        .and_then(|()| json.end());
     refused.map_or(read.map_err(ZipkinError::Json), Err)
 }
 
@@ -164,7 +175,9 @@ fn span_of(message: &[u8]) -> Result<Span, ZipkinError> {
             (span::TAGS, Field::Bytes(pair)) => {
                 each(pair, |_, _| Ok(()))?;
                 let text = |number| lossy(all(pair, number).last().unwrap_or_default());
-                span.tags.get_or_insert_default().insert(text(map_entry::KEY), text(map_entry::VALUE));
+                span.tags
+                    .get_or_insert_default()
+                    .insert(text(map_entry::KEY), text(map_entry::VALUE));
             }
             _ => {}
         }
@@ -177,7 +190,9 @@ fn endpoint_of(message: &[u8]) -> Result<Endpoint, ZipkinError> {
     let mut endpoint = Endpoint::default();
     each(message, |number, field| {
         match (number, field) {
-            (endpoint::SERVICE_NAME, Field::Bytes(name)) => endpoint.service_name = Some(lossy(name)),
+            (endpoint::SERVICE_NAME, Field::Bytes(name)) => {
+                endpoint.service_name = Some(lossy(name))
+            }
             (endpoint::IPV4, Field::Bytes(address)) => {
                 endpoint.ipv4 = <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
             }

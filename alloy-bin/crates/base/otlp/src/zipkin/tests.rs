@@ -8,7 +8,10 @@ fn check(text: &str, reads_tags: bool, expected: &str) {
     let seen = zipkin_json_to_otlp(text.as_bytes(), reads_tags, 1 << 20).expect("valid");
     let expected = otlp_from_json(Signal::Traces, expected.as_bytes(), 1 << 20).expect("valid");
     assert_eq!(print_otlp(&seen), print_otlp(&expected));
-    assert_eq!(check_otlp(Signal::Traces, seen.body).expect("sound").items, expected.items);
+    assert_eq!(
+        check_otlp(Signal::Traces, seen.body).expect("sound").items,
+        expected.items
+    );
 }
 
 fn text(name: &str, value: &str) -> String {
@@ -66,7 +69,10 @@ fn tags_are_read_if_that_is_wanted() {
         ("-1.50", r#"{"doubleValue":-1.5}"#),
         ("true", r#"{"boolValue":true}"#),
         ("1.", r#"{"stringValue":"1."}"#),
-        ("99999999999999999999", r#"{"stringValue":"99999999999999999999"}"#),
+        (
+            "99999999999999999999",
+            r#"{"stringValue":"99999999999999999999"}"#,
+        ),
         ("", r#"{"stringValue":""}"#),
     ];
     for (tag, value) in cases {
@@ -122,11 +128,20 @@ fn protobuf_says_the_same_as_json() {
 
 #[test]
 fn errors_say_what_is_wrong() {
-    let error =
-        |text: &str| zipkin_json_to_otlp(text.as_bytes(), false, 1 << 20).expect_err("not valid").to_string();
-    assert_eq!(error(r#"[{"traceId":"1","id":"0","name":"x"}]"#), "the span \"x\" has no traceId or no id");
+    let error = |text: &str| {
+        zipkin_json_to_otlp(text.as_bytes(), false, 1 << 20)
+            .expect_err("not valid")
+            .to_string()
+    };
+    assert_eq!(
+        error(r#"[{"traceId":"1","id":"0","name":"x"}]"#),
+        "the span \"x\" has no traceId or no id"
+    );
     let wrong_id = error(r#"[{"traceId":"1g","id":"1"}]"#);
-    assert!(wrong_id.contains("\"1g\" is not an ID of at most 32 hexadecimal digits"), "{wrong_id}");
+    assert!(
+        wrong_id.contains("\"1g\" is not an ID of at most 32 hexadecimal digits"),
+        "{wrong_id}"
+    );
     assert!(error("{}").starts_with("not a list of Zipkin spans, version 2: "));
 }
 
@@ -142,7 +157,10 @@ fn many_short_spans_do_not_become_a_large_message() {
         ] {
             match read {
                 Ok(batch) => assert!(fits && batch.items == 1000, "{} bytes", batch.body.len()),
-                Err(error) => assert!(!fits && matches!(error, ZipkinError::TooLarge(_)), "{error}"),
+                Err(error) => assert!(
+                    !fits && matches!(error, ZipkinError::TooLarge(_)),
+                    "{error}"
+                ),
             }
         }
     };

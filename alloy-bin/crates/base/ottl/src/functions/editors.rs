@@ -17,14 +17,26 @@ pub(super) const ALL: &[Function] = &[
     function("set", &[MAP, need("value", Wants::Any)], set),
     function("clear", &[MAP], clear),
     function("delete_key", &[MAP, need("key", Wants::Text)], delete_key),
-    function("delete_matching_keys", &[MAP, need("pattern", Wants::Pattern)], delete_matching_keys),
+    function(
+        "delete_matching_keys",
+        &[MAP, need("pattern", Wants::Pattern)],
+        delete_matching_keys,
+    ),
     function("keep_keys", &[MAP, need("keys", Wants::List)], keep_keys),
-    function("keep_matching_keys", &[MAP, need("pattern", Wants::Pattern)], keep_matching_keys),
+    function(
+        "keep_matching_keys",
+        &[MAP, need("pattern", Wants::Pattern)],
+        keep_matching_keys,
+    ),
     Function {
         check: check_limit,
         ..function(
             "limit",
-            &[MAP, need("limit", Wants::ConstantInt), need("priority_keys", Wants::ConstantTexts)],
+            &[
+                MAP,
+                need("limit", Wants::ConstantInt),
+                need("priority_keys", Wants::ConstantTexts),
+            ],
             limit,
         )
     },
@@ -46,19 +58,35 @@ pub(super) const ALL: &[Function] = &[
         check: check_strategy,
         ..function(
             "merge_maps",
-            &[MAP, need("source", Wants::Map), need("strategy", Wants::ConstantText)],
+            &[
+                MAP,
+                need("source", Wants::Map),
+                need("strategy", Wants::ConstantText),
+            ],
             merge_maps,
         )
     },
     Function {
         check: |call| {
-            if call.has(1) || call.has(2) { Ok(()) } else { Err("append needs a value or values".to_owned()) }
+            if call.has(1) || call.has(2) {
+                Ok(())
+            } else {
+                Err("append needs a value or values".to_owned())
+            }
         },
-        ..function("append", &[MAP, may("value", Wants::Any), may("values", Wants::List)], append)
+        ..function(
+            "append",
+            &[MAP, may("value", Wants::Any), may("values", Wants::List)],
+            append,
+        )
     },
     function(
         "delete_index",
-        &[MAP, need("start_index", Wants::Int), may("end_index", Wants::Int)],
+        &[
+            MAP,
+            need("start_index", Wants::Int),
+            may("end_index", Wants::Int),
+        ],
         delete_index,
     ),
     Function {
@@ -138,7 +166,9 @@ fn keep_keys<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let keys = call.list(1, scene)?;
     let mut kept = std::collections::BTreeSet::new();
     for key in &keys {
-        let Value::Text(key) = key else { return Err(expected("a string as a key", key)) };
+        let Value::Text(key) = key else {
+            return Err(expected("a string as a key", key));
+        };
         kept.insert(&**key);
     }
     call.edit_map(scene, |map, _| {
@@ -148,9 +178,14 @@ fn keep_keys<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
 }
 
 fn check_limit(call: &Call) -> std::result::Result<(), String> {
-    let (limit, kept) = (call.constant_int(1).unwrap_or_default(), call.constant_texts(2).count() as i64);
+    let (limit, kept) = (
+        call.constant_int(1).unwrap_or_default(),
+        call.constant_texts(2).count() as i64,
+    );
     if limit < kept {
-        Err(format!("the limit {limit} is below the number of priority keys, {kept}"))
+        Err(format!(
+            "the limit {limit} is below the number of priority keys, {kept}"
+        ))
     } else {
         Ok(())
     }
@@ -181,7 +216,11 @@ fn check_truncation(call: &Call) -> std::result::Result<(), String> {
     if limit < 0 {
         return Err("the limit must not be negative".to_owned());
     }
-    if marker > limit { Err("the truncation marker is longer than the limit".to_owned()) } else { Ok(()) }
+    if marker > limit {
+        Err("the truncation marker is longer than the limit".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 fn truncate_all<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
@@ -211,9 +250,10 @@ fn stringify_all<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
 fn check_strategy(call: &Call) -> std::result::Result<(), String> {
     match call.constant_text(2) {
         Some("insert" | "update" | "upsert") => Ok(()),
-        other => {
-            Err(format!("expected \"insert\", \"update\" or \"upsert\", got {:?}", other.unwrap_or_default()))
-        }
+        other => Err(format!(
+            "expected \"insert\", \"update\" or \"upsert\", got {:?}",
+            other.unwrap_or_default()
+        )),
     }
 }
 
@@ -254,7 +294,11 @@ fn delete_index<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
         other => return Err(expected("a list", &other)),
     };
     let start = call.int(1, scene)?;
-    let end = if call.has(2) { call.int(2, scene)? } else { start.saturating_add(1) };
+    let end = if call.has(2) {
+        call.int(2, scene)?
+    } else {
+        start.saturating_add(1)
+    };
     let length = members.len() as i64;
     let is_inside = (0..length).contains(&start) || (start, end) == (0, length);
     if !is_inside || end < start || end > length {
@@ -283,9 +327,16 @@ fn flatten<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
         other => return Err(expected("a map", &other)),
     };
     let prefix = call.constant_text(1).unwrap_or_default();
-    let repeated = call.constant_bool(3).unwrap_or_default().then(Default::default);
-    let mut flat =
-        Flat { map: Map::default(), depth: call.constant_int(2).unwrap_or(i64::MAX), key_bytes: 0, repeated };
+    let repeated = call
+        .constant_bool(3)
+        .unwrap_or_default()
+        .then(Default::default);
+    let mut flat = Flat {
+        map: Map::default(),
+        depth: call.constant_int(2).unwrap_or(i64::MAX),
+        key_bytes: 0,
+        repeated,
+    };
     for (key, value) in whole.iter() {
         flat.add(&join(prefix, key), value, 0);
     }
@@ -297,7 +348,11 @@ fn flatten<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
 }
 
 fn join(prefix: &str, key: &str) -> String {
-    if prefix.is_empty() { key.to_owned() } else { format!("{prefix}.{key}") }
+    if prefix.is_empty() {
+        key.to_owned()
+    } else {
+        format!("{prefix}.{key}")
+    }
 }
 
 impl<'b> Flat<'b> {

@@ -9,7 +9,14 @@ use crate::value::Value;
 
 pub(super) const ALL: &[Function] = &[Function {
     check: |call| check_format(call.constant_text(0).unwrap_or_default()),
-    ..function("Format", &[need("format", Wants::ConstantText), need("vals", Wants::List)], format_values)
+    ..function(
+        "Format",
+        &[
+            need("format", Wants::ConstantText),
+            need("vals", Wants::List),
+        ],
+        format_values,
+    )
 }];
 
 /// Refuses a format that would give a mark of a mistake with any values.
@@ -33,7 +40,11 @@ fn check_format(format: &str) -> Result<(), String> {
 fn format_values<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<Value<'b>, Fault> {
     let values = call.list(1, scene)?;
     let arguments = values.iter().map(argument).collect::<Result<Vec<_>, _>>()?;
-    Ok(Value::text(sprintf(call.constant_text(0).unwrap_or_default(), &arguments, usize::MAX)?))
+    Ok(Value::text(sprintf(
+        call.constant_text(0).unwrap_or_default(),
+        &arguments,
+        usize::MAX,
+    )?))
 }
 
 fn argument<'v>(value: &'v Value<'_>) -> Result<Argument<'v>, Fault> {

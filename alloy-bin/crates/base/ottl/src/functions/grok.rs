@@ -31,7 +31,9 @@ pub(super) const ALL: &[Function] = &[Function {
 
 fn compile(call: &Call, pattern: &str) -> Result<Grok, String> {
     let definitions = call.constant_texts(3).map(|definition| {
-        definition.split_once('=').ok_or_else(|| format!("{definition:?} has not the form NAME=pattern"))
+        definition
+            .split_once('=')
+            .ok_or_else(|| format!("{definition:?} has not the form NAME=pattern"))
     });
     let definitions: Vec<(&str, &str)> = definitions.collect::<Result<_, _>>()?;
     Grok::new(pattern, &definitions, call.constant_bool(2) != Some(true))

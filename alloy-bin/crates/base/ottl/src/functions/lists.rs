@@ -24,28 +24,55 @@ pub(super) const ALL: &[Function] = &[
         Ok(Value::Int(length as i64))
     }),
     function("Coalesce", &[need("values", Wants::List)], |call, scene| {
-        let found = call.list(0, scene)?.into_iter().find(|value| !matches!(value, Value::Nil));
+        let found = call
+            .list(0, scene)?
+            .into_iter()
+            .find(|value| !matches!(value, Value::Nil));
         Ok(found.unwrap_or_default())
     }),
     function("Keys", &[need("target", Wants::Map)], |call, scene| {
         let map = call.map(0, scene)?;
-        Ok(Value::List(map.iter().map(|(key, _)| Value::text(key.to_owned())).collect()))
+        Ok(Value::List(
+            map.iter()
+                .map(|(key, _)| Value::text(key.to_owned()))
+                .collect(),
+        ))
     }),
     function("Values", &[need("target", Wants::Map)], |call, scene| {
         let map = call.map(0, scene)?;
-        Ok(Value::List(map.iter().map(|(_, value)| value.clone()).collect()))
+        Ok(Value::List(
+            map.iter().map(|(_, value)| value.clone()).collect(),
+        ))
     }),
-    function("ContainsValue", &[need("target", Wants::List), need("item", Wants::Any)], |call, scene| {
-        let (list, item) = (call.list(0, scene)?, call.any(1, scene)?);
-        Ok(Value::Bool(list.iter().any(|member| compare(member, Comparison::Equal, &item))))
-    }),
-    function("Index", &[need("target", Wants::Any), need("value", Wants::Any)], index),
+    function(
+        "ContainsValue",
+        &[need("target", Wants::List), need("item", Wants::Any)],
+        |call, scene| {
+            let (list, item) = (call.list(0, scene)?, call.any(1, scene)?);
+            Ok(Value::Bool(
+                list.iter()
+                    .any(|member| compare(member, Comparison::Equal, &item)),
+            ))
+        },
+    ),
+    function(
+        "Index",
+        &[need("target", Wants::Any), need("value", Wants::Any)],
+        index,
+    ),
     Function {
         check: |call| match call.constant_text(1) {
             None | Some("asc" | "desc") => Ok(()),
             Some(other) => Err(format!("expected \"asc\" or \"desc\", got {other:?}")),
         },
-        ..function("Sort", &[need("target", Wants::List), may("order", Wants::ConstantText)], sort)
+        ..function(
+            "Sort",
+            &[
+                need("target", Wants::List),
+                may("order", Wants::ConstantText),
+            ],
+            sort,
+        )
     },
     function(
         "SliceToMap",
@@ -62,9 +89,9 @@ fn index<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let (target, value) = (call.any(0, scene)?, call.any(1, scene)?);
     let at = match (&target, &value) {
         (Value::Text(text), Value::Text(part)) => text.find(&**part),
-        (Value::List(list), value) => {
-            list.iter().position(|member| compare(member, Comparison::Equal, value))
-        }
+        (Value::List(list), value) => list
+            .iter()
+            .position(|member| compare(member, Comparison::Equal, value)),
         (Value::Text(_), other) => return Err(expected("a string", other)),
         (other, _) => return Err(expected("a string or a list", other)),
     };
@@ -74,7 +101,10 @@ fn index<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
 fn sort<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let mut list = call.list(0, scene)?;
     let is_number = |value: &Value<'_>| matches!(value, Value::Int(_) | Value::Double(_));
-    if list.iter().any(|value| matches!(value, Value::List(_) | Value::Map(_) | Value::Bytes(_))) {
+    if list
+        .iter()
+        .any(|value| matches!(value, Value::List(_) | Value::Map(_) | Value::Bytes(_)))
+    {
         return Ok(Value::List(list));
     }
     // Lists with anything but numbers are sorted as texts.
@@ -104,12 +134,13 @@ fn slice_to_map<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let mut map = Map::default();
     for (index, member) in call.list(0, scene)?.into_iter().enumerate() {
         let at = |argument: usize| {
-            call.constant_texts(argument).try_fold(&member, |value, key| match value {
-                Value::Map(map) => {
-                    map.get(key).ok_or_else(|| Fault::from(format!("a member has no {key:?}")))
-                }
-                other => Err(expected("a map", other)),
-            })
+            call.constant_texts(argument)
+                .try_fold(&member, |value, key| match value {
+                    Value::Map(map) => map
+                        .get(key)
+                        .ok_or_else(|| Fault::from(format!("a member has no {key:?}"))),
+                    other => Err(expected("a map", other)),
+                })
         };
         let key = if call.has(1) {
             match at(1)? {

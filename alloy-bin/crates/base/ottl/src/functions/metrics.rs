@@ -25,15 +25,22 @@ const METRIC: &[Context] = &[Context::Metric];
 const SUMMARY: &[Context] = &[Context::Metric, Context::DataPoint];
 
 const fn of_metrics(function: Function) -> Function {
-    Function { contexts: METRIC, ..function }
+    Function {
+        contexts: METRIC,
+        ..function
+    }
 }
 
 pub(super) const ALL: &[Function] = &[
     of_metrics(function("convert_sum_to_gauge", &[], |_, scene| {
         let metric = &mut *scene.places[Context::Metric.place()];
         if data_field(metric) == Some(metric::SUM) {
-            metric.inner(metric::SUM).set(metric_data::AGGREGATION_TEMPORALITY, None);
-            metric.inner(metric::SUM).set(metric_data::IS_MONOTONIC, None);
+            metric
+                .inner(metric::SUM)
+                .set(metric_data::AGGREGATION_TEMPORALITY, None);
+            metric
+                .inner(metric::SUM)
+                .set(metric_data::IS_MONOTONIC, None);
             metric.renumber(metric::SUM, metric::GAUGE);
         }
         Ok(Value::Nil)
@@ -71,26 +78,54 @@ pub(super) const ALL: &[Function] = &[
     }),
     of_metrics(function(
         "extract_count_metric",
-        &[need("is_monotonic", Wants::ConstantBool), may("suffix", Wants::ConstantText)],
+        &[
+            need("is_monotonic", Wants::ConstantBool),
+            may("suffix", Wants::ConstantText),
+        ],
         |call, scene| {
             let sum = Some((None, call.constant_bool(0).unwrap_or_default()));
-            extract(scene, call.constant_text(1).unwrap_or("_count"), Part::Count, sum)
+            extract(
+                scene,
+                call.constant_text(1).unwrap_or("_count"),
+                Part::Count,
+                sum,
+            )
         },
     )),
     of_metrics(function(
         "extract_sum_metric",
-        &[need("is_monotonic", Wants::ConstantBool), may("suffix", Wants::ConstantText)],
+        &[
+            need("is_monotonic", Wants::ConstantBool),
+            may("suffix", Wants::ConstantText),
+        ],
         |call, scene| {
             let sum = Some((None, call.constant_bool(0).unwrap_or_default()));
-            extract(scene, call.constant_text(1).unwrap_or("_sum"), Part::Sum, sum)
+            extract(
+                scene,
+                call.constant_text(1).unwrap_or("_sum"),
+                Part::Sum,
+                sum,
+            )
         },
     )),
-    of_metrics(function("extract_avg_metric", &[may("suffix", Wants::ConstantText)], |call, scene| {
-        extract(scene, call.constant_text(0).unwrap_or("_avg"), Part::Average, None)
-    })),
+    of_metrics(function(
+        "extract_avg_metric",
+        &[may("suffix", Wants::ConstantText)],
+        |call, scene| {
+            extract(
+                scene,
+                call.constant_text(0).unwrap_or("_avg"),
+                Part::Average,
+                None,
+            )
+        },
+    )),
     of_metrics(function(
         "convert_summary_quantile_val_to_gauge",
-        &[may("attribute_key", Wants::ConstantText), may("suffix", Wants::ConstantText)],
+        &[
+            may("attribute_key", Wants::ConstantText),
+            may("suffix", Wants::ConstantText),
+        ],
         |call, scene| {
             let key = call.constant_text(0).unwrap_or("quantile");
             quantiles(scene, key, call.constant_text(1).unwrap_or(".quantiles"))
@@ -124,10 +159,18 @@ pub(super) const ALL: &[Function] = &[
     },
     of_metrics(function(
         "copy_metric",
-        &[may("name", Wants::Text), may("description", Wants::Text), may("unit", Wants::Text)],
+        &[
+            may("name", Wants::Text),
+            may("description", Wants::Text),
+            may("unit", Wants::Text),
+        ],
         |call, scene| {
             let mut copy = scene.places[Context::Metric.place()].new_copy();
-            for (at, number) in [(0, metric::NAME), (1, metric::DESCRIPTION), (2, metric::UNIT)] {
+            for (at, number) in [
+                (0, metric::NAME),
+                (1, metric::DESCRIPTION),
+                (2, metric::UNIT),
+            ] {
                 if call.has(at) {
                     set_text(&mut copy, number, &call.text(at, scene)?);
                 }
@@ -137,9 +180,16 @@ pub(super) const ALL: &[Function] = &[
     )),
     of_metrics(function(
         "scale_metric",
-        &[need("factor", Wants::ConstantDouble), may("unit", Wants::Text)],
+        &[
+            need("factor", Wants::ConstantDouble),
+            may("unit", Wants::Text),
+        ],
         |call, scene| {
-            let unit = if call.has(1) { Some(call.text(1, scene)?) } else { None };
+            let unit = if call.has(1) {
+                Some(call.text(1, scene)?)
+            } else {
+                None
+            };
             let metric = &mut *scene.places[Context::Metric.place()];
             scale(metric, call.constant_double(0).unwrap_or(1.0))?;
             if let Some(unit) = unit {
@@ -152,26 +202,49 @@ pub(super) const ALL: &[Function] = &[
         check: |call| Aggregation::named(call.constant_text(0).unwrap_or_default()).map(drop),
         ..function(
             "aggregate_on_attributes",
-            &[need("aggregation_function", Wants::ConstantText), may("attributes", Wants::ConstantTexts)],
+            &[
+                need("aggregation_function", Wants::ConstantText),
+                may("attributes", Wants::ConstantTexts),
+            ],
             |call, scene| {
                 let aggregation = Aggregation::named(call.constant_text(0).unwrap_or_default())?;
                 let kept = call.has(1).then(|| call.constant_texts(1));
                 let metric = &mut *scene.places[Context::Metric.place()];
-                aggregate(metric, aggregation, kept.map(Iterator::collect::<Vec<_>>).as_deref())?;
+                aggregate(
+                    metric,
+                    aggregation,
+                    kept.map(Iterator::collect::<Vec<_>>).as_deref(),
+                )?;
                 Ok(Value::Nil)
             },
         )
     }),
-    of_metrics(function("HasAttrKeyOnDatapoint", &[need("key", Wants::ConstantText)], |call, scene| {
-        Ok(Value::Bool(any_point(scene, call.constant_text(0).unwrap_or_default(), |_| true)))
-    })),
+    of_metrics(function(
+        "HasAttrKeyOnDatapoint",
+        &[need("key", Wants::ConstantText)],
+        |call, scene| {
+            Ok(Value::Bool(any_point(
+                scene,
+                call.constant_text(0).unwrap_or_default(),
+                |_| true,
+            )))
+        },
+    )),
     of_metrics(function(
         "HasAttrOnDatapoint",
-        &[need("key", Wants::ConstantText), need("expected_val", Wants::ConstantText)],
+        &[
+            need("key", Wants::ConstantText),
+            need("expected_val", Wants::ConstantText),
+        ],
         |call, scene| {
             let wanted = call.constant_text(1).unwrap_or_default();
-            let is_wanted = |value: Value<'_>| matches!(&value, Value::Text(text) if *text == wanted);
-            Ok(Value::Bool(any_point(scene, call.constant_text(0).unwrap_or_default(), is_wanted)))
+            let is_wanted =
+                |value: Value<'_>| matches!(&value, Value::Text(text) if *text == wanted);
+            Ok(Value::Bool(any_point(
+                scene,
+                call.constant_text(0).unwrap_or_default(),
+                is_wanted,
+            )))
         },
     )),
 ];
@@ -180,7 +253,10 @@ fn temporality(name: Option<&str>) -> std::result::Result<u64, String> {
     match name {
         Some("delta") => Ok(temporality::DELTA),
         Some("cumulative") => Ok(temporality::CUMULATIVE),
-        other => Err(format!("expected \"delta\" or \"cumulative\", got {:?}", other.unwrap_or_default())),
+        other => Err(format!(
+            "expected \"delta\" or \"cumulative\", got {:?}",
+            other.unwrap_or_default()
+        )),
     }
 }
 
@@ -193,7 +269,8 @@ fn set_text(metric: &mut Message<'_>, number: u64, text: &str) {
 /// Adds a metric behind those of the scope.
 fn create<'b>(scene: &mut Scene<'_, 'b>, metric: Message<'b>) -> Result<'b> {
     if scene.room == 0 {
-        let message = "10,000 metrics of one scope were created; a condition has to leave the new ones out";
+        let message =
+            "10,000 metrics of one scope were created; a condition has to leave the new ones out";
         return Err(message.into());
     }
     scene.room -= 1;
@@ -213,13 +290,20 @@ pub(crate) fn attributes_of(point: Point) -> u64 {
 
 fn any_point<'b>(scene: &Scene<'_, 'b>, key: &str, is_wanted: impl Fn(Value<'_>) -> bool) -> bool {
     let metric = &*scene.places[Context::Metric.place()];
-    let Some((data, point)) = data_field(metric).and_then(|data| Some((data, Point::in_field(data)?))) else {
+    let Some((data, point)) =
+        data_field(metric).and_then(|data| Some((data, Point::in_field(data)?)))
+    else {
         return false;
     };
     metric.look(data, |data| {
-        let attribute = |message: &Message<'b>| message.entry(attributes_of(point), key).map(&is_wanted);
+        let attribute =
+            |message: &Message<'b>| message.entry(attributes_of(point), key).map(&is_wanted);
         // As in the Collector, the first data point that has the attribute decides.
-        data.map_inner(metric_data::DATA_POINTS, attribute).into_iter().flatten().next() == Some(true)
+        data.map_inner(metric_data::DATA_POINTS, attribute)
+            .into_iter()
+            .flatten()
+            .next()
+            == Some(true)
     })
 }
 
@@ -232,7 +316,12 @@ enum Part {
     Average,
 }
 
-fn of_summary<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>, suffix: &'b str, part: Part) -> Result<'b> {
+fn of_summary<'b>(
+    call: &'b Call,
+    scene: &mut Scene<'_, 'b>,
+    suffix: &'b str,
+    part: Part,
+) -> Result<'b> {
     if data_field(scene.places[Context::Metric.place()]) != Some(metric::SUMMARY) {
         return Ok(Value::Nil);
     }
@@ -250,19 +339,29 @@ fn extract<'b>(
     sum: Option<(Option<u64>, bool)>,
 ) -> Result<'b> {
     let metric = &*scene.places[Context::Metric.place()];
-    let data = data_field(metric)
-        .filter(|data| matches!(*data, metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM | metric::SUMMARY));
+    let data = data_field(metric).filter(|data| {
+        matches!(
+            *data,
+            metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM | metric::SUMMARY
+        )
+    });
     let data = data.ok_or("the metric is neither a histogram nor a summary")?;
     let point = Point::in_field(data).expect("a field with data");
     let (own, mut points) = metric.look(data, |data| {
         (
             data.read(metric_data::AGGREGATION_TEMPORALITY, read_integer),
-            data.map_inner(metric_data::DATA_POINTS, |message| extracted(message, point, part)),
+            data.map_inner(metric_data::DATA_POINTS, |message| {
+                extracted(message, point, part)
+            }),
         )
     });
     if scene.point == Point::Summary {
         // A data point is being worked on, and becomes a metric of its own.
-        points = vec![extracted(scene.places[Context::DataPoint.place()], point, part)];
+        points = vec![extracted(
+            scene.places[Context::DataPoint.place()],
+            point,
+            part,
+        )];
     }
     let mut new = named_after(metric, suffix);
     if part == Part::Count && matches!(sum, Some((None, _))) {
@@ -274,7 +373,8 @@ fn extract<'b>(
         return Ok(Value::Nil);
     }
     let Some((temporality, is_monotonic)) = sum else {
-        new.inner(metric::GAUGE).set_all(metric_data::DATA_POINTS, points);
+        new.inner(metric::GAUGE)
+            .set_all(metric_data::DATA_POINTS, points);
         return create(scene, new);
     };
     let temporality = temporality.unwrap_or(match (data, own) {
@@ -291,7 +391,10 @@ fn extract<'b>(
         metric_data::AGGREGATION_TEMPORALITY,
         varint_field(metric_data::AGGREGATION_TEMPORALITY, temporality),
     );
-    sum.set(metric_data::IS_MONOTONIC, varint_field(metric_data::IS_MONOTONIC, is_monotonic.into()));
+    sum.set(
+        metric_data::IS_MONOTONIC,
+        varint_field(metric_data::IS_MONOTONIC, is_monotonic.into()),
+    );
     create(scene, new)
 }
 
@@ -302,7 +405,11 @@ fn named_after<'b>(metric: &Message<'b>, suffix: &str) -> Message<'b> {
         _ => String::new(),
     };
     let mut new = Message::default();
-    set_text(&mut new, metric::NAME, &format!("{}{suffix}", read(metric::NAME)));
+    set_text(
+        &mut new,
+        metric::NAME,
+        &format!("{}{suffix}", read(metric::NAME)),
+    );
     set_text(&mut new, metric::DESCRIPTION, &read(metric::DESCRIPTION));
     set_text(&mut new, metric::UNIT, &read(metric::UNIT));
     new
@@ -361,18 +468,30 @@ fn quantiles<'b>(scene: &mut Scene<'_, 'b>, key: &str, suffix: &str) -> Result<'
     let of_point = |message: &Message<'b>| {
         message.map_inner(summary_point::QUANTILE_VALUES, |quantile| {
             let mut new = number_point(message, Point::Summary);
-            let double = |number| quantile.read(number, read_double).unwrap_or(Value::Double(0.0));
-            new.set_entry(number_point::ATTRIBUTES, key, Some(&double(value_at_quantile::QUANTILE)));
+            let double = |number| {
+                quantile
+                    .read(number, read_double)
+                    .unwrap_or(Value::Double(0.0))
+            };
+            new.set_entry(
+                number_point::ATTRIBUTES,
+                key,
+                Some(&double(value_at_quantile::QUANTILE)),
+            );
             if let Value::Double(value) = double(value_at_quantile::VALUE) {
                 new.set_fixed64(number_point::AS_DOUBLE, value.to_bits());
             }
             point_field(&new)
         })
     };
-    let points =
-        metric.look(metric::SUMMARY, |data| data.map_inner(metric_data::DATA_POINTS, of_point)).concat();
+    let points = metric
+        .look(metric::SUMMARY, |data| {
+            data.map_inner(metric_data::DATA_POINTS, of_point)
+        })
+        .concat();
     let mut new = named_after(metric, suffix);
-    new.inner(metric::GAUGE).set_all(metric_data::DATA_POINTS, points);
+    new.inner(metric::GAUGE)
+        .set_all(metric_data::DATA_POINTS, points);
     create(scene, new)
 }
 
@@ -396,12 +515,18 @@ fn scale(metric: &mut Message<'_>, factor: f64) -> std::result::Result<(), Fault
         match point {
             Point::Number => {
                 if let Some(Value::Int(value)) = message.read(number_point::AS_INT, read_integer) {
-                    message.set_fixed64(number_point::AS_INT, (value as f64 * factor) as i64 as u64);
+                    message
+                        .set_fixed64(number_point::AS_INT, (value as f64 * factor) as i64 as u64);
                 }
             }
             Point::Histogram => {
-                let bounds = leaves(Context::DataPoint).iter().find(|leaf| leaf.name == "explicit_bounds");
-                let access = Access { place: 0, leaf: *bounds.expect("it is in the table") };
+                let bounds = leaves(Context::DataPoint)
+                    .iter()
+                    .find(|leaf| leaf.name == "explicit_bounds");
+                let access = Access {
+                    place: 0,
+                    leaf: *bounds.expect("it is in the table"),
+                };
                 access.scale_list(message, factor);
                 scale_inner(
                     message,
@@ -411,9 +536,13 @@ fn scale(metric: &mut Message<'_>, factor: f64) -> std::result::Result<(), Fault
                     factor,
                 );
             }
-            _ => {
-                scale_inner(message, summary_point::QUANTILE_VALUES, &[value_at_quantile::VALUE], &[], factor)
-            }
+            _ => scale_inner(
+                message,
+                summary_point::QUANTILE_VALUES,
+                &[value_at_quantile::VALUE],
+                &[],
+                factor,
+            ),
         }
     }
     metric.inner(data).put(metric_data::DATA_POINTS, points);

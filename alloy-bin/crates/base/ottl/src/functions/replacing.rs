@@ -20,13 +20,22 @@ const FORMAT: Parameter = may("replacement_format", Wants::Text);
 pub(super) const ALL: &[Function] = &[
     function(
         "replace_pattern",
-        &[TARGET, need("regex_pattern", Wants::Pattern), REPLACEMENT, FUNCTION, FORMAT],
+        &[
+            TARGET,
+            need("regex_pattern", Wants::Pattern),
+            REPLACEMENT,
+            FUNCTION,
+            FORMAT,
+        ],
         replace_pattern,
     ),
     Function {
         check: |call| match call.constant_text(1) {
             Some("key" | "value") => Ok(()),
-            other => Err(format!("expected \"key\" or \"value\", got {:?}", other.unwrap_or_default())),
+            other => Err(format!(
+                "expected \"key\" or \"value\", got {:?}",
+                other.unwrap_or_default()
+            )),
         },
         ..function(
             "replace_all_patterns",
@@ -43,12 +52,24 @@ pub(super) const ALL: &[Function] = &[
     },
     function(
         "replace_match",
-        &[TARGET, need("pattern", Wants::Glob), REPLACEMENT, FUNCTION, FORMAT],
+        &[
+            TARGET,
+            need("pattern", Wants::Glob),
+            REPLACEMENT,
+            FUNCTION,
+            FORMAT,
+        ],
         replace_match,
     ),
     function(
         "replace_all_matches",
-        &[TARGET, need("pattern", Wants::Glob), REPLACEMENT, FUNCTION, FORMAT],
+        &[
+            TARGET,
+            need("pattern", Wants::Glob),
+            REPLACEMENT,
+            FUNCTION,
+            FORMAT,
+        ],
         replace_all_matches,
     ),
 ];
@@ -62,23 +83,42 @@ struct Replacement<'b> {
 
 impl<'b> Replacement<'b> {
     /// Reads the arguments from this index on.
-    fn of(call: &'b Call, at: usize, scene: &mut Scene<'_, 'b>) -> std::result::Result<Self, Fault> {
+    fn of(
+        call: &'b Call,
+        at: usize,
+        scene: &mut Scene<'_, 'b>,
+    ) -> std::result::Result<Self, Fault> {
         let function = match call.arguments[at + 1] {
             Argument::Function(function) => Some(function),
             _ => None,
         };
-        let format = if call.has(at + 2) { Some(call.text(at + 2, scene)?) } else { None };
-        if format.as_ref().is_some_and(|format| format.matches("%s").count() != 1) {
+        let format = if call.has(at + 2) {
+            Some(call.text(at + 2, scene)?)
+        } else {
+            None
+        };
+        if format
+            .as_ref()
+            .is_some_and(|format| format.matches("%s").count() != 1)
+        {
             return Err("the replacement format must contain %s once".into());
         }
-        Ok(Replacement { text: call.text(at, scene)?, function, format })
+        Ok(Replacement {
+            text: call.text(at, scene)?,
+            function,
+            format,
+        })
     }
 
     /// Applies the function and the format to the text of a replacement.
     fn finish(&self, text: &str) -> String {
-        let Some(function) = self.function else { return text.to_owned() };
+        let Some(function) = self.function else {
+            return text.to_owned();
+        };
         let text = function(text);
-        self.format.as_ref().map_or(text.clone(), |format| format.replacen("%s", &text, 1))
+        self.format
+            .as_ref()
+            .map_or(text.clone(), |format| format.replacen("%s", &text, 1))
     }
 
     /// Replaces all matches. `$1` and `${name}` are groups. Returns `None` if nothing matches.
@@ -86,12 +126,18 @@ impl<'b> Replacement<'b> {
         let replaced = pattern.replace_all(text, |groups: &regex::Captures<'_>| {
             self.finish(&alloy_go_compat::regex::expand(groups, &self.text))
         });
-        if let Cow::Owned(replaced) = replaced { Some(replaced) } else { None }
+        if let Cow::Owned(replaced) = replaced {
+            Some(replaced)
+        } else {
+            None
+        }
     }
 }
 
 fn replace_pattern<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
-    let Value::Text(text) = call.target().get(scene)? else { return Ok(Value::Nil) };
+    let Value::Text(text) = call.target().get(scene)? else {
+        return Ok(Value::Nil);
+    };
     let pattern = call.pattern(1, scene)?;
     let replacement = Replacement::of(call, 2, scene)?;
     if let Some(replaced) = replacement.in_text(&pattern, &text) {
@@ -130,7 +176,8 @@ fn replace_match<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     if let Value::Text(text) = call.target().get(scene)?
         && pattern.is_match(&text)
     {
-        call.target().set(scene, Value::text(replacement.finish(&replacement.text)))?;
+        call.target()
+            .set(scene, Value::text(replacement.finish(&replacement.text)))?;
     }
     Ok(Value::Nil)
 }

@@ -15,7 +15,11 @@ pub(super) const ALL: &[Function] = &[Function {
         let parts: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
         match parts.as_deref() {
             Some([1, 37..=43, _]) => {}
-            _ => return Err(format!("{version:?} is no version between \"1.37.0\" and \"1.43.0\"")),
+            _ => {
+                return Err(format!(
+                    "{version:?} is no version between \"1.37.0\" and \"1.43.0\""
+                ));
+            }
         }
         if call.constant_text(1) == Some("") {
             Err("the attribute's name is empty".to_owned())
@@ -33,9 +37,14 @@ pub(super) const ALL: &[Function] = &[Function {
     )
 }];
 
-fn set_semconv_span_name<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<Value<'b>, Fault> {
+fn set_semconv_span_name<'b>(
+    call: &'b Call,
+    scene: &mut Scene<'_, 'b>,
+) -> Result<Value<'b>, Fault> {
     let span = &mut *scene.places[Context::Span.place()];
-    let Some(name) = Conventional(span).name() else { return Ok(Value::Nil) };
+    let Some(name) = Conventional(span).name() else {
+        return Ok(Value::Nil);
+    };
     let before = span.read(span::NAME, read_text).unwrap_or(Value::text(""));
     if matches!(&before, Value::Text(before) if *before == name) {
         return Ok(Value::Nil);
@@ -56,12 +65,18 @@ struct Conventional<'s, 'b>(&'s Message<'b>);
 
 impl Conventional<'_, '_> {
     fn name(&self) -> Option<String> {
-        let Some(Value::Int(kind)) = self.0.read(span::KIND, read_integer) else { return None };
+        let Some(Value::Int(kind)) = self.0.read(span::KIND, read_integer) else {
+            return None;
+        };
         match kind as u64 {
-            span_kind::SERVER => self.http("http.route").or_else(|| self.rpc()).or_else(|| self.messaging()),
+            span_kind::SERVER => self
+                .http("http.route")
+                .or_else(|| self.rpc())
+                .or_else(|| self.messaging()),
             span_kind::CLIENT => {
                 let http = self.http("url.template").or_else(|| self.rpc());
-                http.or_else(|| self.database()).or_else(|| self.messaging())
+                http.or_else(|| self.database())
+                    .or_else(|| self.messaging())
             }
             span_kind::PRODUCER | span_kind::CONSUMER => self.messaging(),
             _ => None,
@@ -70,22 +85,33 @@ impl Conventional<'_, '_> {
 
     /// Returns the text of the first of these attributes that exists.
     fn first(&self, names: &[&str]) -> Option<String> {
-        let found = names.iter().find_map(|name| self.0.entry(span::ATTRIBUTES, name));
+        let found = names
+            .iter()
+            .find_map(|name| self.0.entry(span::ATTRIBUTES, name));
         found.map(|value| value.stored_text().into_owned())
     }
 
     fn is_true(&self, name: &str) -> bool {
-        matches!(self.0.entry(span::ATTRIBUTES, name), Some(Value::Bool(true)))
+        matches!(
+            self.0.entry(span::ATTRIBUTES, name),
+            Some(Value::Bool(true))
+        )
     }
 
     fn server(&self) -> Option<String> {
         let address = self.first(&["server.address"])?;
-        Some(self.first(&["server.port"]).map_or(address.clone(), |port| format!("{address}:{port}")))
+        Some(
+            self.first(&["server.port"])
+                .map_or(address.clone(), |port| format!("{address}:{port}")),
+        )
     }
 
     fn http(&self, target: &str) -> Option<String> {
         let method = self.first(&["http.request.method", "http.method"])?;
-        Some(self.first(&[target]).map_or(method.clone(), |target| format!("{method} {target}")))
+        Some(
+            self.first(&[target])
+                .map_or(method.clone(), |target| format!("{method} {target}")),
+        )
     }
 
     fn rpc(&self) -> Option<String> {
@@ -106,7 +132,9 @@ impl Conventional<'_, '_> {
             return Some(summary);
         }
         let some = |text: &String| !text.is_empty();
-        let operation = self.first(&["db.operation.name", "db.operation"]).filter(some);
+        let operation = self
+            .first(&["db.operation.name", "db.operation"])
+            .filter(some);
         let namespace = self.first(&["db.namespace", "db.name"]).filter(some);
         let object = self.first(&["db.collection.name", "db.stored_procedure.name"]);
         let target = match (namespace, object) {
@@ -130,14 +158,22 @@ impl Conventional<'_, '_> {
         } else if self.is_true("messaging.destination.anonymous") {
             Some("(anonymous)".to_owned())
         } else {
-            let names =
-                ["messaging.destination.template", "messaging.destination.name", "messaging.destination"];
+            let names = [
+                "messaging.destination.template",
+                "messaging.destination.name",
+                "messaging.destination",
+            ];
             self.first(&names).or_else(|| self.server())
         };
-        Some(match (operation, destination.filter(|destination| !destination.is_empty())) {
-            (Some(operation), Some(destination)) => format!("{operation} {destination}"),
-            (Some(one), None) | (None, Some(one)) => one,
-            (None, None) => system,
-        })
+        Some(
+            match (
+                operation,
+                destination.filter(|destination| !destination.is_empty()),
+            ) {
+                (Some(operation), Some(destination)) => format!("{operation} {destination}"),
+                (Some(one), None) | (None, Some(one)) => one,
+                (None, None) => system,
+            },
+        )
     }
 }

@@ -17,36 +17,56 @@ pub(super) const ALL: &[Function] = &[
     function("IsString", TARGET, |call, scene| {
         Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Text(_))))
     }),
-    function("IsMap", TARGET, |call, scene| Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Map(_))))),
-    function("IsInt", TARGET, |call, scene| Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Int(_))))),
+    function("IsMap", TARGET, |call, scene| {
+        Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Map(_))))
+    }),
+    function("IsInt", TARGET, |call, scene| {
+        Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Int(_))))
+    }),
     function("IsDouble", TARGET, |call, scene| {
         Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Double(_))))
     }),
-    function("IsBool", TARGET, |call, scene| Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Bool(_))))),
+    function("IsBool", TARGET, |call, scene| {
+        Ok(Value::Bool(matches!(call.any(0, scene)?, Value::Bool(_))))
+    }),
     function("IsList", TARGET, |call, scene| {
         let value = call.any(0, scene)?;
-        Ok(Value::Bool(matches!(value, Value::List(_) | Value::Messages(..))))
+        Ok(Value::Bool(matches!(
+            value,
+            Value::List(_) | Value::Messages(..)
+        )))
     }),
     function("IsEmpty", TARGET, is_empty),
     function("String", TARGET, |call, scene| {
-        Ok(call.any(0, scene)?.to_text()?.map_or(Value::Nil, |text| Value::text(text.into_owned())))
+        Ok(call
+            .any(0, scene)?
+            .to_text()?
+            .map_or(Value::Nil, |text| Value::text(text.into_owned())))
     }),
     function("Int", TARGET, int),
     function("Double", TARGET, |call, scene| {
-        Ok(call.any(0, scene)?.to_double()?.map_or(Value::Nil, Value::Double))
+        Ok(call
+            .any(0, scene)?
+            .to_double()?
+            .map_or(Value::Nil, Value::Double))
     }),
     function("Bool", TARGET, bool),
-    function("Log", TARGET, |call, scene| match call.any(0, scene)?.to_double()? {
-        Some(value) if value > 0.0 => Ok(Value::Double(value.ln())),
-        _ => Err("only numbers above zero have a logarithm".into()),
+    function("Log", TARGET, |call, scene| {
+        match call.any(0, scene)?.to_double()? {
+            Some(value) if value > 0.0 => Ok(Value::Double(value.ln())),
+            _ => Err("only numbers above zero have a logarithm".into()),
+        }
     }),
-    function("TraceID", TARGET, |call, scene| id(&call.any(0, scene)?, 16)),
+    function("TraceID", TARGET, |call, scene| {
+        id(&call.any(0, scene)?, 16)
+    }),
     function("SpanID", TARGET, |call, scene| id(&call.any(0, scene)?, 8)),
     Function {
         contexts: &[Context::Span],
         ..function("IsRootSpan", &[], |_, scene| {
             let parent = scene.places[Context::Span.place()].read(span::PARENT_SPAN_ID, read_bytes);
-            let has_parent = matches!(parent, Some(Value::Bytes(id)) if id.iter().any(|byte| *byte != 0));
+            let has_parent =
+                matches!(parent, Some(Value::Bytes(id)) if id.iter().any(|byte| *byte != 0));
             Ok(Value::Bool(!has_parent))
         })
     },
@@ -74,7 +94,9 @@ fn int<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
         Value::Int(value) => value,
         Value::Double(value) => value as i64,
         Value::Bool(value) => value.into(),
-        Value::Text(text) => text.parse().map_err(|_| format!("{text:?} is no whole number"))?,
+        Value::Text(text) => text
+            .parse()
+            .map_err(|_| format!("{text:?} is no whole number"))?,
         other => return Err(expected("a number, a string or a bool", &other)),
     }))
 }
@@ -117,5 +139,6 @@ fn id<'b>(value: &Value<'b>, length: usize) -> Result<'b> {
         other => return Err(expected("bytes or a string", other)),
     };
     let id = id.filter(|id| id.len() == length);
-    id.map(|id| Value::Id(id.into())).ok_or_else(|| format!("the ID needs {length} bytes").into())
+    id.map(|id| Value::Id(id.into()))
+        .ok_or_else(|| format!("the ID needs {length} bytes").into())
 }

@@ -14,8 +14,15 @@ fn check(expression: &str, expected: &str) {
         Some(fault) => format!("error: {fault}"),
         None => {
             let printed = print_otlp(&changed);
-            let line = printed.lines().map(str::trim).filter_map(|line| line.strip_prefix("name: ")).nth(1);
-            line.unwrap_or_default().trim_matches('"').replace("\\\"", "\"").replace("\\\\", "\\")
+            let line = printed
+                .lines()
+                .map(str::trim)
+                .filter_map(|line| line.strip_prefix("name: "))
+                .nth(1);
+            line.unwrap_or_default()
+                .trim_matches('"')
+                .replace("\\\"", "\"")
+                .replace("\\\\", "\\")
         }
     };
     assert_eq!(got, expected, "{expression}");
@@ -30,9 +37,15 @@ fn paths_lead_to_fields_attributes_and_their_parts() {
     check("trace_id.string", "0102030405060708090a0b0c0d0e0f10");
     check(r#"attributes["a"]"#, "b");
     check(r#"attributes["m"]["x"][1]"#, "y");
-    check(r#"attributes["m"]["x"][2]"#, "error: index 2 is out of bounds");
+    check(
+        r#"attributes["m"]["x"][2]"#,
+        "error: index 2 is out of bounds",
+    );
     check(r#"attributes["m"]["none"]["x"]"#, "query");
-    check(r#"attributes["a"]["x"]"#, "error: a string cannot be indexed like this");
+    check(
+        r#"attributes["a"]["x"]"#,
+        "error: a string cannot be indexed like this",
+    );
     check(r#"resource.attributes["pid"]"#, "7");
     check("instrumentation_scope.name", "lib");
 }
@@ -45,7 +58,10 @@ fn numbers_are_calculated_as_in_go() {
     check("-7 / 2.0", "-3.5");
     check(r#"-attributes["n"]"#, "-5");
     check("1 / 0", "error: division by zero");
-    check(r#"attributes["n"] + name"#, "error: cannot calculate with an int and a string");
+    check(
+        r#"attributes["n"] + name"#,
+        "error: cannot calculate with an int and a string",
+    );
     check("Duration(\"1m\") - Duration(\"1s\")", "59000000000");
 }
 
@@ -54,14 +70,32 @@ fn functions_have_the_results_of_the_collector() {
     check(r#"Concat([name, 1, true, nil], "-")"#, "query-1-true-<nil>");
     check(r#"Len({"a": 1, "b": 2,})"#, "2");
     check(r#"Base64Decode("c2hvcA==")"#, "shop");
-    check(r#"ExtractGrokPatterns("id=7", "%{ID}", true, ["ID=id=%{INT:id:int}"])["id"]"#, "7");
-    check(r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#, "1721032245");
+    check(
+        r#"ExtractGrokPatterns("id=7", "%{ID}", true, ["ID=id=%{INT:id:int}"])["id"]"#,
+        "7",
+    );
+    check(
+        r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#,
+        "1721032245",
+    );
     check(r#"Split("a/b/c", "/")[1]"#, "b");
-    check(r#"Split("a/b/c", "/")[3]"#, "error: index 3 is out of bounds");
+    check(
+        r#"Split("a/b/c", "/")[3]"#,
+        "error: index 3 is out of bounds",
+    );
     check(r#"Substring("abcdef", 1, 3)"#, "bcd");
-    check(r#"ConvertCase("HTTPServerName2x", "snake")"#, "http_server_name_2_x");
-    check(r#"ConvertCase("http_server-name", "camel")"#, "HttpServerName");
-    check(r#"SHA256("name")"#, "82a3537ff0dbce7eec35d69edc3a189ee6f17d82f353a553f9aa96cb0be3ce89");
+    check(
+        r#"ConvertCase("HTTPServerName2x", "snake")"#,
+        "http_server_name_2_x",
+    );
+    check(
+        r#"ConvertCase("http_server-name", "camel")"#,
+        "HttpServerName",
+    );
+    check(
+        r#"SHA256("name")"#,
+        "82a3537ff0dbce7eec35d69edc3a189ee6f17d82f353a553f9aa96cb0be3ce89",
+    );
     check(r#"FNV("name")"#, "-4270347329889690746");
     check(r#"ParseJSON("{\"a\":[1,\"<\"]}")"#, r#"{"a":[1,"\u003c"]}"#);
     check(r#"ParseKeyValue("a=1 b='2 3'")"#, r#"{"a":"1","b":"2 3"}"#);
@@ -69,14 +103,26 @@ fn functions_have_the_results_of_the_collector() {
     check(r#"Int("12") + Int(2.9)"#, "14");
     check(r#"Int("x")"#, r#"error: "x" is no whole number"#);
     check(r#"Len(attributes["m"]["x"])"#, "2");
-    check(r#"Format("%x|%#x|%.3d|%d", [-255, 255, 7, "a"])"#, "-ff|0xff|007|%!d(string=a)");
-    check(r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#, "1721032245");
-    check(r#"Format("%03d|%-4s|%.1f", [7, "a", 2.55])"#, "007|a   |2.5");
+    check(
+        r#"Format("%x|%#x|%.3d|%d", [-255, 255, 7, "a"])"#,
+        "-ff|0xff|007|%!d(string=a)",
+    );
+    check(
+        r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#,
+        "1721032245",
+    );
+    check(
+        r#"Format("%03d|%-4s|%.1f", [7, "a", 2.55])"#,
+        "007|a   |2.5",
+    );
     check(
         r#"FormatTime(Time("2023-05-06 07:08:09", "%Y-%m-%d %H:%M:%S", "UTC"), "%e %b %Y, %l:%M %P")"#,
         " 6 May 2023, 7:08 am",
     );
-    check(r#"UnixSeconds(Time("2012-11-01T22:08:41+0200", "%Y-%m-%dT%H:%M:%S%z"))"#, "1351800521");
+    check(
+        r#"UnixSeconds(Time("2012-11-01T22:08:41+0200", "%Y-%m-%dT%H:%M:%S%z"))"#,
+        "1351800521",
+    );
     check(r#"Hours(Duration("1h30m"))"#, "1.5");
     check("IsRootSpan()", "true");
 }
@@ -117,9 +163,13 @@ fn a_text_cannot_become_many_times_its_size() {
     let faults = |body: String, statement: &str| {
         let record = serde_json::json!({"body": {"stringValue": body}}).to_string();
         let batch = super::message(alloy_formats::telemetry::Signal::Logs, &record);
-        super::execute(&batch, crate::Context::Log, &["set(cache[\"a\"], ParseJSON(body))", statement])
-            .1
-            .concat()
+        super::execute(
+            &batch,
+            crate::Context::Log,
+            &["set(cache[\"a\"], ParseJSON(body))", statement],
+        )
+        .1
+        .concat()
     };
     let list = |count: usize| format!("[{}1]", "1,".repeat(count));
     assert_eq!(faults(list(90_000), "flatten(cache)"), "");

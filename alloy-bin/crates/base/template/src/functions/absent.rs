@@ -45,7 +45,17 @@ const ABSENT: &[(&str, &[&str])] = &[
         ],
     ),
     (OUTSIDE, &["call", "env", "expandenv", "getHostByName"]),
-    (FIXED, &["merge", "mergeOverwrite", "mustMerge", "mustMergeOverwrite", "set", "unset"]),
+    (
+        FIXED,
+        &[
+            "merge",
+            "mergeOverwrite",
+            "mustMerge",
+            "mustMergeOverwrite",
+            "set",
+            "unset",
+        ],
+    ),
     (
         SECRET,
         &[
@@ -106,5 +116,8 @@ const ABSENT: &[(&str, &[&str])] = &[
 
 /// Returns why a function is not supported, or `None` if it does not exist in Alloy either.
 pub(crate) fn reason_for_absence(name: &str) -> Option<&'static str> {
-    ABSENT.iter().find(|(_, names)| names.contains(&name)).map(|(reason, _)| *reason)
+    ABSENT
+        .iter()
+        .find(|(_, names)| names.contains(&name))
+        .map(|(reason, _)| *reason)
 }

@@ -9,8 +9,18 @@ use crate::Value;
 use crate::run::TEXT_MAX;
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function { name: "and", least: 1, most: MANY, work: Work::Until(false) },
-    Function { name: "or", least: 1, most: MANY, work: Work::Until(true) },
+    Function {
+        name: "and",
+        least: 1,
+        most: MANY,
+        work: Work::Until(false),
+    },
+    Function {
+        name: "or",
+        least: 1,
+        most: MANY,
+        work: Work::Until(true),
+    },
     plain("not", 1, 1, |all| Ok(Value::Bool(!all[0].is_true()))),
     plain("eq", 2, MANY, |all| {
         for other in &all[1..] {
@@ -20,7 +30,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         }
         Ok(Value::Bool(false))
     }),
-    plain("ne", 2, 2, |all| Ok(Value::Bool(!is_equal(&all[0], &all[1])?))),
+    plain("ne", 2, 2, |all| {
+        Ok(Value::Bool(!is_equal(&all[0], &all[1])?))
+    }),
     plain("lt", 2, 2, |all| Ok(Value::Bool(order(all)?.is_lt()))),
     plain("le", 2, 2, |all| Ok(Value::Bool(order(all)?.is_le()))),
     plain("gt", 2, 2, |all| Ok(Value::Bool(order(all)?.is_gt()))),
@@ -43,9 +55,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
         let arguments: Vec<_> = all[1..].iter().map(Value::argument).collect();
         sprintf(text(all, 0)?, &arguments, TEXT_MAX).map(Value::Text)
     }),
-    plain("html", 0, MANY, |all| Ok(Value::Text(print(all).chars().map(html).collect()))),
-    plain("js", 0, MANY, |all| Ok(Value::Text(print(all).chars().map(javascript).collect()))),
-    plain("urlquery", 0, MANY, |all| Ok(Value::Text(print(all).bytes().map(in_query).collect()))),
+    plain("html", 0, MANY, |all| {
+        Ok(Value::Text(print(all).chars().map(html).collect()))
+    }),
+    plain("js", 0, MANY, |all| {
+        Ok(Value::Text(print(all).chars().map(javascript).collect()))
+    }),
+    plain("urlquery", 0, MANY, |all| {
+        Ok(Value::Text(print(all).bytes().map(in_query).collect()))
+    }),
 ];
 
 /// Values of different kinds are an error, as in Go: `eq "1" 1`. A missing value equals nothing.
@@ -53,9 +71,11 @@ fn is_equal(one: &Value, other: &Value) -> Result<bool, String> {
     match (one, other) {
         (Value::Nil, Value::Nil) => Ok(true),
         (Value::Nil, _) | (_, Value::Nil) => Ok(false),
-        (Value::List(_) | Value::Map(_), _) | (_, Value::List(_) | Value::Map(_)) => {
-            Err(format!("a {} cannot be compared with a {}", one.kind(), other.kind()))
-        }
+        (Value::List(_) | Value::Map(_), _) | (_, Value::List(_) | Value::Map(_)) => Err(format!(
+            "a {} cannot be compared with a {}",
+            one.kind(),
+            other.kind()
+        )),
         _ if one.kind() == other.kind() => Ok(one == other),
         _ => Err(different(one, other)),
     }
@@ -65,15 +85,19 @@ fn order(all: &[Value]) -> Result<Ordering, String> {
     match (&all[0], &all[1]) {
         (Value::Integer(one), Value::Integer(other)) => Ok(one.cmp(other)),
         (Value::Text(one), Value::Text(other)) => Ok(one.cmp(other)),
-        (Value::Float(one), Value::Float(other)) => {
-            one.partial_cmp(other).ok_or_else(|| "NaN has no order".to_owned())
-        }
+        (Value::Float(one), Value::Float(other)) => one
+            .partial_cmp(other)
+            .ok_or_else(|| "NaN has no order".to_owned()),
         (one, other) => Err(different(one, other)),
     }
 }
 
 fn different(one: &Value, other: &Value) -> String {
-    format!("a {} cannot be compared with a {}; int and float64 convert texts", one.kind(), other.kind())
+    format!(
+        "a {} cannot be compared with a {}; int and float64 convert texts",
+        one.kind(),
+        other.kind()
+    )
 }
 
 fn element(value: &Value, all: &[Value], index: usize) -> Outcome {
@@ -81,12 +105,22 @@ fn element(value: &Value, all: &[Value], index: usize) -> Outcome {
         Value::Map(values) => Ok(values.get(text(all, index)?).cloned().unwrap_or(Value::Nil)),
         Value::List(values) => {
             let place = integer(all, index)?;
-            let found = usize::try_from(place).ok().and_then(|place| values.get(place)).cloned();
-            found.ok_or_else(|| format!("the list has {} elements, not an element {place}", values.len()))
+            let found = usize::try_from(place)
+                .ok()
+                .and_then(|place| values.get(place))
+                .cloned();
+            found.ok_or_else(|| {
+                format!(
+                    "the list has {} elements, not an element {place}",
+                    values.len()
+                )
+            })
         }
         Value::Text(bytes) => {
             let place = integer(all, index)?;
-            let found = usize::try_from(place).ok().and_then(|place| bytes.as_bytes().get(place));
+            let found = usize::try_from(place)
+                .ok()
+                .and_then(|place| bytes.as_bytes().get(place));
             found
                 .map(|byte| Value::Integer(i64::from(*byte)))
                 .ok_or_else(|| format!("the text has {} bytes, not a byte {place}", bytes.len()))
@@ -131,7 +165,9 @@ fn javascript(c: char) -> String {
 fn in_query(byte: u8) -> String {
     match byte {
         b' ' => "+".to_owned(),
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
+            char::from(byte).to_string()
+        }
         other => format!("%{other:02X}"),
     }
 }

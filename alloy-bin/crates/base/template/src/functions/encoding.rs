@@ -12,23 +12,44 @@ use crate::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
     // Alloy hashes the first argument before the second. Its documentation writes the salt last.
-    plain("Hash", 2, 2, |all| Ok(hex(&Sha3_256::digest([text(all, 0)?, text(all, 1)?].concat())))),
-    plain("Sha2Hash", 2, 2, |all| Ok(hex(&Sha256::digest([text(all, 0)?, text(all, 1)?].concat())))),
-    plain("sha256sum", 1, 1, |all| Ok(hex(&Sha256::digest(text(all, 0)?)))),
-    plain("sha512sum", 1, 1, |all| Ok(hex(&Sha512::digest(text(all, 0)?)))),
-    plain("b64enc", 1, 1, |all| Ok(Value::Text(STANDARD.encode(text(all, 0)?)))),
+    plain("Hash", 2, 2, |all| {
+        Ok(hex(&Sha3_256::digest(
+            [text(all, 0)?, text(all, 1)?].concat(),
+        )))
+    }),
+    plain("Sha2Hash", 2, 2, |all| {
+        Ok(hex(&Sha256::digest(
+            [text(all, 0)?, text(all, 1)?].concat(),
+        )))
+    }),
+    plain("sha256sum", 1, 1, |all| {
+        Ok(hex(&Sha256::digest(text(all, 0)?)))
+    }),
+    plain("sha512sum", 1, 1, |all| {
+        Ok(hex(&Sha512::digest(text(all, 0)?)))
+    }),
+    plain("b64enc", 1, 1, |all| {
+        Ok(Value::Text(STANDARD.encode(text(all, 0)?)))
+    }),
     plain("b64dec", 1, 1, |all| {
         // Line ends inside the text are allowed, as in Go.
-        let text: String = text(all, 0)?.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
-        let bytes = STANDARD.decode(text).map_err(|error| format!("the text is no base64: {error}"))?;
+        let text: String = text(all, 0)?
+            .chars()
+            .filter(|c| !matches!(c, '\r' | '\n'))
+            .collect();
+        let bytes = STANDARD
+            .decode(text)
+            .map_err(|error| format!("the text is no base64: {error}"))?;
         Ok(Value::Text(String::from_utf8_lossy(&bytes).into_owned()))
     }),
     plain("fromJson", 1, 1, |all| {
-        Ok(alloy_formats::lenient_json(text(all, 0)?).map_or(Value::Nil, |document| value(&document)))
+        Ok(alloy_formats::lenient_json(text(all, 0)?)
+            .map_or(Value::Nil, |document| value(&document)))
     }),
     plain("mustFromJson", 1, 1, |all| {
         let read = alloy_formats::lenient_json(text(all, 0)?);
-        read.map(|document| value(&document)).map_err(|error| format!("the text is no JSON: {error}"))
+        read.map(|document| value(&document))
+            .map_err(|error| format!("the text is no JSON: {error}"))
     }),
     plain("toJson", 1, 1, to_json),
     plain("mustToJson", 1, 1, to_json),
@@ -73,9 +94,11 @@ fn value(document: &Document) -> Value {
         Document::Number(number) => Value::Float(number.as_f64().unwrap_or_default()),
         Document::String(text) => Value::text(text),
         Document::Array(values) => Value::list(values.iter().map(value)),
-        Document::Object(fields) => {
-            Value::map(fields.iter().map(|(name, inner)| (name.clone(), value(inner))))
-        }
+        Document::Object(fields) => Value::map(
+            fields
+                .iter()
+                .map(|(name, inner)| (name.clone(), value(inner))),
+        ),
     }
 }
 
@@ -91,7 +114,9 @@ fn document(value: &Value) -> Document {
         Value::Text(text) => Document::String(text.clone()),
         Value::List(values) => Document::Array(values.iter().map(document).collect()),
         Value::Map(values) => {
-            let fields = values.iter().map(|(name, inner)| (name.clone(), document(inner)));
+            let fields = values
+                .iter()
+                .map(|(name, inner)| (name.clone(), document(inner)));
             Document::Object(fields.collect::<Map<_, _>>())
         }
     }

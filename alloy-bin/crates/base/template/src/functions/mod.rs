@@ -49,8 +49,18 @@ pub(crate) enum Work {
 /// Any number of arguments.
 const MANY: usize = usize::MAX;
 
-const fn plain(name: &'static str, least: usize, most: usize, work: fn(&[Value]) -> Outcome) -> Function {
-    Function { name, least, most, work: Work::Plain(work) }
+const fn plain(
+    name: &'static str,
+    least: usize,
+    most: usize,
+    work: fn(&[Value]) -> Outcome,
+) -> Function {
+    Function {
+        name,
+        least,
+        most,
+        work: Work::Plain(work),
+    }
 }
 
 /// Returns the function with this name.
@@ -63,7 +73,9 @@ pub(crate) fn find(name: &str) -> Option<&'static Function> {
         collections::FUNCTIONS,
         encoding::FUNCTIONS,
     ];
-    all.into_iter().flatten().find(|function| function.name == name)
+    all.into_iter()
+        .flatten()
+        .find(|function| function.name == name)
 }
 
 /// Returns a text argument. Numbers are not converted, as in Go.
@@ -96,8 +108,17 @@ fn map(arguments: &[Value], index: usize) -> Result<&BTreeMap<String, Value>, St
 }
 
 fn unfit(index: usize, value: Option<&Value>, expected: &str) -> String {
-    let kind = value.map_or("missing", |value| if *value == Value::Nil { "missing" } else { value.kind() });
-    format!("argument {} must be a {expected}, but it is {kind}", index + 1)
+    let kind = value.map_or("missing", |value| {
+        if *value == Value::Nil {
+            "missing"
+        } else {
+            value.kind()
+        }
+    });
+    format!(
+        "argument {} must be a {expected}, but it is {kind}",
+        index + 1
+    )
 }
 
 /// Returns the text of any value, as Sprig's functions print it.
@@ -107,5 +128,9 @@ fn printed(value: &Value) -> String {
 
 /// Refuses a result before it takes memory.
 fn check_length(bytes: usize) -> Result<(), String> {
-    if bytes > TEXT_MAX { Err(format!("the result is longer than {TEXT_MAX} bytes")) } else { Ok(()) }
+    if bytes > TEXT_MAX {
+        Err(format!("the result is longer than {TEXT_MAX} bytes"))
+    } else {
+        Ok(())
+    }
 }

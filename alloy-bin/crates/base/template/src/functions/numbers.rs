@@ -4,21 +4,39 @@ use super::{Function, MANY, Outcome, check_length, integer, plain, text};
 use crate::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    plain("add", 0, MANY, |all| Ok(whole(all.iter().map(to_integer).fold(0, i64::wrapping_add)))),
-    plain("add1", 1, 1, |all| Ok(whole(to_integer(&all[0]).wrapping_add(1)))),
-    plain("sub", 2, 2, |all| Ok(whole(to_integer(&all[0]).wrapping_sub(to_integer(&all[1]))))),
-    plain("mul", 1, MANY, |all| Ok(whole(all.iter().map(to_integer).fold(1, i64::wrapping_mul)))),
+    plain("add", 0, MANY, |all| {
+        Ok(whole(all.iter().map(to_integer).fold(0, i64::wrapping_add)))
+    }),
+    plain("add1", 1, 1, |all| {
+        Ok(whole(to_integer(&all[0]).wrapping_add(1)))
+    }),
+    plain("sub", 2, 2, |all| {
+        Ok(whole(to_integer(&all[0]).wrapping_sub(to_integer(&all[1]))))
+    }),
+    plain("mul", 1, MANY, |all| {
+        Ok(whole(all.iter().map(to_integer).fold(1, i64::wrapping_mul)))
+    }),
     plain("div", 2, 2, |all| divided(all, i64::checked_div)),
     plain("mod", 2, 2, |all| divided(all, i64::checked_rem)),
     plain("max", 1, MANY, largest),
     plain("biggest", 1, MANY, largest),
-    plain("min", 1, MANY, |all| Ok(whole(all.iter().map(to_integer).min().unwrap_or(0)))),
-    plain("addf", 0, MANY, |all| {
-        Ok(Value::Float(all.iter().map(to_float).fold(0.0, |sum, next| sum + next)))
+    plain("min", 1, MANY, |all| {
+        Ok(whole(all.iter().map(to_integer).min().unwrap_or(0)))
     }),
-    plain("add1f", 1, 1, |all| Ok(Value::Float(to_float(&all[0]) + 1.0))),
-    plain("subf", 1, MANY, |all| Ok(folded(all, |one, other| one - other))),
-    plain("mulf", 1, MANY, |all| Ok(folded(all, |one, other| one * other))),
+    plain("addf", 0, MANY, |all| {
+        Ok(Value::Float(
+            all.iter().map(to_float).fold(0.0, |sum, next| sum + next),
+        ))
+    }),
+    plain("add1f", 1, 1, |all| {
+        Ok(Value::Float(to_float(&all[0]) + 1.0))
+    }),
+    plain("subf", 1, MANY, |all| {
+        Ok(folded(all, |one, other| one - other))
+    }),
+    plain("mulf", 1, MANY, |all| {
+        Ok(folded(all, |one, other| one * other))
+    }),
     plain("divf", 1, MANY, |all| {
         if all[1..].iter().any(|value| to_float(value) == 0.0) {
             return Err("division by zero".to_owned());
@@ -27,19 +45,31 @@ pub(super) static FUNCTIONS: &[Function] = &[
     }),
     plain("maxf", 1, MANY, |all| Ok(folded(all, f64::max))),
     plain("minf", 1, MANY, |all| Ok(folded(all, f64::min))),
-    plain("floor", 1, 1, |all| Ok(Value::Float(to_float(&all[0]).floor()))),
-    plain("ceil", 1, 1, |all| Ok(Value::Float(to_float(&all[0]).ceil()))),
+    plain("floor", 1, 1, |all| {
+        Ok(Value::Float(to_float(&all[0]).floor()))
+    }),
+    plain("ceil", 1, 1, |all| {
+        Ok(Value::Float(to_float(&all[0]).ceil()))
+    }),
     plain("round", 2, 3, round),
     plain("int", 1, 1, |all| Ok(whole(to_integer(&all[0])))),
     plain("int64", 1, 1, |all| Ok(whole(to_integer(&all[0])))),
     plain("float64", 1, 1, |all| Ok(Value::Float(to_float(&all[0])))),
-    plain("atoi", 1, 1, |all| Ok(whole(text(all, 0)?.parse().unwrap_or(0)))),
-    plain("toDecimal", 1, 1, |all| Ok(whole(i64::from_str_radix(&all[0].printed(), 8).unwrap_or(0)))),
+    plain("atoi", 1, 1, |all| {
+        Ok(whole(text(all, 0)?.parse().unwrap_or(0)))
+    }),
+    plain("toDecimal", 1, 1, |all| {
+        Ok(whole(
+            i64::from_str_radix(&all[0].printed(), 8).unwrap_or(0),
+        ))
+    }),
     plain("until", 1, 1, |all| {
         let count = integer(all, 0)?;
         steps(0, count, if count < 0 { -1 } else { 1 })
     }),
-    plain("untilStep", 3, 3, |all| steps(integer(all, 0)?, integer(all, 1)?, integer(all, 2)?)),
+    plain("untilStep", 3, 3, |all| {
+        steps(integer(all, 0)?, integer(all, 1)?, integer(all, 2)?)
+    }),
     plain("seq", 0, 3, sequence),
 ];
 
@@ -53,7 +83,9 @@ fn largest(all: &[Value]) -> Outcome {
 
 fn divided(all: &[Value], divide: fn(i64, i64) -> Option<i64>) -> Outcome {
     let (one, other) = (to_integer(&all[0]), to_integer(&all[1]));
-    divide(one, other).map(whole).ok_or_else(|| format!("{one} cannot be divided by {other}"))
+    divide(one, other)
+        .map(whole)
+        .ok_or_else(|| format!("{one} cannot be divided by {other}"))
 }
 
 fn folded(all: &[Value], combine: fn(f64, f64) -> f64) -> Value {
@@ -69,7 +101,9 @@ fn to_integer(value: &Value) -> i64 {
         Value::Bool(value) => i64::from(*value),
         Value::Text(text) => {
             // `12.00` is a whole number, too.
-            let plain = text.split_once('.').filter(|(_, rest)| rest.bytes().all(|byte| byte == b'0'));
+            let plain = text
+                .split_once('.')
+                .filter(|(_, rest)| rest.bytes().all(|byte| byte == b'0'));
             crate::lexer::integer(plain.map_or(text, |(whole, _)| whole)).unwrap_or(0)
         }
         _ => 0,
@@ -91,7 +125,11 @@ fn round(all: &[Value]) -> Outcome {
     let scale = 10_f64.powi(i32::try_from(integer(all, 1)?).unwrap_or(0));
     let scaled = to_float(&all[0]) * scale;
     let up_from = all.get(2).map_or(0.5, to_float);
-    let rounded = if scaled.fract() >= up_from { scaled.ceil() } else { scaled.floor() };
+    let rounded = if scaled.fract() >= up_from {
+        scaled.ceil()
+    } else {
+        scaled.floor()
+    };
     Ok(Value::Float(rounded / scale))
 }
 
@@ -103,12 +141,16 @@ fn steps(start: i64, stop: i64, step: i64) -> Outcome {
     }
     let count = start.abs_diff(stop).div_ceil(step.unsigned_abs());
     check_length(usize::try_from(count).unwrap_or(usize::MAX))?;
-    Ok(Value::list((0..count as i64).map(|index| whole(start + index * step))))
+    Ok(Value::list(
+        (0..count as i64).map(|index| whole(start + index * step)),
+    ))
 }
 
 /// `seq end`, `seq start end` or `seq start step end`: the numbers as a text, with the end.
 fn sequence(all: &[Value]) -> Outcome {
-    let numbers = (0..all.len()).map(|index| integer(all, index)).collect::<Result<Vec<i64>, String>>()?;
+    let numbers = (0..all.len())
+        .map(|index| integer(all, index))
+        .collect::<Result<Vec<i64>, String>>()?;
     let toward = |start: i64, end: i64| if end < start { -1 } else { 1 };
     let (start, end, step) = match numbers[..] {
         [end] => (1, end, toward(1, end)),

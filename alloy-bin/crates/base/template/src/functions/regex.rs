@@ -7,8 +7,12 @@ use super::{Function, Outcome, Work, check_length, integer, plain, text};
 use crate::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
-    with("regexMatch", 2, |regex, all| Ok(Value::Bool(regex.is_match(text(all, 1)?)))),
-    with("mustRegexMatch", 2, |regex, all| Ok(Value::Bool(regex.is_match(text(all, 1)?)))),
+    with("regexMatch", 2, |regex, all| {
+        Ok(Value::Bool(regex.is_match(text(all, 1)?)))
+    }),
+    with("mustRegexMatch", 2, |regex, all| {
+        Ok(Value::Bool(regex.is_match(text(all, 1)?)))
+    }),
     with("regexFind", 2, find),
     with("mustRegexFind", 2, find),
     with("regexFindAll", 3, find_all),
@@ -21,22 +25,40 @@ pub(super) static FUNCTIONS: &[Function] = &[
     with("mustRegexSplit", 3, split),
     plain("regexQuoteMeta", 1, 1, |all| {
         let is_special = |c: char| r"\.+*?()|[]{}^$".contains(c);
-        let escaped = |c: char| if is_special(c) { format!("\\{c}") } else { c.to_string() };
+        let escaped = |c: char| {
+            if is_special(c) {
+                format!("\\{c}")
+            } else {
+                c.to_string()
+            }
+        };
         Ok(Value::Text(text(all, 0)?.chars().map(escaped).collect()))
     }),
 ];
 
 const fn with(name: &'static str, count: usize, work: fn(&Regex, &[Value]) -> Outcome) -> Function {
-    Function { name, least: count, most: count, work: Work::Regex(work) }
+    Function {
+        name,
+        least: count,
+        most: count,
+        work: Work::Regex(work),
+    }
 }
 
 fn find(regex: &Regex, all: &[Value]) -> Outcome {
-    Ok(Value::text(regex.find(text(all, 1)?).map_or("", |found| found.as_str())))
+    Ok(Value::text(
+        regex.find(text(all, 1)?).map_or("", |found| found.as_str()),
+    ))
 }
 
 fn find_all(regex: &Regex, all: &[Value]) -> Outcome {
     let most = usize::try_from(integer(all, 2)?).unwrap_or(usize::MAX);
-    Ok(Value::list(regex.find_iter(text(all, 1)?).take(most).map(|found| Value::text(found.as_str()))))
+    Ok(Value::list(
+        regex
+            .find_iter(text(all, 1)?)
+            .take(most)
+            .map(|found| Value::text(found.as_str())),
+    ))
 }
 
 fn replace(regex: &Regex, all: &[Value]) -> Outcome {
@@ -48,13 +70,19 @@ fn replace(regex: &Regex, all: &[Value]) -> Outcome {
 fn replace_literally(regex: &Regex, all: &[Value]) -> Outcome {
     let (whole, new) = (text(all, 1)?, text(all, 2)?);
     check_length(whole.len().saturating_add(expected(regex, whole, new)))?;
-    Ok(Value::Text(regex.replace_all(whole, NoExpand(new)).into_owned()))
+    Ok(Value::Text(
+        regex.replace_all(whole, NoExpand(new)).into_owned(),
+    ))
 }
 
 /// Returns the most bytes that the replacements add, apart from the groups in them.
 fn expected(regex: &Regex, text: &str, new: &str) -> usize {
     // Only long replacements can make a line too long.
-    if new.len() < 64 { 0 } else { regex.find_iter(text).count().saturating_mul(new.len()) }
+    if new.len() < 64 {
+        0
+    } else {
+        regex.find_iter(text).count().saturating_mul(new.len())
+    }
 }
 
 fn split(regex: &Regex, all: &[Value]) -> Outcome {

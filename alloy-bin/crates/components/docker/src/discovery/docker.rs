@@ -31,7 +31,10 @@ struct Filter {
 
 impl Decode for Filter {
     fn decode(body: &mut Body<'_>) -> Self {
-        Filter { name: body.required("name"), values: body.required("values") }
+        Filter {
+            name: body.required("name"),
+            values: body.required("values"),
+        }
     }
 }
 

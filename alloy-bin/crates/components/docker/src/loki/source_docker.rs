@@ -86,7 +86,11 @@ impl Component for SourceDocker {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(SourceDocker { context, metrics: Arc::default(), arguments })
+        Ok(SourceDocker {
+            context,
+            metrics: Arc::default(),
+            arguments,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -135,7 +139,9 @@ struct Driver {
 
 impl Driver {
     fn new(component: &SourceDocker, arguments: Arc<Arguments>) -> Self {
-        let SourceDocker { context, metrics, .. } = component;
+        let SourceDocker {
+            context, metrics, ..
+        } = component;
         let fanout = Fanout::new(arguments.forward_to.clone());
         let (sources, sharing) = ("container logs", Sharing::Alone);
         Driver {
@@ -150,13 +156,20 @@ impl Driver {
         }
     }
 
-    async fn run(mut self, arguments: &mut watch::Receiver<Arc<Arguments>>, stop: &CancellationToken) {
+    async fn run(
+        mut self,
+        arguments: &mut watch::Receiver<Arc<Arguments>>,
+        stop: &CancellationToken,
+    ) {
         self.start_followers();
         self.finish_former_targets();
         let (sender, mut existing) = mpsc::channel(1);
         // The task ends when the set is dropped.
         let mut listing = JoinSet::new();
-        listing.spawn(alloy_component::essential(list(self.engine.clone(), sender)));
+        listing.spawn(alloy_component::essential(list(
+            self.engine.clone(),
+            sender,
+        )));
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -200,7 +213,10 @@ impl Driver {
     }
 
     fn start_followers(&mut self) {
-        let new = self.containers.iter().filter(|(key, _)| !self.running.contains_key(key));
+        let new = self
+            .containers
+            .iter()
+            .filter(|(key, _)| !self.running.contains_key(key));
         let new: Vec<Container> = new.map(|(_, container)| container.clone()).collect();
         for container in new {
             self.start_follower(container, CancellationToken::new());
@@ -209,9 +225,16 @@ impl Driver {
 
     /// Reads the last lines of containers that were targets when the component stopped, and have ended since.
     fn finish_former_targets(&mut self) {
-        let former = self.readers.positions().filter(|(id, _)| !self.running.contains_key(&key(id)));
+        let former = self
+            .readers
+            .positions()
+            .filter(|(id, _)| !self.running.contains_key(&key(id)));
         let former = former.filter_map(|(id, saved)| {
-            Some(Container { id: id.to_owned(), name: id.to_owned(), labels: saved.labels.clone()? })
+            Some(Container {
+                id: id.to_owned(),
+                name: id.to_owned(),
+                labels: saved.labels.clone()?,
+            })
         });
         for container in former.collect::<Vec<_>>() {
             let gone = CancellationToken::new();
@@ -220,11 +243,24 @@ impl Driver {
         }
     }
 
-    fn start_follower(&mut self, Container { id, name, labels }: Container, gone: CancellationToken) {
+    fn start_follower(
+        &mut self,
+        Container { id, name, labels }: Container,
+        gone: CancellationToken,
+    ) {
         let (labels, mine) = watch::channel(labels);
-        self.running.insert(key(&id), Running { gone: gone.clone(), labels });
+        self.running.insert(
+            key(&id),
+            Running {
+                gone: gone.clone(),
+                labels,
+            },
+        );
         let position = self.readers.position(&id).map(|saved| saved.position);
-        let names = Names { saved: id.clone(), title: name.clone() };
+        let names = Names {
+            saved: id.clone(),
+            title: name.clone(),
+        };
         self.readers.start(key(&id), names, |reader| {
             let follower = Follower {
                 reader,
@@ -256,7 +292,8 @@ struct Listed {
 /// Asks the engine again and again which containers exist. If it does not answer, the followers report it.
 async fn list(engine: Arc<Engine>, existing: mpsc::Sender<Vec<String>>) {
     loop {
-        let listed: Result<Vec<Listed>, _> = engine.get("/containers/json?all=1", LIST_PATIENCE).await;
+        let listed: Result<Vec<Listed>, _> =
+            engine.get("/containers/json?all=1", LIST_PATIENCE).await;
         if let Ok(listed) = listed {
             let ids = listed.into_iter().map(|container| container.id).collect();
             // The receiver exists as long as this task.

@@ -49,7 +49,9 @@ impl Decode for Arguments {
             labels: body.optional("extra_log_labels", BTreeMap::new()),
             format: body.optional("log_format", LineFormat::Logfmt),
             server: body.block_or_empty("server", Server::decode),
-            locations: body.block("sourcemaps").map_or_else(Vec::new, |Sourcemaps(locations)| locations),
+            locations: body
+                .block("sourcemaps")
+                .map_or_else(Vec::new, |Sourcemaps(locations)| locations),
             output: body.required_block("output"),
         }
     }
@@ -65,12 +67,21 @@ impl Decode for Server {
         );
         let host = body.optional("listen_address", "127.0.0.1".to_owned());
         let port = body.optional("listen_port", PORT);
-        let bytes_max = body.optional("max_allowed_payload_size", ByteSize(PAYLOAD_BYTES)).0;
+        let bytes_max = body
+            .optional("max_allowed_payload_size", ByteSize(PAYLOAD_BYTES))
+            .0;
         if bytes_max == 0 || bytes_max > PAYLOAD_BYTES_MAX {
-            let message = format!("must be above zero and at most {}", ByteSize(PAYLOAD_BYTES_MAX));
+            let message = format!(
+                "must be above zero and at most {}",
+                ByteSize(PAYLOAD_BYTES_MAX)
+            );
             body.error_at("max_allowed_payload_size", message);
         }
-        let limits = Limits { connections: CONNECTIONS, drain: super::intake::HAND_ON, ..Limits::default() };
+        let limits = Limits {
+            connections: CONNECTIONS,
+            drain: super::intake::HAND_ON,
+            ..Limits::default()
+        };
         Server {
             listen: Listen::new(host, port, limits),
             origins: body.optional("cors_allowed_origins", Vec::new()),
@@ -87,10 +98,16 @@ impl Decode for RateBlock {
     fn decode(body: &mut Body<'_>) -> Self {
         let is_enabled = body.optional("enabled", true);
         let Strategy { is_per_app } = body.optional("strategy", Strategy { is_per_app: false });
-        let rate =
-            Rate { is_per_app, rate: body.optional("rate", 50.0), burst: body.optional("burst_size", 100.0) };
+        let rate = Rate {
+            is_per_app,
+            rate: body.optional("rate", 50.0),
+            burst: body.optional("burst_size", 100.0),
+        };
         if rate.rate <= 0.0 {
-            body.error_at("rate", "must be above zero; enabled = false switches the limit off");
+            body.error_at(
+                "rate",
+                "must be above zero; enabled = false switches the limit off",
+            );
         }
         if rate.burst < 1.0 {
             body.error_at("burst_size", "must be at least 1: a request takes 1");
@@ -113,14 +130,21 @@ impl FromValue for Strategy {
 
 impl FromValue for LineFormat {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices = [("logfmt", LineFormat::Logfmt), ("json", LineFormat::Json), ("", LineFormat::Logfmt)];
+        let choices = [
+            ("logfmt", LineFormat::Logfmt),
+            ("json", LineFormat::Json),
+            ("", LineFormat::Logfmt),
+        ];
         ConversionError::one_of(value, &choices)
     }
 }
 
 impl Decode for Output {
     fn decode(body: &mut Body<'_>) -> Self {
-        Output { logs: body.optional("logs", Vec::new()), traces: body.optional("traces", Vec::new()) }
+        Output {
+            logs: body.optional("logs", Vec::new()),
+            traces: body.optional("traces", Vec::new()),
+        }
     }
 }
 
@@ -132,8 +156,14 @@ impl Decode for Sourcemaps {
         let why = "the agent fetches no files from addresses that browsers name; put the maps into a folder, and name it \
                    in a block location";
         always(body, "download", false, why);
-        ignore_with_warning(body, &[("download_from_origins", why), ("download_timeout", why)]);
-        ignore_with_warning(body, &[("cache", "files that have changed are read again at once")]);
+        ignore_with_warning(
+            body,
+            &[("download_from_origins", why), ("download_timeout", why)],
+        );
+        ignore_with_warning(
+            body,
+            &[("cache", "files that have changed are read again at once")],
+        );
         Sourcemaps(body.blocks("location"))
     }
 }
@@ -142,7 +172,10 @@ impl Decode for Location {
     fn decode(body: &mut Body<'_>) -> Self {
         let path: String = body.required("path");
         if path.starts_with("http://") || path.starts_with("https://") {
-            body.error_at("path", "must be a folder: source maps are not read over HTTP");
+            body.error_at(
+                "path",
+                "must be a folder: source maps are not read over HTTP",
+            );
         }
         // Between the pieces stands the release.
         let mut pieces = path.split("{{");
@@ -153,6 +186,9 @@ impl Decode for Location {
                 _ => body.error_at("path", "may contain {{ .Release }}, but no other template"),
             }
         }
-        Location { prefix: body.required("minified_path_prefix"), path }
+        Location {
+            prefix: body.required("minified_path_prefix"),
+            path,
+        }
     }
 }

@@ -56,18 +56,27 @@ pub(super) struct Line<'f> {
 impl Line<'_> {
     /// Returns a field as text. A shared field replaces one of the signal.
     pub(super) fn text(&self, name: &str) -> Option<String> {
-        self.shared.get(name).or_else(|| self.own.get(name)).map(text)
+        self.shared
+            .get(name)
+            .or_else(|| self.own.get(name))
+            .map(text)
     }
 
     /// Writes the line.
     pub(super) fn write(&self, format: LineFormat) -> String {
-        let own = self.own.pairs.iter().map(|(name, value)| (name, self.shared.get(name).unwrap_or(value)));
+        let own = self
+            .own
+            .pairs
+            .iter()
+            .map(|(name, value)| (name, self.shared.get(name).unwrap_or(value)));
         let shared = self.shared.pairs.iter().map(|(name, value)| (name, value));
         let fields = own.chain(shared.filter(|(name, _)| self.own.get(name).is_none()));
         match format {
-            LineFormat::Json => {
-                go_json(&Value::Object(fields.map(|(name, value)| (name.clone(), value.clone())).collect()))
-            }
+            LineFormat::Json => go_json(&Value::Object(
+                fields
+                    .map(|(name, value)| (name.clone(), value.clone()))
+                    .collect(),
+            )),
             LineFormat::Logfmt => {
                 let mut line = String::new();
                 fields.for_each(|(name, value)| put_logfmt(&mut line, name, &text(value)));
@@ -87,8 +96,9 @@ fn text(value: &Value) -> String {
 
 /// Appends `name=value`. Characters that a name cannot have are left out.
 fn put_logfmt(line: &mut String, name: &str, value: &str) {
-    let is_special =
-        |character: char| character <= ' ' || matches!(character, '=' | '"' | '\u{7f}' | '\u{fffd}');
+    let is_special = |character: char| {
+        character <= ' ' || matches!(character, '=' | '"' | '\u{7f}' | '\u{fffd}')
+    };
     if name.chars().all(is_special) {
         return;
     }
@@ -108,7 +118,9 @@ fn put_logfmt(line: &mut String, name: &str, value: &str) {
             '\n' => line.push_str("\\n"),
             '\r' => line.push_str("\\r"),
             '\t' => line.push_str("\\t"),
-            '\0'..' ' | '\u{7f}' | '\u{fffd}' => _ = write!(line, "\\u{:04x}", u32::from(character)),
+            '\0'..' ' | '\u{7f}' | '\u{fffd}' => {
+                _ = write!(line, "\\u{:04x}", u32::from(character))
+            }
             other => line.push(other),
         }
     }

@@ -13,20 +13,35 @@ pub fn check_payload(body: &[u8]) {
         (0..4).for_each(|line| _ = map.origin(line, line * 7));
     }
     let mended = alloy_formats::mended_json(body);
-    let Ok(payload) = Payload::parse(mended.as_deref().unwrap_or(body)) else { return };
+    let Ok(payload) = Payload::parse(mended.as_deref().unwrap_or(body)) else {
+        return;
+    };
     let _ = payload.spans(BYTES_MAX);
     for format in [LineFormat::Logfmt, LineFormat::Json] {
         let labels = [("kind".to_owned(), String::new())].into();
-        let form = Form { format, labels, job: "job".to_owned(), maps: MapFiles::default() };
-        let Ok(streams) = payload.streams(&form, BYTES_MAX, &mut Budget::shared().reservation()) else {
+        let form = Form {
+            format,
+            labels,
+            job: "job".to_owned(),
+            maps: MapFiles::default(),
+        };
+        let Ok(streams) = payload.streams(&form, BYTES_MAX, &mut Budget::shared().reservation())
+        else {
             continue;
         };
-        let lines: Vec<_> =
-            streams.iter().flat_map(|stream| &stream.entries).map(|entry| &entry.line).collect();
+        let lines: Vec<_> = streams
+            .iter()
+            .flat_map(|stream| &stream.entries)
+            .map(|entry| &entry.line)
+            .collect();
         assert_eq!(lines.len() as u64, payload.counts().iter().sum::<u64>());
         assert!(lines.iter().map(|line| line.len()).sum::<usize>() <= BYTES_MAX);
         if matches!(format, LineFormat::Json) {
-            assert!(lines.iter().all(|line| serde_json::from_slice::<serde::de::IgnoredAny>(line).is_ok()));
+            assert!(
+                lines
+                    .iter()
+                    .all(|line| serde_json::from_slice::<serde::de::IgnoredAny>(line).is_ok())
+            );
         }
     }
 }

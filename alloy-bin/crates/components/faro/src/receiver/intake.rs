@@ -23,7 +23,9 @@ use alloy_config::Secret;
 use alloy_formats::telemetry::{LogBatch, LogStream, OtlpBatch, Page, metrics, write_metrics};
 use alloy_formats::{Compression, json_elements, mended_json};
 use alloy_otlp_core::expanded_otlp_bytes;
-use alloy_server::{Cors, HttpBlock, Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
+use alloy_server::{
+    Cors, HttpBlock, Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route,
+};
 use alloy_system::UniqueTimes;
 use alloy_system::memory::Reservation;
 
@@ -38,8 +40,13 @@ const ELEMENT_BYTES: usize = 384;
 /// The copies of a body: repaired, parsed, and its spans in protobuf.
 const COPIES: usize = 4;
 /// The headers that the SDK sends, or that Alloy allows.
-const HEADERS: [&str; 5] =
-    ["Traceparent", "X-API-Key", "X-Faro-Session-Id", "X-Scope-OrgID", "Idempotency-Key"];
+const HEADERS: [&str; 5] = [
+    "Traceparent",
+    "X-API-Key",
+    "X-Faro-Session-Id",
+    "X-Scope-OrgID",
+    "Idempotency-Key",
+];
 
 metrics! {
     /// The API to which the Faro SDK sends.
@@ -91,21 +98,43 @@ impl PushApi for FaroApi {
     type Settings = Settings;
 
     fn configure(arguments: Arguments, id: &str) -> PushConfig<Settings> {
-        let Arguments { labels, format, server, locations, output: Output { logs, traces } } = arguments;
-        let Server { listen, origins, api_key, bytes_max, rate } = server;
+        let Arguments {
+            labels,
+            format,
+            server,
+            locations,
+            output: Output { logs, traces },
+        } = arguments;
+        let Server {
+            listen,
+            origins,
+            api_key,
+            bytes_max,
+            rate,
+        } = server;
         let settings = Settings {
             logs: Fanout::new(logs),
             traces: Fanout::new(traces),
             signals: Branches::new(2, Duration::ZERO),
-            form: Form { format, labels, job: id.to_owned(), maps: MapFiles::new(locations) },
+            form: Form {
+                format,
+                labels,
+                job: id.to_owned(),
+                maps: MapFiles::new(locations),
+            },
             // The SDK reads after which time it may send again.
             cors: (!origins.is_empty()).then(|| Cors::new(origins, &HEADERS, &["Retry-After"])),
             api_key,
             rate_limit: rate.map(RateLimit::new),
         };
-        let limits =
-            RequestLimits::new(bytes_max, READ, HAND_ON).with_size_argument("max_allowed_payload_size");
-        PushConfig::new(listen, HttpBlock::default(), limits.with_fixed_timeouts(), settings)
+        let limits = RequestLimits::new(bytes_max, READ, HAND_ON)
+            .with_size_argument("max_allowed_payload_size");
+        PushConfig::new(
+            listen,
+            HttpBlock::default(),
+            limits.with_fixed_timeouts(),
+            settings,
+        )
     }
 
     fn routes() -> Router<Arc<Intake<Self>>> {
@@ -122,7 +151,9 @@ impl PushApi for FaroApi {
             /// Source maps in memory.
             gauge("faro_receiver_sourcemap_cache_size") = maps.cached(),
         }
-        let Some(limit) = &settings.rate_limit else { return };
+        let Some(limit) = &settings.rate_limit else {
+            return;
+        };
         write_metrics! { page,
             /// Requests by the decision of the rate limit.
             counter("faro_receiver_rate_limiter_requests_total", allowed = ["false", "true"]) = self.limited,
@@ -133,15 +164,25 @@ impl PushApi for FaroApi {
 }
 
 async fn answer(push: Arc<Push<FaroApi>>, request: Request) -> Response {
-    let cors = push.settings().cors.as_ref().map(|cors| cors.headers(request.headers(), false));
-    let mut response =
-        Box::pin(take(&push, request)).await.map(|()| (StatusCode::ACCEPTED, "ok")).into_response();
+    let cors = push
+        .settings()
+        .cors
+        .as_ref()
+        .map(|cors| cors.headers(request.headers(), false));
+    let mut response = Box::pin(take(&push, request))
+        .await
+        .map(|()| (StatusCode::ACCEPTED, "ok"))
+        .into_response();
     response.headers_mut().extend(cors.unwrap_or_default());
     response
 }
 
 async fn take(push: &Arc<Push<FaroApi>>, request: Request) -> Result<(), Refusal> {
-    let Settings { api_key, rate_limit, .. } = push.settings();
+    let Settings {
+        api_key,
+        rate_limit,
+        ..
+    } = push.settings();
     let (head, body) = request.into_parts();
     check_key(api_key, &head.headers)?;
     if let Some(limit) = rate_limit.as_ref().filter(|limit| !limit.rate.is_per_app) {
@@ -156,7 +197,11 @@ async fn take(push: &Arc<Push<FaroApi>>, request: Request) -> Result<(), Refusal
         let body = mended_json(&body).map_or(body, Bytes::from);
         let payload = Payload::parse(&body)?;
         if let Some(limit) = app_limit.take() {
-            take_token(push.api(), limit, [payload.app("name"), payload.app("environment")])?;
+            take_token(
+                push.api(),
+                limit,
+                [payload.app("name"), payload.app("environment")],
+            )?;
         }
         content(push, &payload, memory)
     };
@@ -168,7 +213,10 @@ fn take_token(api: &FaroApi, limit: &RateLimit, app: [String; 2]) -> Result<(), 
     let is_allowed = limit.allows(app, Instant::now());
     api.limited[usize::from(is_allowed)].fetch_add(1, Relaxed);
     if !is_allowed {
-        return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many requests (rate_limiting)"));
+        return Err(Refusal::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too many requests (rate_limiting)",
+        ));
     }
     Ok(())
 }
@@ -179,17 +227,35 @@ fn content(
     payload: &Payload<'_>,
     memory: &mut Reservation,
 ) -> Result<Content, Refusal> {
-    let Settings { form, logs, traces, .. } = push.settings();
+    let Settings {
+        form, logs, traces, ..
+    } = push.settings();
     let most = push.limits().bytes_max().saturating_mul(EXPANSION_MAX);
-    let spans = if traces.is_empty() { None } else { payload.spans(most)? };
+    let spans = if traces.is_empty() {
+        None
+    } else {
+        payload.spans(most)?
+    };
     memory.add(spans.as_ref().map_or(0, expanded_otlp_bytes))?;
-    let streams = if logs.is_empty() { Vec::new() } else { payload.streams(form, most, memory)? };
-    Ok(Content { streams, spans, counts: payload.counts() })
+    let streams = if logs.is_empty() {
+        Vec::new()
+    } else {
+        payload.streams(form, most, memory)?
+    };
+    Ok(Content {
+        streams,
+        spans,
+        counts: payload.counts(),
+    })
 }
 
 /// Hands on the spans and the lines, or neither: after a refusal, the page sends both again.
 async fn hand_on(push: &Push<FaroApi>, content: Content) -> Result<(), Refusal> {
-    let Content { streams, spans, counts } = content;
+    let Content {
+        streams,
+        spans,
+        counts,
+    } = content;
     let (api, settings) = (push.api(), push.settings());
     let (has_both, streams, spans) = (spans.is_some() && !streams.is_empty(), &streams, &spans);
     let take = |signal: usize| async move {
@@ -200,10 +266,16 @@ async fn hand_on(push: &Push<FaroApi>, content: Content) -> Result<(), Refusal> 
             None => hand_on_lines(push, streams.clone()).await,
         }
     };
-    let taken = if has_both { settings.signals.hand_on(take).await } else { take(0).await };
+    let taken = if has_both {
+        settings.signals.hand_on(take).await
+    } else {
+        take(0).await
+    };
     taken.map_err(|error| push.refused(&error))?;
     push.accepted();
-    for (total, count) in [&api.logs, &api.exceptions, &api.measurements, &api.events].into_iter().zip(counts)
+    for (total, count) in [&api.logs, &api.exceptions, &api.measurements, &api.events]
+        .into_iter()
+        .zip(counts)
     {
         total.fetch_add(count, Relaxed);
     }
@@ -211,16 +283,28 @@ async fn hand_on(push: &Push<FaroApi>, content: Content) -> Result<(), Refusal> 
 }
 
 /// Gives the lines their times, and hands them on.
-async fn hand_on_lines(push: &Push<FaroApi>, mut streams: Vec<LogStream>) -> Result<(), ConsumeError> {
+async fn hand_on_lines(
+    push: &Push<FaroApi>,
+    mut streams: Vec<LogStream>,
+) -> Result<(), ConsumeError> {
     if streams.is_empty() {
         return Ok(());
     }
     let api = push.api();
     let _turn = api.turn.lock().await;
-    let taken_ns = api.times.reserve(streams.iter().map(|stream| stream.entries.len()).sum());
+    let taken_ns = api
+        .times
+        .reserve(streams.iter().map(|stream| stream.entries.len()).sum());
     let entries = streams.iter_mut().flat_map(|stream| &mut stream.entries);
-    entries.zip(taken_ns..).for_each(|(entry, time_ns)| entry.timestamp_ns = time_ns);
-    let batch = LogBatch { streams, lane: push.lanes()[0], taken_ns, origin: None };
+    entries
+        .zip(taken_ns..)
+        .for_each(|(entry, time_ns)| entry.timestamp_ns = time_ns);
+    let batch = LogBatch {
+        streams,
+        lane: push.lanes()[0],
+        taken_ns,
+        origin: None,
+    };
     push.settings().logs.hand_on(&batch).await.inspect_err(|_| {
         api.log_errors.fetch_add(1, Relaxed);
     })
@@ -228,15 +312,23 @@ async fn hand_on_lines(push: &Push<FaroApi>, mut streams: Vec<LogStream>) -> Res
 
 /// Compares the key of the request. The time does not depend on the position of the first difference.
 fn check_key(api_key: &Secret, headers: &HeaderMap) -> Result<(), Refusal> {
-    let given = headers.get("x-api-key").map_or(b"".as_slice(), |key| key.as_bytes());
+    let given = headers
+        .get("x-api-key")
+        .map_or(b"".as_slice(), |key| key.as_bytes());
     if api_key.is_empty() || bool::from(given.ct_eq(api_key.expose().as_bytes())) {
         return Ok(());
     }
-    Err(Refusal::new(StatusCode::UNAUTHORIZED, "the header X-API-Key is missing or wrong"))
+    Err(Refusal::new(
+        StatusCode::UNAUTHORIZED,
+        "the header X-API-Key is missing or wrong",
+    ))
 }
 
 fn compression(headers: &HeaderMap) -> Result<Compression, Refusal> {
-    match headers.get(header::CONTENT_ENCODING).map_or(b"".as_slice(), |name| name.as_bytes()) {
+    match headers
+        .get(header::CONTENT_ENCODING)
+        .map_or(b"".as_slice(), |name| name.as_bytes())
+    {
         b"" | b"identity" => Ok(Compression::None),
         b"gzip" => Ok(Compression::Gzip),
         other => {
@@ -250,6 +342,10 @@ fn compression(headers: &HeaderMap) -> Result<Compression, Refusal> {
 async fn preflight(State(intake): State<Arc<Intake<FaroApi>>>, headers: HeaderMap) -> Response {
     match &intake.push().settings().cors {
         Some(cors) => (StatusCode::NO_CONTENT, cors.headers(&headers, true)).into_response(),
-        None => (StatusCode::METHOD_NOT_ALLOWED, "cors_allowed_origins is not set\n").into_response(),
+        None => (
+            StatusCode::METHOD_NOT_ALLOWED,
+            "cors_allowed_origins is not set\n",
+        )
+            .into_response(),
     }
 }

@@ -51,13 +51,20 @@ struct Cached {
 
 impl MapFiles {
     pub(super) fn new(locations: Vec<Location>) -> Self {
-        MapFiles { locations, ..MapFiles::default() }
+        MapFiles {
+            locations,
+            ..MapFiles::default()
+        }
     }
 
     /// Returns the map of the minified file with this address.
     pub(super) fn find(&self, address: &str, release: &str) -> Option<Arc<SourceMap>> {
         let address = address.split('?').next().unwrap_or_default();
-        for path in self.locations.iter().filter_map(|location| location.map_of(address, release)) {
+        for path in self
+            .locations
+            .iter()
+            .filter_map(|location| location.map_of(address, release))
+        {
             let found = self.load(path, address);
             let outcome = match &found {
                 Ok(_) => 0,
@@ -78,22 +85,38 @@ impl MapFiles {
         let about = file.metadata()?;
         let version = (about.modified().ok(), about.len());
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = cache.iter().position(|one| one.path == path && one.address == address);
-        let known = known.map(|place| cache.remove(place)).filter(|known| known.version == version);
+        let known = cache
+            .iter()
+            .position(|one| one.path == path && one.address == address);
+        let known = known
+            .map(|place| cache.remove(place))
+            .filter(|known| known.version == version);
         let cached = match known {
             Some(known) => known,
             None => {
                 if !about.is_file() || about.len() > FILE_BYTES_MAX {
-                    return Err(io::Error::new(ErrorKind::InvalidData, "no file, or too large"));
+                    return Err(io::Error::new(
+                        ErrorKind::InvalidData,
+                        "no file, or too large",
+                    ));
                 }
                 let mut json = Vec::new();
                 file.by_ref().take(FILE_BYTES_MAX).read_to_end(&mut json)?;
                 let map = SourceMap::parse(&json, address).map(Arc::new);
                 let bytes = map.as_ref().map_or(0, |map| map.bytes());
-                Cached { path, address: address.to_owned(), version, bytes, map }
+                Cached {
+                    path,
+                    address: address.to_owned(),
+                    version,
+                    bytes,
+                    map,
+                }
             }
         };
-        let map = cached.map.clone().map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason));
+        let map = cached
+            .map
+            .clone()
+            .map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason));
         cache.push(cached);
         let mut bytes: usize = cache.iter().map(|one| one.bytes).sum();
         while cache.len() > 1 && (bytes > CACHE_BYTES || cache.len() > CACHE_FILES) {
@@ -104,7 +127,10 @@ impl MapFiles {
 
     /// Returns the number of maps in memory.
     pub(super) fn cached(&self) -> usize {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
     }
 }
 
@@ -115,7 +141,10 @@ impl Location {
         let rest = address.strip_prefix(&self.prefix)?;
         let release = release.replace(['/', '\\'], "");
         let mut path = PathBuf::from(self.path.join(release.trim_start_matches('.')));
-        let mut names = rest.split(['/', '\\']).filter(|name| !matches!(*name, "" | "." | "..")).peekable();
+        let mut names = rest
+            .split(['/', '\\'])
+            .filter(|name| !matches!(*name, "" | "." | ".."))
+            .peekable();
         names.peek()?;
         if rest.ends_with('/') || rest.contains('\0') || release.contains('\0') {
             return None;

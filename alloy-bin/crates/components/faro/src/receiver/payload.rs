@@ -50,16 +50,26 @@ impl<'b> Payload<'b> {
 
     /// Returns what the SDK knows of the application, such as its `name`.
     pub(super) fn app(&self, name: &str) -> String {
-        let app = self.meta.as_ref().and_then(|meta| meta.get("app")?.as_object());
-        app.map(|app| text(app, name).into_owned()).unwrap_or_default()
+        let app = self
+            .meta
+            .as_ref()
+            .and_then(|meta| meta.get("app")?.as_object());
+        app.map(|app| text(app, name).into_owned())
+            .unwrap_or_default()
     }
 
     /// Returns the signals by kind, in the order in which their lines are written.
     fn signals(&self) -> [(Kind, &[&'b RawValue]); 4] {
         [
             (Kind::Log, self.logs.as_deref().unwrap_or_default()),
-            (Kind::Exception, self.exceptions.as_deref().unwrap_or_default()),
-            (Kind::Measurement, self.measurements.as_deref().unwrap_or_default()),
+            (
+                Kind::Exception,
+                self.exceptions.as_deref().unwrap_or_default(),
+            ),
+            (
+                Kind::Measurement,
+                self.measurements.as_deref().unwrap_or_default(),
+            ),
             (Kind::Event, self.events.as_deref().unwrap_or_default()),
         ]
     }
@@ -85,19 +95,27 @@ impl<'b> Payload<'b> {
         let mut bytes = 0;
         for (kind, signals) in self.signals() {
             for signal in signals {
-                let signal: Object = serde_json::from_str(signal.get()).map_err(|error| malformed(&error))?;
+                let signal: Object =
+                    serde_json::from_str(signal.get()).map_err(|error| malformed(&error))?;
                 let own = kind.fields(&signal, &form.maps, &release);
-                let line = Line { own: &own, shared: &shared };
+                let line = Line {
+                    own: &own,
+                    shared: &shared,
+                };
                 let text = line.write(form.format);
                 bytes += text.len();
                 if bytes > bytes_max {
-                    let reason = format!("the lines of the request have more than {bytes_max} bytes");
+                    let reason =
+                        format!("the lines of the request have more than {bytes_max} bytes");
                     return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
                 }
                 let labels = form.labels_of(&line);
                 memory.add((text.len() + labels.as_ref().packed().len()) * COPIES)?;
                 let place = *places.entry(labels.clone()).or_insert_with(|| {
-                    streams.push(LogStream { labels, entries: Vec::new() });
+                    streams.push(LogStream {
+                        labels,
+                        entries: Vec::new(),
+                    });
                     streams.len() - 1
                 });
                 streams[place].entries.push(LogEntry::new(0, text));
@@ -108,10 +126,12 @@ impl<'b> Payload<'b> {
 
     /// Returns the spans, if there are any. In protobuf they have at most `bytes_max` bytes.
     pub(super) fn spans(&self, bytes_max: usize) -> Result<Option<OtlpBatch>, Refusal> {
-        let Some(traces) = self.traces else { return Ok(None) };
+        let Some(traces) = self.traces else {
+            return Ok(None);
+        };
         let batch = otlp_from_json(Signal::Traces, traces.get().as_bytes(), bytes_max);
-        let batch =
-            batch.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("traces: {error}")))?;
+        let batch = batch
+            .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("traces: {error}")))?;
         Ok((batch.items > 0).then_some(batch))
     }
 }
@@ -119,14 +139,25 @@ impl<'b> Payload<'b> {
 impl Form {
     fn labels_of(&self, line: &Line<'_>) -> Labels {
         let of = |(name, value): (&String, &String)| {
-            let value = if value.is_empty() { line.text(name)? } else { value.clone() };
+            let value = if value.is_empty() {
+                line.text(name)?
+            } else {
+                value.clone()
+            };
             Some((name.clone(), value))
         };
         let labels: Vec<_> = self.labels.iter().filter_map(of).collect();
-        if labels.is_empty() { Labels::new([("job", self.job.as_str())]) } else { Labels::new(labels) }
+        if labels.is_empty() {
+            Labels::new([("job", self.job.as_str())])
+        } else {
+            Labels::new(labels)
+        }
     }
 }
 
 fn malformed(error: &serde_json::Error) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, format!("the body is no payload of the Faro SDK: {error}"))
+    Refusal::new(
+        StatusCode::BAD_REQUEST,
+        format!("the body is no payload of the Faro SDK: {error}"),
+    )
 }

@@ -34,7 +34,10 @@ struct Bucket {
 
 impl RateLimit {
     pub(super) fn new(rate: Rate) -> Self {
-        RateLimit { rate, buckets: Mutex::default() }
+        RateLimit {
+            rate,
+            buckets: Mutex::default(),
+        }
     }
 
     /// Takes a token from the bucket of the application, and returns false if there is none.
@@ -49,18 +52,30 @@ impl RateLimit {
             // A full bucket is the same as none.
             buckets.retain(|_, bucket| filled(bucket) < burst);
         }
-        let app =
-            if buckets.len() < BUCKETS_MAX || buckets.contains_key(&app) { app } else { Default::default() };
-        let bucket = buckets.entry(app).or_insert(Bucket { tokens: burst, at: now });
+        let app = if buckets.len() < BUCKETS_MAX || buckets.contains_key(&app) {
+            app
+        } else {
+            Default::default()
+        };
+        let bucket = buckets.entry(app).or_insert(Bucket {
+            tokens: burst,
+            at: now,
+        });
         let tokens = filled(bucket);
         let is_allowed = tokens >= 1.0;
-        *bucket = Bucket { tokens: if is_allowed { tokens - 1.0 } else { tokens }, at: now };
+        *bucket = Bucket {
+            tokens: if is_allowed { tokens - 1.0 } else { tokens },
+            at: now,
+        };
         is_allowed
     }
 
     /// Returns the number of applications with buckets.
     pub(super) fn len(&self) -> usize {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.buckets
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
     }
 }
 
@@ -76,7 +91,11 @@ mod tests {
 
     #[test]
     fn a_bucket_is_emptied_and_fills_again() {
-        let limit = RateLimit::new(Rate { is_per_app: true, rate: 2.0, burst: 3.0 });
+        let limit = RateLimit::new(Rate {
+            is_per_app: true,
+            rate: 2.0,
+            burst: 3.0,
+        });
         let start = Instant::now();
         let allowed = |name, after_ms| {
             let now = start + Duration::from_millis(after_ms);
@@ -91,9 +110,15 @@ mod tests {
 
     #[test]
     fn invented_applications_share_a_bucket_and_full_buckets_are_forgotten() {
-        let limit = RateLimit::new(Rate { is_per_app: true, rate: 1.0, burst: 2.0 });
+        let limit = RateLimit::new(Rate {
+            is_per_app: true,
+            rate: 1.0,
+            burst: 2.0,
+        });
         let start = Instant::now();
-        let allowed = (0..2 * BUCKETS_MAX).filter(|name| limit.allows(app(*name), start)).count();
+        let allowed = (0..2 * BUCKETS_MAX)
+            .filter(|name| limit.allows(app(*name), start))
+            .count();
         assert_eq!((allowed, limit.len()), (BUCKETS_MAX + 2, BUCKETS_MAX + 1));
         assert!(limit.allows(app(0), start), "a known one keeps its bucket");
         assert!(limit.allows(app(5000), start + Duration::from_secs(9)));

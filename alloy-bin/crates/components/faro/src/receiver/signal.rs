@@ -54,7 +54,10 @@ impl Kind {
                 let values = sorted(signal, "values");
                 for (name, value) in &values {
                     let number = number(value);
-                    fields.add(name, number.map_or_else(|| shown(value).into(), |it| format!("{it:.6}")));
+                    fields.add(
+                        name,
+                        number.map_or_else(|| shown(value).into(), |it| format!("{it:.6}")),
+                    );
                 }
                 add_trace(&mut fields, signal);
                 add_all(&mut fields, "context_", signal, "context");
@@ -78,13 +81,25 @@ impl Kind {
 /// The objects in `meta` with their texts, and the prefix of the attributes that some of them have.
 const META: [(&str, &[&str]); 7] = [
     ("sdk", &["name", "version"]),
-    ("app", &["name", "namespace", "release", "version", "environment"]),
+    (
+        "app",
+        &["name", "namespace", "release", "version", "environment"],
+    ),
     ("user", &["email", "id", "username"]),
     ("session", &["id"]),
     ("page", &["id", "url"]),
     (
         "browser",
-        &["name", "version", "os", "mobile", "userAgent", "language", "viewportWidth", "viewportHeight"],
+        &[
+            "name",
+            "version",
+            "os",
+            "mobile",
+            "userAgent",
+            "language",
+            "viewportWidth",
+            "viewportHeight",
+        ],
     ),
     ("view", &["name"]),
 ];
@@ -94,7 +109,10 @@ pub(super) fn shared_fields(meta: &Object) -> Fields {
     let mut fields = Fields::default();
     let nothing = Object::new();
     for (part, names) in META {
-        let object = meta.get(part).and_then(Value::as_object).unwrap_or(&nothing);
+        let object = meta
+            .get(part)
+            .and_then(Value::as_object)
+            .unwrap_or(&nothing);
         for name in names {
             let value = match (*name, text(object, name)) {
                 // Alloy writes this field of every browser.
@@ -115,9 +133,16 @@ pub(super) fn shared_fields(meta: &Object) -> Fields {
 }
 
 fn integrations(sdk: &Object) -> String {
-    let all = sdk.get("integrations").and_then(Value::as_array).into_iter().flatten();
+    let all = sdk
+        .get("integrations")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
     let named = all.filter_map(Value::as_object);
-    named.map(|one| format!("{}:{}", text(one, "name"), text(one, "version"))).collect::<Vec<_>>().join(",")
+    named
+        .map(|one| format!("{}:{}", text(one, "name"), text(one, "version")))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Returns a text, or an empty one if it is missing.
@@ -136,11 +161,20 @@ fn shown(value: &Value) -> Cow<'_, str> {
 
 /// Returns a number. JavaScript writes `null` for a number that is none, and Alloy reads it as 0.
 fn number(value: &Value) -> Option<f64> {
-    if value.is_null() { Some(0.0) } else { value.as_f64() }
+    if value.is_null() {
+        Some(0.0)
+    } else {
+        value.as_f64()
+    }
 }
 
 fn sorted<'o>(object: &'o Object, name: &str) -> Vec<(&'o String, &'o Value)> {
-    let mut all: Vec<_> = object.get(name).and_then(Value::as_object).into_iter().flatten().collect();
+    let mut all: Vec<_> = object
+        .get(name)
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+        .collect();
     all.sort_by_key(|(name, _)| *name);
     all
 }
@@ -162,19 +196,40 @@ fn add_trace(fields: &mut Fields, signal: &Object) {
 /// Returns the message of an exception and a line for each frame of its stack.
 fn stack(exception: &Object, maps: &MapFiles, release: &str) -> String {
     let mut stack = format!("{}: {}", text(exception, "type"), text(exception, "value"));
-    let frames = exception.get("stacktrace").and_then(|stack| stack.get("frames")).and_then(Value::as_array);
+    let frames = exception
+        .get("stacktrace")
+        .and_then(|stack| stack.get("frames"))
+        .and_then(Value::as_array);
     for frame in frames.into_iter().flatten().filter_map(Value::as_object) {
         let file = text(frame, "filename");
-        let number =
-            |name| frame.get(name).and_then(Value::as_u64).and_then(|number| u32::try_from(number).ok());
+        let number = |name| {
+            frame
+                .get(name)
+                .and_then(Value::as_u64)
+                .and_then(|number| u32::try_from(number).ok())
+        };
         if let (Some(line), Some(column)) = (number("lineno"), number("colno"))
             && let Some(map) = maps.find(&file, release)
-            && let Some(Origin { file, line, column, name }) = map.origin(line, column)
+            && let Some(Origin {
+                file,
+                line,
+                column,
+                name,
+            }) = map.origin(line, column)
         {
-            let _ = write!(stack, "\n  at {} ({file}:{line}:{column})", name.unwrap_or("?"));
+            let _ = write!(
+                stack,
+                "\n  at {} ({file}:{line}:{column})",
+                name.unwrap_or("?")
+            );
             continue;
         }
-        let position = |name| frame.get(name).filter(|value| !value.is_null()).map_or("0".into(), shown);
+        let position = |name| {
+            frame
+                .get(name)
+                .filter(|value| !value.is_null())
+                .map_or("0".into(), shown)
+        };
         let module = text(frame, "module");
         let separator = if module.is_empty() { "" } else { "|" };
         // Writing to a string never fails.
@@ -196,8 +251,12 @@ fn time(text: &str) -> Cow<'_, str> {
         // Go's zero time.
         return Cow::Borrowed("0001-01-01 00:00:00 +0000 UTC");
     }
-    let Ok(pieces) = Pieces::parse(text) else { return Cow::Borrowed(text) };
-    let Some(time) = pieces.time() else { return Cow::Borrowed(text) };
+    let Ok(pieces) = Pieces::parse(text) else {
+        return Cow::Borrowed(text);
+    };
+    let Some(time) = pieces.time() else {
+        return Cow::Borrowed(text);
+    };
     let zone = match pieces.to_numeric_offset() {
         None | Some(Offset::UTC) => "+0000 UTC".to_owned(),
         Some(offset) => {

@@ -69,7 +69,10 @@ impl SourceMap {
     pub(super) fn parse(json: &[u8], address: &str) -> Result<Self, String> {
         // Servers may put this line in front, so that browsers do not run the file.
         let json = match json.strip_prefix(b")]}'") {
-            Some(rest) => rest.iter().position(|byte| *byte == b'\n').map_or(rest, |end| &rest[end..]),
+            Some(rest) => rest
+                .iter()
+                .position(|byte| *byte == b'\n')
+                .map_or(rest, |end| &rest[end..]),
             None => json,
         };
         let file: File = serde_json::from_slice(json).map_err(|error| error.to_string())?;
@@ -86,27 +89,46 @@ impl SourceMap {
     fn add(&mut self, file: &File, offset: Offset, base: Option<&Url>) -> Result<(), String> {
         let (first_source, first_name) = (self.sources.len() as i64, self.names.len() as i64);
         let root = file.source_root.as_deref().unwrap_or_default();
-        let sources = file.sources.iter().map(|source| source.as_deref().unwrap_or_default());
-        self.sources.extend(sources.map(|source| absolute(root, source, base)));
+        let sources = file
+            .sources
+            .iter()
+            .map(|source| source.as_deref().unwrap_or_default());
+        self.sources
+            .extend(sources.map(|source| absolute(root, source, base)));
         self.names.extend_from_slice(&file.names);
-        let number = |value: i64| u32::try_from(value).map_err(|_| "a number is negative or too large");
+        let number =
+            |value: i64| u32::try_from(value).map_err(|_| "a number is negative or too large");
         // Source, line, column and name. Each segment has the differences from the last one.
         let mut last = [0, 0, 0, 0];
         for (line, segments) in (i64::from(offset.line)..).zip(file.mappings.split(';')) {
-            let mut column = if line == i64::from(offset.line) { i64::from(offset.column) } else { 0 };
+            let mut column = if line == i64::from(offset.line) {
+                i64::from(offset.column)
+            } else {
+                0
+            };
             for segment in segments.split(',').filter(|segment| !segment.is_empty()) {
-                let (fields, length) = fields(segment).ok_or_else(|| format!("{segment:?} is no segment"))?;
+                let (fields, length) =
+                    fields(segment).ok_or_else(|| format!("{segment:?} is no segment"))?;
                 column += fields[0];
-                last.iter_mut().zip(&fields[1..]).for_each(|(last, more)| *last += more);
+                last.iter_mut()
+                    .zip(&fields[1..])
+                    .for_each(|(last, more)| *last += more);
                 let [source, source_line, source_column, name] = last;
                 let from = From {
                     source: number(first_source + source)?,
                     line: number(source_line)?,
                     column: number(source_column)?,
-                    name: if length == 5 { Some(number(first_name + name)?) } else { None },
+                    name: if length == 5 {
+                        Some(number(first_name + name)?)
+                    } else {
+                        None
+                    },
                 };
                 let at = (number(line)?, number(column)?);
-                self.segments.push(Segment { at, from: (length > 1).then_some(from) });
+                self.segments.push(Segment {
+                    at,
+                    from: (length > 1).then_some(from),
+                });
             }
         }
         Ok(())
@@ -117,8 +139,15 @@ impl SourceMap {
     pub(super) fn origin(&self, line: u32, column: u32) -> Option<Origin<'_>> {
         let at = (line.checked_sub(1)?, column);
         let behind = self.segments.partition_point(|segment| segment.at <= at);
-        let segment = self.segments[..behind].last().filter(|segment| segment.at.0 == at.0)?;
-        let From { source, line, column, name } = segment.from?;
+        let segment = self.segments[..behind]
+            .last()
+            .filter(|segment| segment.at.0 == at.0)?;
+        let From {
+            source,
+            line,
+            column,
+            name,
+        } = segment.from?;
         let name = name.and_then(|name| self.names.get(name as usize));
         Some(Origin {
             file: self.sources.get(source as usize)?,
@@ -132,7 +161,9 @@ impl SourceMap {
     pub(super) fn bytes(&self) -> usize {
         let texts = self.sources.iter().chain(&self.names);
         self.segments.len() * size_of::<Segment>()
-            + texts.map(|text| size_of::<String>() + text.len()).sum::<usize>()
+            + texts
+                .map(|text| size_of::<String>() + text.len())
+                .sum::<usize>()
     }
 }
 
@@ -147,7 +178,8 @@ fn absolute(root: &str, source: &str, base: Option<&Url>) -> String {
     };
     // A relative root is the root of the project, not a folder of the server.
     let base = if root.is_empty() { base } else { None };
-    base.and_then(|base| base.join(&path).ok()).map_or(path, String::from)
+    base.and_then(|base| base.join(&path).ok())
+        .map_or(path, String::from)
 }
 
 /// Decodes a segment: up to five numbers in base64, each with the sign in its last bit.
@@ -169,7 +201,11 @@ fn fields(segment: &str) -> Option<([i64; 5], usize)> {
         value |= i64::from(digit & 31) << shift;
         shift += 5;
         if digit & 32 == 0 {
-            *fields.get_mut(length)? = if value & 1 == 0 { value >> 1 } else { -(value >> 1) };
+            *fields.get_mut(length)? = if value & 1 == 0 {
+                value >> 1
+            } else {
+                -(value >> 1)
+            };
             length += 1;
             (value, shift) = (0, 0);
         }

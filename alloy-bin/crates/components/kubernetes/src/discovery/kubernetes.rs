@@ -54,7 +54,12 @@ impl Component for Kubernetes {
     type Arguments = Wanted;
 
     fn build(arguments: Wanted, context: Context) -> anyhow::Result<Self> {
-        let Context { id, exports, health, .. } = context;
+        let Context {
+            id,
+            exports,
+            health,
+            ..
+        } = context;
         // No request is sent before `run`, but the server's address must be known.
         Api::shared(&arguments.access)?;
         exports.set("targets", Value::array([]));
@@ -128,8 +133,18 @@ impl Component for Kubernetes {
             /// Current number of discovered targets.
             gauge("prometheus_sd_discovered_targets") = self.targets,
         }
-        let Some(sources) = self.lock().sources.clone() else { return };
-        for (role, Tally { added, updated, deleted }) in sources.tallies() {
+        let Some(sources) = self.lock().sources.clone() else {
+            return;
+        };
+        for (
+            role,
+            Tally {
+                added,
+                updated,
+                deleted,
+            },
+        ) in sources.tallies()
+        {
             write_metrics! { page,
                 /// The number of Kubernetes events handled.
                 counter("prometheus_sd_kubernetes_events_total", role = role, event = ["add", "update", "delete"]) =
@@ -146,7 +161,10 @@ impl Kubernetes {
         if troubles.is_empty() {
             self.health.ok();
         } else {
-            self.health.unhealthy(format!("targets may be out of date: {}", troubles.join("; ")));
+            self.health.unhealthy(format!(
+                "targets may be out of date: {}",
+                troubles.join("; ")
+            ));
         }
         // The previous targets stay until all objects are known.
         if !sources.are_complete() {
@@ -157,21 +175,32 @@ impl Kubernetes {
         if known.others != Some(others) {
             known.others = Some(others);
             // All targets are created again, but targets that turn out equal keep their old value.
-            known.groups.values_mut().for_each(|group| group.0 = Arc::new(()));
+            known
+                .groups
+                .values_mut()
+                .for_each(|group| group.0 = Arc::new(()));
         }
         let has_changed = match sources.wanted.role {
             Role::Pod => known.update(sources.pods.all(), |pod| sources.pod(pod)),
             Role::Node => known.update(sources.nodes.all(), |node| sources.node(node)),
-            Role::Service => known.update(sources.services.all(), |service| sources.service(service)),
-            Role::Endpoints => {
-                known.update(sources.endpoints.all(), |endpoints| sources.endpoints(endpoints))
+            Role::Service => {
+                known.update(sources.services.all(), |service| sources.service(service))
             }
+            Role::Endpoints => known.update(sources.endpoints.all(), |endpoints| {
+                sources.endpoints(endpoints)
+            }),
             Role::EndpointSlice => known.update(sources.slices.all(), |slice| sources.slice(slice)),
-            Role::Ingress => known.update(sources.ingresses.all(), |ingress| sources.ingress(ingress)),
+            Role::Ingress => {
+                known.update(sources.ingresses.all(), |ingress| sources.ingress(ingress))
+            }
         };
         if has_changed {
-            let targets: Vec<Value> =
-                known.groups.values().flat_map(|(_, targets)| targets).cloned().collect();
+            let targets: Vec<Value> = known
+                .groups
+                .values()
+                .flat_map(|(_, targets)| targets)
+                .cloned()
+                .collect();
             self.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
         }

@@ -73,7 +73,11 @@ impl ContainerLogs {
     pub(super) fn new(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         Api::shared(&arguments.access)?;
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(ContainerLogs { context, metrics: Arc::default(), arguments })
+        Ok(ContainerLogs {
+            context,
+            metrics: Arc::default(),
+            arguments,
+        })
     }
 
     /// Reads the logs until `stop`.
@@ -81,7 +85,8 @@ impl ContainerLogs {
         let mut arguments = self.arguments.subscribe();
         while !stop.is_cancelled() {
             let now = arguments.borrow_and_update().clone();
-            if let Some(api) = reach(&now.access, &self.context.health, &mut arguments, &stop).await {
+            if let Some(api) = reach(&now.access, &self.context.health, &mut arguments, &stop).await
+            {
                 // This returns early if the arguments change the API, the receivers, or the sharing
                 // of containers.
                 Driver::new(self, now, api).run(&mut arguments, &stop).await;
@@ -127,10 +132,14 @@ struct Driver {
 
 impl Driver {
     fn new(component: &ContainerLogs, arguments: Arc<Arguments>, api: Arc<Api>) -> Self {
-        let ContainerLogs { context, metrics, .. } = component;
+        let ContainerLogs {
+            context, metrics, ..
+        } = component;
         let (sources, sharing) = ("container logs", arguments.sharing);
         let fanout = Fanout::new(arguments.forward_to.clone());
-        let mut shard = context.ownership.shard_of_logs(&context.id, sharing, &context.storage);
+        let mut shard = context
+            .ownership
+            .shard_of_logs(&context.id, sharing, &context.storage);
         let mut readers = Readers::new(context, sources, sharing, fanout.clone(), metrics.clone());
         shard.restore(|| own_positions(&readers));
         readers.report_refusals_to(shard.shard().keeper());
@@ -149,7 +158,11 @@ impl Driver {
         }
     }
 
-    async fn run(mut self, arguments: &mut watch::Receiver<Arc<Arguments>>, stop: &CancellationToken) {
+    async fn run(
+        mut self,
+        arguments: &mut watch::Receiver<Arc<Arguments>>,
+        stop: &CancellationToken,
+    ) {
         self.set_keys();
         let mut report_at = Instant::now() + REPORT_INTERVAL;
         loop {
@@ -193,7 +206,9 @@ impl Driver {
         let handle = |key, event| {
             note_custody(shard.shard(), key, &event);
             if let Event::Ended(position) = event {
-                shard.shard().stopped_for_good(key, position.map(|position: Position| position.encode(0)));
+                shard
+                    .shard()
+                    .stopped_for_good(key, position.map(|position: Position| position.encode(0)));
             }
         };
         readers.finish(handle).await;
@@ -211,7 +226,10 @@ impl Driver {
     }
 
     fn set_keys(&self) {
-        let keys = self.containers.iter().map(|(key, container)| (*key, container.title()));
+        let keys = self
+            .containers
+            .iter()
+            .map(|(key, container)| (*key, container.title()));
         self.shard.set_keys(keys.collect());
     }
 
@@ -228,7 +246,12 @@ impl Driver {
     }
 
     fn try_container(&mut self, key: u64) {
-        let Some(container) = self.containers.get(&key).filter(|_| self.trying.insert(key)).cloned() else {
+        let Some(container) = self
+            .containers
+            .get(&key)
+            .filter(|_| self.trying.insert(key))
+            .cloned()
+        else {
             return;
         };
         let (api, begins) = (self.api.clone(), self.begins.clone());
@@ -245,17 +268,31 @@ impl Driver {
             return;
         };
         let inherited = state.map(Inherited::decode).unwrap_or_default();
-        let batches: Vec<(Position, u32)> =
-            inherited.batches.iter().filter_map(|batch| Position::decode(batch)).collect();
+        let batches: Vec<(Position, u32)> = inherited
+            .batches
+            .iter()
+            .filter_map(|batch| Position::decode(batch))
+            .collect();
         let custody = inherited.custody.as_deref().and_then(Position::decode);
-        let first = batches.first().copied().or(custody).map(|(position, _)| position);
-        let names = Names { saved: format!("{key:016x}"), title: container.title() };
+        let first = batches
+            .first()
+            .copied()
+            .or(custody)
+            .map(|(position, _)| position);
+        let names = Names {
+            saved: format!("{key:016x}"),
+            title: container.title(),
+        };
         let saved = || self.readers.position(&names.saved).copied();
         let beginning = || self.arguments.since_ns.map(Position::at);
         let position = first.or_else(saved).or_else(beginning);
-        let from_ns =
-            position.filter(|position| position.nth > 0).map_or(i64::MIN, |position| position.max_ns);
-        let period = self.shard.begin_period(key, state, from_ns).map(|period| period.id);
+        let from_ns = position
+            .filter(|position| position.nth > 0)
+            .map_or(i64::MIN, |position| position.max_ns);
+        let period = self
+            .shard
+            .begin_period(key, state, from_ns)
+            .map(|period| period.id);
         if let (None, Some(position)) = (first, position) {
             // The next owner begins here too, even if no line comes until then.
             note_custody(self.shard.shard(), key, &Event::Progress(position));

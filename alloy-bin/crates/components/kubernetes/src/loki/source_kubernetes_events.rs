@@ -55,7 +55,10 @@ impl Decode for Arguments {
         let namespaces: Vec<String> = body.optional("namespaces", Vec::new());
         Arguments {
             forward_to: body.required("forward_to"),
-            shape: Shape { is_json: format == Format::Json, job },
+            shape: Shape {
+                is_json: format == Format::Json,
+                job,
+            },
             namespaces: namespaces.into_iter().collect(),
             access: body.block("client").unwrap_or_default(),
             sharing: body.block("clustering").unwrap_or_default(),
@@ -79,14 +82,19 @@ impl Component for SourceKubernetesEvents {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         Api::shared(&arguments.access)?;
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(SourceKubernetesEvents { context, metrics: Arc::default(), arguments })
+        Ok(SourceKubernetesEvents {
+            context,
+            metrics: Arc::default(),
+            arguments,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
         let mut arguments = self.arguments.subscribe();
         while !stop.is_cancelled() {
             let now = arguments.borrow_and_update().clone();
-            if let Some(api) = reach(&now.access, &self.context.health, &mut arguments, &stop).await {
+            if let Some(api) = reach(&now.access, &self.context.health, &mut arguments, &stop).await
+            {
                 Driver::new(self, now, api).run(&mut arguments, &stop).await;
             }
         }
@@ -119,11 +127,26 @@ struct Driver {
 
 impl Driver {
     fn new(component: &SourceKubernetesEvents, arguments: Arc<Arguments>, api: Arc<Api>) -> Self {
-        let SourceKubernetesEvents { context, metrics, .. } = component;
+        let SourceKubernetesEvents {
+            context, metrics, ..
+        } = component;
         let fanout = Fanout::new(arguments.forward_to.clone());
-        let mut readers = Readers::new(context, "namespaces", arguments.sharing, fanout, metrics.clone());
+        let mut readers = Readers::new(
+            context,
+            "namespaces",
+            arguments.sharing,
+            fanout,
+            metrics.clone(),
+        );
         // Another member may read a namespace for days and then leave it to this one.
-        readers.keep(arguments.namespaces.iter().cloned().chain([String::new()]).collect());
+        readers.keep(
+            arguments
+                .namespaces
+                .iter()
+                .cloned()
+                .chain([String::new()])
+                .collect(),
+        );
         let names = arguments.namespaces.iter().cloned();
         let all = arguments.namespaces.is_empty().then(String::new);
         let key = |name: &String| twox_hash::XxHash64::oneshot(0, name.as_bytes());
@@ -138,8 +161,17 @@ impl Driver {
         }
     }
 
-    async fn run(mut self, arguments: &mut watch::Receiver<Arc<Arguments>>, stop: &CancellationToken) {
-        self.shard.set_keys(self.namespaces.iter().map(|(key, name)| (*key, title(name))).collect());
+    async fn run(
+        mut self,
+        arguments: &mut watch::Receiver<Arc<Arguments>>,
+        stop: &CancellationToken,
+    ) {
+        self.shard.set_keys(
+            self.namespaces
+                .iter()
+                .map(|(key, name)| (*key, title(name)))
+                .collect(),
+        );
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -159,7 +191,9 @@ impl Driver {
                 (key, event) = self.readers.next() => tell(&self.shard, key, event),
             }
         }
-        self.readers.finish(|key, event| tell(&self.shard, key, event)).await;
+        self.readers
+            .finish(|key, event| tell(&self.shard, key, event))
+            .await;
     }
 
     fn start(&mut self, key: u64, state: Option<&Bytes>) {
@@ -167,22 +201,40 @@ impl Driver {
             self.shard.stopped(key, state.cloned());
             return;
         };
-        let inherited = state.and_then(|state| Some(Position::from_le_bytes(state[..].try_into().ok()?)));
+        let inherited =
+            state.and_then(|state| Some(Position::from_le_bytes(state[..].try_into().ok()?)));
         let position = inherited.or_else(|| self.readers.position(&namespace).copied());
-        let names = Names { saved: namespace.clone(), title: title(&namespace) };
-        let selection = Selection { namespace, ..Selection::default() };
+        let names = Names {
+            saved: namespace.clone(),
+            title: title(&namespace),
+        };
+        let selection = Selection {
+            namespace,
+            ..Selection::default()
+        };
         let version = position.map(|position| position.to_string().into());
         self.readers.start(key, names, |reader| {
             let watcher = Watcher::new(self.api.clone(), selection, version);
             let shape = self.arguments.shape.clone();
-            Follower { reader, watcher, shape, position, listed: Vec::new() }.run()
+            Follower {
+                reader,
+                watcher,
+                shape,
+                position,
+                listed: Vec::new(),
+            }
+            .run()
         });
     }
 }
 
 /// Returns the name of a namespace for people.
 fn title(namespace: &str) -> String {
-    if namespace.is_empty() { "all namespaces".to_owned() } else { namespace.to_owned() }
+    if namespace.is_empty() {
+        "all namespaces".to_owned()
+    } else {
+        namespace.to_owned()
+    }
 }
 
 /// Tells the other members of the cluster which events the receivers have.
@@ -226,13 +278,20 @@ impl Follower {
 
     async fn handle(&mut self, change: Change<lines::Event>) {
         match change {
-            Change::Page { is_first, items, complete } => {
+            Change::Page {
+                is_first,
+                items,
+                complete,
+            } => {
                 if is_first {
                     self.listed.clear();
                 }
                 let behind = self.position.unwrap_or(0);
-                let items = items.into_iter().map(|(event, version)| (event, number(&version)));
-                self.listed.extend(items.filter(|(_, version)| *version > behind));
+                let items = items
+                    .into_iter()
+                    .map(|(event, version)| (event, number(&version)));
+                self.listed
+                    .extend(items.filter(|(_, version)| *version > behind));
                 let Some(version) = complete else { return };
                 let mut events = std::mem::take(&mut self.listed);
                 events.sort_by_key(|(_, version)| *version);
@@ -249,7 +308,9 @@ impl Follower {
                 self.advance(number(&version)).await;
             }
             // Expired events are deleted, which needs no line.
-            Change::Deleted(_, version) | Change::Reached(version) => self.advance(number(&version)).await,
+            Change::Deleted(_, version) | Change::Reached(version) => {
+                self.advance(number(&version)).await
+            }
             Change::Trouble(error) => self.reader.tell(Some(error)).await,
         }
     }

@@ -52,7 +52,9 @@ impl Decode for Arguments {
             forward_to: body.required("forward_to"),
             access: body.block("client").unwrap_or_default(),
             sharing: body.block("clustering").unwrap_or_default(),
-            selector: selector.map(|selector| selector.to_string()).unwrap_or_default(),
+            selector: selector
+                .map(|selector| selector.to_string())
+                .unwrap_or_default(),
             namespaces: body.block("namespace_selector").unwrap_or_default(),
             node: node.and_then(|node| node.0),
             keeps_discovered_labels: body.optional("preserve_discovered_labels", false),
@@ -68,7 +70,9 @@ impl Decode for NodeFilter {
     fn decode(body: &mut Body<'_>) -> Self {
         let is_enabled = body.optional("enabled", false);
         let name = body.optional("node_name", String::new());
-        let name = Some(name).filter(|name| !name.is_empty()).or_else(|| std::env::var("NODE_NAME").ok());
+        let name = Some(name)
+            .filter(|name| !name.is_empty())
+            .or_else(|| std::env::var("NODE_NAME").ok());
         NodeFilter(name.filter(|name| is_enabled && !name.is_empty()))
     }
 }
@@ -93,14 +97,29 @@ impl Component for SourcePodlogs {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let (id, health, source_health) = (context.id.clone(), context.health.clone(), Health::default());
+        let (id, health, source_health) = (
+            context.id.clone(),
+            context.health.clone(),
+            Health::default(),
+        );
         health.discovering();
         let since_ns = jiff::Timestamp::now().as_nanosecond() as i64;
-        let context = Context { health: source_health.clone(), ..context };
+        let context = Context {
+            health: source_health.clone(),
+            ..context
+        };
         let source = ContainerLogs::new(of_source(&arguments, Vec::new(), since_ns), context)?;
         let arguments = watch::Sender::new(Arc::new(arguments));
         let selected = AtomicUsize::new(0);
-        Ok(SourcePodlogs { id, health, source, source_health, since_ns, arguments, selected })
+        Ok(SourcePodlogs {
+            id,
+            health,
+            source,
+            source_health,
+            since_ns,
+            arguments,
+            selected,
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -122,7 +141,11 @@ impl Component for SourcePodlogs {
     }
 }
 
-fn of_source(arguments: &Arguments, targets: Vec<Target>, since_ns: i64) -> container_logs::Arguments {
+fn of_source(
+    arguments: &Arguments,
+    targets: Vec<Target>,
+    since_ns: i64,
+) -> container_logs::Arguments {
     container_logs::Arguments {
         targets,
         forward_to: arguments.forward_to.clone(),
@@ -143,18 +166,31 @@ struct Watched {
 impl Watched {
     fn new(arguments: &Arguments, id: &str) -> anyhow::Result<Self> {
         let api = Api::shared(&arguments.access)?;
-        let field = arguments.node.as_ref().map(|node| format!("spec.nodeName={node}"));
-        let selector = |field| Selector { role: Role::Pod, label: String::new(), field };
+        let field = arguments
+            .node
+            .as_ref()
+            .map(|node| format!("spec.nodeName={node}"));
+        let selector = |field| Selector {
+            role: Role::Pod,
+            label: String::new(),
+            field,
+        };
         let wanted = Wanted {
             access: arguments.access.clone(),
             role: Role::Pod,
             namespaces: Namespaces::default(),
             selectors: field.into_iter().map(selector).collect(),
-            attach: Attach { node: false, namespace: true },
+            attach: Attach {
+                node: false,
+                namespace: true,
+            },
             // Members of a cluster must know the same containers to share them.
             all_nodes: arguments.node.is_some() || arguments.sharing == Sharing::Clustered,
         };
-        let selection = Selection { labels: arguments.selector.clone(), ..Selection::default() };
+        let selection = Selection {
+            labels: arguments.selector.clone(),
+            ..Selection::default()
+        };
         Ok(Watched {
             podlogs: api.store(selection),
             namespaces: api.store(Selection::default()),
@@ -173,13 +209,19 @@ impl Watched {
             namespace.is_some_and(|namespace| namespaces.selects(&namespace.metadata.labels))
         };
         let all = self.podlogs.all();
-        let wanted: Vec<&PodLogs> =
-            all.iter().map(|(_, podlogs)| &**podlogs).filter(|podlogs| is_wanted(podlogs)).collect();
+        let wanted: Vec<&PodLogs> = all
+            .iter()
+            .map(|(_, podlogs)| &**podlogs)
+            .filter(|podlogs| is_wanted(podlogs))
+            .collect();
         (wanted.len(), targets(&wanted, &self.pods, &self.namespaces))
     }
 
     fn troubles(&self) -> Vec<String> {
-        let podlogs = self.podlogs.trouble().map(|trouble| format!("podlogs: {trouble}"));
+        let podlogs = self
+            .podlogs
+            .trouble()
+            .map(|trouble| format!("podlogs: {trouble}"));
         podlogs.into_iter().chain(self.pods.troubles()).collect()
     }
 
@@ -251,12 +293,20 @@ impl SourcePodlogs {
     }
 
     fn tell_health(&self, troubles: Vec<String>, problems: &[String]) {
-        let stale =
-            (!troubles.is_empty()).then(|| format!("pods may be out of date: {}", troubles.join("; ")));
-        let first =
-            problems.first().map(|first| format!("{} problems with PodLogs: {first}", problems.len()));
-        let all: Vec<String> = [self.source_health.trouble(), stale, first].into_iter().flatten().collect();
-        if all.is_empty() { self.health.ok() } else { self.health.unhealthy(all.join("; ")) }
+        let stale = (!troubles.is_empty())
+            .then(|| format!("pods may be out of date: {}", troubles.join("; ")));
+        let first = problems
+            .first()
+            .map(|first| format!("{} problems with PodLogs: {first}", problems.len()));
+        let all: Vec<String> = [self.source_health.trouble(), stale, first]
+            .into_iter()
+            .flatten()
+            .collect();
+        if all.is_empty() {
+            self.health.ok()
+        } else {
+            self.health.unhealthy(all.join("; "))
+        }
     }
 }
 

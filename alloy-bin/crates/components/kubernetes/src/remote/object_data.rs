@@ -61,16 +61,33 @@ impl<K: Kind> Source for ObjectData<K> {
     }
 
     async fn read(&self, arguments: &Arguments) -> anyhow::Result<Value> {
-        let Arguments { access, namespace, name, poll_timeout, .. } = arguments;
+        let Arguments {
+            access,
+            namespace,
+            name,
+            poll_timeout,
+            ..
+        } = arguments;
         let object = || format!("cannot read {} {namespace}/{name}", K::KIND.plural());
         let api = Api::shared(access).with_context(object)?;
-        let read = tokio::time::timeout(*poll_timeout, Contents::get(&api, K::KIND, namespace, name)).await;
-        let late = || format!("the API server gives no answer within {poll_timeout:?} (poll_timeout)");
-        let contents = read.with_context(late).with_context(object)?.with_context(object)?;
+        let read =
+            tokio::time::timeout(*poll_timeout, Contents::get(&api, K::KIND, namespace, name))
+                .await;
+        let late =
+            || format!("the API server gives no answer within {poll_timeout:?} (poll_timeout)");
+        let contents = read
+            .with_context(late)
+            .with_context(object)?
+            .with_context(object)?;
         let value = |text: alloy_config::Secret| match K::KIND {
             DataKind::Secret => Value::Secret(text),
             DataKind::ConfigMap => text.expose().into(),
         };
-        Ok(Value::object(contents.texts(K::KIND).into_iter().map(|(key, text)| (key, value(text)))))
+        Ok(Value::object(
+            contents
+                .texts(K::KIND)
+                .into_iter()
+                .map(|(key, text)| (key, value(text))),
+        ))
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::stages::{
-    Cri, CutPlace, CutRule, Drop, GeoIp, GeoKind, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Match,
-    Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Stage, Template,
-    Tenant, TimeFormat, Timestamp, label_name,
+    Cri, CutPlace, CutRule, Drop, GeoIp, GeoKind, Json, LabelSource, Limit, Logfmt, Luhn, Mapping,
+    Match, Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector,
+    Stage, Template, Tenant, TimeFormat, Timestamp, label_name,
 };
 use alloy_config::{Body, ByteSize, ConversionError, FromValue, Value};
 
@@ -46,15 +46,30 @@ const NAMES: [&str; 28] = [
 
 /// The other stages of Alloy, each with its replacement.
 const ELSEWHERE: [(&str, &str); 4] = [
-    ("stage.eventlogmessage", "stage.regex can take the message apart"),
-    ("stage.split_json", "stage.json can extract what is in the line"),
-    ("stage.windowsevent", "stage.regex can take the message apart"),
-    ("stage.non_indexed_labels", "its name is stage.structured_metadata now"),
+    (
+        "stage.eventlogmessage",
+        "stage.regex can take the message apart",
+    ),
+    (
+        "stage.split_json",
+        "stage.json can extract what is in the line",
+    ),
+    (
+        "stage.windowsevent",
+        "stage.regex can take the message apart",
+    ),
+    (
+        "stage.non_indexed_labels",
+        "its name is stage.structured_metadata now",
+    ),
 ];
 
 /// Returns all stages of the body, in their order.
 pub(super) fn stages(body: &mut Body<'_>) -> Vec<Stage> {
-    let names: Vec<&str> = NAMES.into_iter().chain(ELSEWHERE.map(|(name, _)| name)).collect();
+    let names: Vec<&str> = NAMES
+        .into_iter()
+        .chain(ELSEWHERE.map(|(name, _)| name))
+        .collect();
     let stages = body.blocks_of(&names, |name, body| match stage(name, body) {
         Ok(stage) => Some(stage),
         Err(reason) => {
@@ -73,9 +88,14 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             let max = body.optional("max_partial_line_size", ByteSize(0)).0 as usize;
             let is_cut = body.optional("max_partial_line_size_truncate", false);
             if is_cut && max == 0 {
-                return Err("max_partial_line_size_truncate needs a max_partial_line_size".to_owned());
+                return Err(
+                    "max_partial_line_size_truncate needs a max_partial_line_size".to_owned(),
+                );
             }
-            Stage::Cri(Cri { max_partial_lines, max_bytes: is_cut.then_some(max) })
+            Stage::Cri(Cri {
+                max_partial_lines,
+                max_bytes: is_cut.then_some(max),
+            })
         }
         "stage.decolorize" => Stage::Decolorize,
         "stage.docker" => Stage::Docker,
@@ -88,13 +108,27 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             let reason = body.optional("drop_counter_reason", "drop_stage".to_owned());
             let older_than = (!older_than.is_zero()).then_some(older_than);
             let longer_than = (longer_than > 0).then_some(longer_than);
-            let drop = Drop::new(&source, &separator, (&expression, &value), older_than, longer_than)?;
-            Stage::Drop(drop, some(reason).unwrap_or_else(|| "drop_stage".to_owned()))
+            let drop = Drop::new(
+                &source,
+                &separator,
+                (&expression, &value),
+                older_than,
+                longer_than,
+            )?;
+            Stage::Drop(
+                drop,
+                some(reason).unwrap_or_else(|| "drop_stage".to_owned()),
+            )
         }
         "stage.geoip" => {
             let (path, source) = (body.required("db"), body.required("source"));
             let kind = body.optional("db_type", GeoKind::Custom);
-            Stage::GeoIp(GeoIp::new(path, source, kind, body.optional("custom_lookups", BTreeMap::new()))?)
+            Stage::GeoIp(GeoIp::new(
+                path,
+                source,
+                kind,
+                body.optional("custom_lookups", BTreeMap::new()),
+            )?)
         }
         "stage.json" => {
             body.unsupported(&["regex"]);
@@ -107,7 +141,10 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
         "stage.label_keep" => Stage::LabelKeep(names(body)?),
         "stage.labels" => {
             let mapping = mapping(body)?;
-            Stage::Labels(mapping, body.optional("source_type", LabelSource::default()))
+            Stage::Labels(
+                mapping,
+                body.optional("source_type", LabelSource::default()),
+            )
         }
         "stage.limit" => {
             let (rate, burst) = (body.required("rate"), body.required("burst"));
@@ -127,7 +164,13 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             let source = text(body, "source");
             let digits_min = body.optional("min_length", 13);
             let (delimiters, skipped) = (text(body, "delimiters"), text(body, "skip_regex"));
-            Stage::Luhn(Luhn::new(&replacement, some(source), digits_min, delimiters, &skipped)?)
+            Stage::Luhn(Luhn::new(
+                &replacement,
+                some(source),
+                digits_min,
+                delimiters,
+                &skipped,
+            )?)
         }
         "stage.match" => return matched(body).map(Stage::Match),
         "stage.metrics" => Stage::Metrics(metrics::metrics(body)),
@@ -136,12 +179,20 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             let max_lines = body.optional("max_lines", 128);
             let max_wait = body.optional("max_wait_time", Duration::from_secs(3));
             let trim_newlines = body.optional("trim_newlines", true);
-            Stage::Multiline(Multiline::new(&firstline, max_lines, max_wait, trim_newlines)?)
+            Stage::Multiline(Multiline::new(
+                &firstline,
+                max_lines,
+                max_wait,
+                trim_newlines,
+            )?)
         }
         "stage.output" => Stage::Output(body.required("source")),
         "stage.pack" => {
             let labels = body.required("labels");
-            Stage::Pack(Pack { labels, ingest_timestamp: body.optional("ingest_timestamp", true) })
+            Stage::Pack(Pack {
+                labels,
+                ingest_timestamp: body.optional("ingest_timestamp", true),
+            })
         }
         "stage.pattern" => {
             let pattern: String = body.required("pattern");
@@ -168,12 +219,19 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
         }
         "stage.static_labels" => {
             let values: BTreeMap<String, Option<String>> = body.required("values");
-            let values: BTreeMap<String, String> =
-                values.into_iter().filter_map(|(name, value)| Some((name, value.and_then(some)?))).collect();
+            let values: BTreeMap<String, String> = values
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value.and_then(some)?)))
+                .collect();
             if values.contains_key("") {
                 return Err("a name in values must not be empty".to_owned());
             }
-            Stage::StaticLabels(values.into_iter().map(|(name, value)| (label_name(&name), value)).collect())
+            Stage::StaticLabels(
+                values
+                    .into_iter()
+                    .map(|(name, value)| (label_name(&name), value))
+                    .collect(),
+            )
         }
         "stage.structured_metadata" => {
             body.unsupported(&["regex"]);
@@ -194,8 +252,13 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
         "stage.truncate" => Stage::Truncate(truncate(body)),
         other => {
             body.skip_rest();
-            let instead = ELSEWHERE.iter().find(|(name, _)| *name == other).map_or("", |(_, text)| text);
-            return Err(format!("this stage of Alloy's is not supported here: {instead}"));
+            let instead = ELSEWHERE
+                .iter()
+                .find(|(name, _)| *name == other)
+                .map_or("", |(_, text)| text);
+            return Err(format!(
+                "this stage of Alloy's is not supported here: {instead}"
+            ));
         }
     })
 }
@@ -219,7 +282,8 @@ fn truncate(body: &mut Body<'_>) -> Vec<CutRule> {
         let names = body.optional("sources", Vec::new());
         let place = body.optional("source_type", CutPlace::Line);
         let rule = CutRule::new(place, names, limit.0 as usize, suffix);
-        rule.map_err(|reason| body.error(format!("rule: {reason}"))).ok()
+        rule.map_err(|reason| body.error(format!("rule: {reason}")))
+            .ok()
     });
     if rules.is_empty() {
         body.error("missing required block \"rule\"");
@@ -229,7 +293,11 @@ fn truncate(body: &mut Body<'_>) -> Vec<CutRule> {
 
 fn names(body: &mut Body<'_>) -> Result<Vec<String>, String> {
     let values: Vec<String> = body.required("values");
-    if values.is_empty() { Err("values must not be empty".to_owned()) } else { Ok(values) }
+    if values.is_empty() {
+        Err("values must not be empty".to_owned())
+    } else {
+        Ok(values)
+    }
 }
 
 fn mapping(body: &mut Body<'_>) -> Result<Mapping, String> {
@@ -245,7 +313,9 @@ fn matched(body: &mut Body<'_>) -> Result<Match, String> {
     let selector = Selector::new(&selector)?;
     match (action.as_str(), inner.is_empty()) {
         ("keep", false) => Ok(Match::Keep(selector, inner)),
-        ("keep", true) => Err("at least one stage is needed inside, unless action is \"drop\"".to_owned()),
+        ("keep", true) => {
+            Err("at least one stage is needed inside, unless action is \"drop\"".to_owned())
+        }
         ("drop", true) => Ok(Match::Drop(selector, reason)),
         ("drop", false) => Err("with action = \"drop\" there can be no stages inside".to_owned()),
         _ => Err("action must be \"keep\" or \"drop\"".to_owned()),
@@ -253,7 +323,11 @@ fn matched(body: &mut Body<'_>) -> Result<Match, String> {
 }
 
 fn tenant(body: &mut Body<'_>) -> Result<Tenant, String> {
-    let (label, source, value) = (text(body, "label"), text(body, "source"), text(body, "value"));
+    let (label, source, value) = (
+        text(body, "label"),
+        text(body, "source"),
+        text(body, "value"),
+    );
     match (label.is_empty(), source.is_empty(), value.is_empty()) {
         (false, true, true) => Ok(Tenant::Label(label)),
         (true, false, true) => Ok(Tenant::Source(source)),
@@ -274,14 +348,23 @@ fn timestamp(body: &mut Body<'_>) -> Result<Timestamp, String> {
     }
     let location = location.filter(|location| !location.is_empty());
     let all = std::iter::once(&format).chain(&fallbacks);
-    let formats = all.map(|format| TimeFormat::new(format, location.as_deref())).collect::<Result<_, _>>()?;
-    Ok(Timestamp { source, formats, on_failure, on_duplicate })
+    let formats = all
+        .map(|format| TimeFormat::new(format, location.as_deref()))
+        .collect::<Result<_, _>>()?;
+    Ok(Timestamp {
+        source,
+        formats,
+        on_failure,
+        on_duplicate,
+    })
 }
 
 impl FromValue for LabelSource {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices =
-            [("extracted", LabelSource::Extracted), ("structured_metadata", LabelSource::StructuredMetadata)];
+        let choices = [
+            ("extracted", LabelSource::Extracted),
+            ("structured_metadata", LabelSource::StructuredMetadata),
+        ];
         ConversionError::one_of(value, &choices)
     }
 }
@@ -312,12 +395,18 @@ impl FromValue for GeoKind {
 
 impl FromValue for OnFailure {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("fudge", OnFailure::Fudge), ("skip", OnFailure::Skip)])
+        ConversionError::one_of(
+            value,
+            &[("fudge", OnFailure::Fudge), ("skip", OnFailure::Skip)],
+        )
     }
 }
 
 impl FromValue for OnDuplicate {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("fudge", OnDuplicate::Fudge), ("keep", OnDuplicate::Keep)])
+        ConversionError::one_of(
+            value,
+            &[("fudge", OnDuplicate::Fudge), ("keep", OnDuplicate::Keep)],
+        )
     }
 }

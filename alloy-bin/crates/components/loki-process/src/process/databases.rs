@@ -18,7 +18,9 @@ static OPEN: Mutex<Option<HashMap<Version, Weak<GeoDatabase>>>> = Mutex::new(Non
 /// Gives each stage its database. A file that has changed is read again.
 pub(super) fn open(pipeline: &Pipeline) -> anyhow::Result<()> {
     for stage in pipeline.geo_stages() {
-        let changed = std::fs::metadata(&stage.path).and_then(|metadata| metadata.modified()).ok();
+        let changed = std::fs::metadata(&stage.path)
+            .and_then(|metadata| metadata.modified())
+            .ok();
         let key = (PathBuf::from(&stage.path), changed);
         let mut open = OPEN.lock().unwrap_or_else(PoisonError::into_inner);
         let open = open.get_or_insert_default();

@@ -88,14 +88,29 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Rule>> {
 
 fn read_at(path: &Path, depth: usize) -> anyhow::Result<Vec<Rule>> {
     let read = || {
-        ensure!(depth <= EXTENDS_MAX, "more than {EXTENDS_MAX} files extend each other");
+        ensure!(
+            depth <= EXTENDS_MAX,
+            "more than {EXTENDS_MAX} files extend each other"
+        );
         let mut text = String::new();
-        File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-        ensure!(text.len() as u64 <= FILE_BYTES_MAX, "the file has more than {FILE_BYTES_MAX} bytes");
+        File::open(path)?
+            .take(FILE_BYTES_MAX + 1)
+            .read_to_string(&mut text)?;
+        ensure!(
+            text.len() as u64 <= FILE_BYTES_MAX,
+            "the file has more than {FILE_BYTES_MAX} bytes"
+        );
         // The library's own text has an excerpt, and allowlists may contain secrets.
         let config: Config = toml::from_str(&text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-            anyhow!("line {}: {}", before.matches('\n').count() + 1, error.message())
+            let before = error
+                .span()
+                .and_then(|span| text.get(..span.start))
+                .unwrap_or_default();
+            anyhow!(
+                "line {}: {}",
+                before.matches('\n').count() + 1,
+                error.message()
+            )
         })?;
         config.into_rules(depth)
     };
@@ -110,19 +125,34 @@ impl Config {
             (false, Some(path)) => read_at(path, depth + 1)?,
             (false, None) => Vec::new(),
         };
-        extended.retain(|rule| !self.extend.disabled_rules.iter().any(|name| **name == *rule.name));
+        extended.retain(|rule| {
+            !self
+                .extend
+                .disabled_rules
+                .iter()
+                .any(|name| **name == *rule.name)
+        });
         let mut rules = Vec::new();
         for table in self.rules.iter().filter(|table| table.path.is_none()) {
-            let bases: Vec<Rule> = extended.extract_if(.., |rule| *rule.name == table.id).collect();
-            let made = table.rules(bases).with_context(|| format!("the rule {:?}", table.id))?;
+            let bases: Vec<Rule> = extended
+                .extract_if(.., |rule| *rule.name == table.id)
+                .collect();
+            let made = table
+                .rules(bases)
+                .with_context(|| format!("the rule {:?}", table.id))?;
             // A rule that only changes another one has no priority over more exact rules.
-            if table.regex.is_some() { rules.extend(made) } else { extended.extend(made) }
+            if table.regex.is_some() {
+                rules.extend(made)
+            } else {
+                extended.extend(made)
+            }
         }
         rules.append(&mut extended);
         for table in self.allowlist.iter().chain(&self.allowlists) {
             let allowlist = table.compile().context("an allowlist")?;
             let is_target = |name: &str| {
-                table.target_rules.is_empty() || table.target_rules.iter().any(|target| target == name)
+                table.target_rules.is_empty()
+                    || table.target_rules.iter().any(|target| target == name)
             };
             for rule in rules.iter_mut().filter(|rule| is_target(&rule.name)) {
                 rule.allowlists.push(allowlist.clone());
@@ -153,7 +183,10 @@ impl RuleTable {
                 allowlists,
             }];
         }
-        ensure!(!bases.is_empty(), "regex is missing, and no extended rule has this id");
+        ensure!(
+            !bases.is_empty(),
+            "regex is missing, and no extended rule has this id"
+        );
         for rule in &mut bases {
             ensure!(
                 self.secret_group < rule.regex.captures_len(),
@@ -164,7 +197,11 @@ impl RuleTable {
                 rule.secret = Secret::Group(self.secret_group);
             }
             rule.entropy = self.entropy.or(rule.entropy);
-            rule.keywords.extend(self.keywords.iter().map(|keyword| keyword.to_ascii_lowercase()));
+            rule.keywords.extend(
+                self.keywords
+                    .iter()
+                    .map(|keyword| keyword.to_ascii_lowercase()),
+            );
             for table in self.allowlist.iter().chain(&self.allowlists) {
                 rule.allowlists.push(table.compile()?);
             }
@@ -184,7 +221,11 @@ impl AllowlistTable {
         Ok(Arc::new(Allowlist {
             target: self.regex_target,
             regexes: regexes.map_err(anyhow::Error::msg)?,
-            stopwords: self.stopwords.iter().map(|word| word.to_lowercase()).collect(),
+            stopwords: self
+                .stopwords
+                .iter()
+                .map(|word| word.to_lowercase())
+                .collect(),
             needs_all,
             has_file_conditions: !self.paths.is_empty() || !self.commits.is_empty(),
         }))
@@ -239,7 +280,11 @@ mod tests {
 
     fn found(config: &str, line: &str) -> Result<Vec<String>, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, config.replace("ITSELF", file.path().to_str().unwrap())).unwrap();
+        std::fs::write(
+            &file,
+            config.replace("ITSELF", file.path().to_str().unwrap()),
+        )
+        .unwrap();
         let rules = Rules::new(read(file.path()).map_err(|error| format!("{error:#}"))?).unwrap();
         Ok(rules
             .find(line)
@@ -252,20 +297,36 @@ mod tests {
     fn own_rules_replace_or_extend_the_built_in_ones() {
         let line = "ticket AB12CD, ticket AAAAAA, ticket DEMO12, AKIAABCDEFGH23456789";
         let check = |more: &str, expected: &[&str]| {
-            assert_eq!(found(&format!("{OWN}\n{more}"), line).unwrap(), expected, "{more}")
+            assert_eq!(
+                found(&format!("{OWN}\n{more}"), line).unwrap(),
+                expected,
+                "{more}"
+            )
         };
         let (own, aws) = ("ticket AB12CD", "aws-access-token AKIAABCDEFGH23456789");
         check("", &[own]);
         check("[extend]\nuseDefault = true", &[own, aws]);
-        check("[extend]\nuseDefault = true\ndisabledRules = ['aws-access-token']", &[own]);
+        check(
+            "[extend]\nuseDefault = true\ndisabledRules = ['aws-access-token']",
+            &[own],
+        );
         check(
             "[extend]\nuseDefault = true\n[[rules]]\nid = 'aws-access-token'\n[rules.allowlist]\nregexes = ['89$']",
             &[own],
         );
         check("[allowlist]\nregexTarget = 'line'\nregexes = ['DEMO']", &[]);
-        check("[[allowlists]]\nregexTarget = 'match'\nregexes = ['^ticket']", &[]);
-        check("[[allowlists]]\nregexes = ['AB']\ntargetRules = ['other']", &[own]);
-        check("[[allowlists]]\ncondition = 'AND'\nregexes = ['AB']\npaths = ['a']", &[own]);
+        check(
+            "[[allowlists]]\nregexTarget = 'match'\nregexes = ['^ticket']",
+            &[],
+        );
+        check(
+            "[[allowlists]]\nregexes = ['AB']\ntargetRules = ['other']",
+            &[own],
+        );
+        check(
+            "[[allowlists]]\ncondition = 'AND'\nregexes = ['AB']\npaths = ['a']",
+            &[own],
+        );
     }
 
     #[test]
@@ -273,10 +334,19 @@ mod tests {
         for (config, expected) in [
             ("", "there are no rules"),
             ("a = 1\nb = [", "line 2: "),
-            ("[[rules]]\nid = 'a'\nregex = '('", "the rule \"a\": \"(\" is not a regular expression"),
-            ("[[rules]]\nid = 'a'\nregex = 'b'\nsecretGroup = 1", "regex has no group 1"),
+            (
+                "[[rules]]\nid = 'a'\nregex = '('",
+                "the rule \"a\": \"(\" is not a regular expression",
+            ),
+            (
+                "[[rules]]\nid = 'a'\nregex = 'b'\nsecretGroup = 1",
+                "regex has no group 1",
+            ),
             ("[[rules]]\nid = 'a'", "regex is missing"),
-            ("[extend]\npath = 'ITSELF'", "more than 2 files extend each other"),
+            (
+                "[extend]\npath = 'ITSELF'",
+                "more than 2 files extend each other",
+            ),
             (&format!("a = {}", "[".repeat(100_000)), "line 1: "),
         ] {
             let error = found(config, "").unwrap_err();

@@ -17,7 +17,11 @@ const RULES: &[(&str, &[&str], &str)] = &[
         &["PRIVATE KEY"],
         r"-----BEGIN [A-Z0-9 ]{0,40}PRIVATE KEY(?: BLOCK)?-----[\s\S]{32,}?(?:-----END|\z)",
     ),
-    ("aws-access-token", &["AKIA", "ASIA", "ABIA", "ACCA"], r"\b((?:AKIA|ASIA|ABIA|ACCA)[A-Z0-9]{16})\b"),
+    (
+        "aws-access-token",
+        &["AKIA", "ASIA", "ABIA", "ACCA"],
+        r"\b((?:AKIA|ASIA|ABIA|ACCA)[A-Z0-9]{16})\b",
+    ),
     (
         "azure-ad-client-secret",
         &["Q~"],
@@ -26,19 +30,63 @@ const RULES: &[(&str, &[&str], &str)] = &[
     ("gcp-api-key", &["AIza"], r"\b(AIza[A-Za-z0-9_-]{35})"),
     ("github-pat", &["ghp_"], r"\bghp_[A-Za-z0-9]{36,}"),
     ("github-oauth", &["gho_"], r"\bgho_[A-Za-z0-9]{36,}"),
-    ("github-app-token", &["ghu_", "ghs_"], r"\bgh[us]_[A-Za-z0-9]{36,}"),
+    (
+        "github-app-token",
+        &["ghu_", "ghs_"],
+        r"\bgh[us]_[A-Za-z0-9]{36,}",
+    ),
     ("github-refresh-token", &["ghr_"], r"\bghr_[A-Za-z0-9]{36,}"),
-    ("github-fine-grained-pat", &["github_pat_"], r"\bgithub_pat_[A-Za-z0-9_]{60,}"),
+    (
+        "github-fine-grained-pat",
+        &["github_pat_"],
+        r"\bgithub_pat_[A-Za-z0-9_]{60,}",
+    ),
     ("gitlab-pat", &["glpat-"], r"\bglpat-[A-Za-z0-9_.-]{20,}"),
-    ("gitlab-deploy-token", &["gldt-"], r"\bgldt-[A-Za-z0-9_-]{20,}"),
-    ("gitlab-runner-authentication-token", &["glrt-"], r"\bglrt-[A-Za-z0-9_.-]{20,}"),
-    ("gitlab-cicd-job-token", &["glcbt-"], r"\bglcbt-[A-Za-z0-9_-]{20,}"),
-    ("grafana-service-account-token", &["glsa_"], r"\bglsa_[A-Za-z0-9]{32}_[A-Fa-f0-9]{8}"),
-    ("grafana-cloud-api-token", &["glc_"], r"\bglc_[A-Za-z0-9+/]{32,400}={0,3}"),
-    ("grafana-api-key", &["eyJrIjoi"], r"\beyJrIjoi[A-Za-z0-9+/]{60,400}={0,3}"),
-    ("slack-bot-token", &["xoxb-"], r"\bxoxb-[0-9]{8,14}-[A-Za-z0-9-]{10,}"),
-    ("slack-user-token", &["xoxp-", "xoxe-"], r"\bxox[pe](?:-[0-9]{8,14}){2,3}-[A-Za-z0-9-]{20,}"),
-    ("slack-app-token", &["xapp-"], r"\bxapp-[0-9]-[A-Z0-9]+-[0-9]+-[A-Za-z0-9]{20,}"),
+    (
+        "gitlab-deploy-token",
+        &["gldt-"],
+        r"\bgldt-[A-Za-z0-9_-]{20,}",
+    ),
+    (
+        "gitlab-runner-authentication-token",
+        &["glrt-"],
+        r"\bglrt-[A-Za-z0-9_.-]{20,}",
+    ),
+    (
+        "gitlab-cicd-job-token",
+        &["glcbt-"],
+        r"\bglcbt-[A-Za-z0-9_-]{20,}",
+    ),
+    (
+        "grafana-service-account-token",
+        &["glsa_"],
+        r"\bglsa_[A-Za-z0-9]{32}_[A-Fa-f0-9]{8}",
+    ),
+    (
+        "grafana-cloud-api-token",
+        &["glc_"],
+        r"\bglc_[A-Za-z0-9+/]{32,400}={0,3}",
+    ),
+    (
+        "grafana-api-key",
+        &["eyJrIjoi"],
+        r"\beyJrIjoi[A-Za-z0-9+/]{60,400}={0,3}",
+    ),
+    (
+        "slack-bot-token",
+        &["xoxb-"],
+        r"\bxoxb-[0-9]{8,14}-[A-Za-z0-9-]{10,}",
+    ),
+    (
+        "slack-user-token",
+        &["xoxp-", "xoxe-"],
+        r"\bxox[pe](?:-[0-9]{8,14}){2,3}-[A-Za-z0-9-]{20,}",
+    ),
+    (
+        "slack-app-token",
+        &["xapp-"],
+        r"\bxapp-[0-9]-[A-Z0-9]+-[0-9]+-[A-Za-z0-9]{20,}",
+    ),
     (
         "slack-webhook-url",
         &["hooks.slack.com"],
@@ -50,32 +98,120 @@ const RULES: &[(&str, &[&str], &str)] = &[
         r"\b[sr]k_(?:live|test)_[A-Za-z0-9]{10,250}",
     ),
     ("npm-access-token", &["npm_"], r"\bnpm_[A-Za-z0-9]{36}\b"),
-    ("pypi-upload-token", &["pypi-AgE"], r"\bpypi-AgE[A-Za-z0-9_-]{50,1000}"),
-    ("rubygems-api-token", &["rubygems_"], r"\brubygems_[a-f0-9]{48}\b"),
-    ("dockerhub-pat", &["dckr_pat_"], r"\bdckr_pat_[A-Za-z0-9_-]{20,}"),
-    ("openai-api-key", &["T3BlbkFJ"], r"\bsk-[A-Za-z0-9_-]{16,}T3BlbkFJ[A-Za-z0-9_-]{16,}"),
-    ("anthropic-api-key", &["sk-ant-"], r"\bsk-ant-[a-z]+[0-9]{2}-[A-Za-z0-9_-]{80,}"),
+    (
+        "pypi-upload-token",
+        &["pypi-AgE"],
+        r"\bpypi-AgE[A-Za-z0-9_-]{50,1000}",
+    ),
+    (
+        "rubygems-api-token",
+        &["rubygems_"],
+        r"\brubygems_[a-f0-9]{48}\b",
+    ),
+    (
+        "dockerhub-pat",
+        &["dckr_pat_"],
+        r"\bdckr_pat_[A-Za-z0-9_-]{20,}",
+    ),
+    (
+        "openai-api-key",
+        &["T3BlbkFJ"],
+        r"\bsk-[A-Za-z0-9_-]{16,}T3BlbkFJ[A-Za-z0-9_-]{16,}",
+    ),
+    (
+        "anthropic-api-key",
+        &["sk-ant-"],
+        r"\bsk-ant-[a-z]+[0-9]{2}-[A-Za-z0-9_-]{80,}",
+    ),
     ("huggingface-access-token", &["hf_"], r"\bhf_[A-Za-z]{34}\b"),
-    ("databricks-api-token", &["dapi"], r"\bdapi[a-f0-9]{32}(?:-[0-9])?\b"),
+    (
+        "databricks-api-token",
+        &["dapi"],
+        r"\bdapi[a-f0-9]{32}(?:-[0-9])?\b",
+    ),
     ("digitalocean-pat", &["dop_v1_"], r"\bdop_v1_[a-f0-9]{64}\b"),
-    ("digitalocean-access-token", &["doo_v1_"], r"\bdoo_v1_[a-f0-9]{64}\b"),
-    ("digitalocean-refresh-token", &["dor_v1_"], r"\bdor_v1_[a-f0-9]{64}\b"),
-    ("doppler-api-token", &["dp.pt."], r"\bdp\.pt\.[A-Za-z0-9]{40,}"),
-    ("hashicorp-tf-api-token", &[".atlasv1."], r"\b[A-Za-z0-9]{14}\.atlasv1\.[A-Za-z0-9_=-]{60,70}"),
-    ("vault-service-token", &["hvs."], r"\bhvs\.[A-Za-z0-9_-]{24,}"),
-    ("vault-batch-token", &["hvb."], r"\bhvb\.[A-Za-z0-9_-]{100,}"),
-    ("linear-api-key", &["lin_api_"], r"\blin_api_[A-Za-z0-9]{40}\b"),
-    ("new-relic-user-api-key", &["NRAK-"], r"\bNRAK-[A-Z0-9]{27}\b"),
-    ("postman-api-token", &["PMAK-"], r"\bPMAK-[a-f0-9]{24}-[a-f0-9]{34}\b"),
+    (
+        "digitalocean-access-token",
+        &["doo_v1_"],
+        r"\bdoo_v1_[a-f0-9]{64}\b",
+    ),
+    (
+        "digitalocean-refresh-token",
+        &["dor_v1_"],
+        r"\bdor_v1_[a-f0-9]{64}\b",
+    ),
+    (
+        "doppler-api-token",
+        &["dp.pt."],
+        r"\bdp\.pt\.[A-Za-z0-9]{40,}",
+    ),
+    (
+        "hashicorp-tf-api-token",
+        &[".atlasv1."],
+        r"\b[A-Za-z0-9]{14}\.atlasv1\.[A-Za-z0-9_=-]{60,70}",
+    ),
+    (
+        "vault-service-token",
+        &["hvs."],
+        r"\bhvs\.[A-Za-z0-9_-]{24,}",
+    ),
+    (
+        "vault-batch-token",
+        &["hvb."],
+        r"\bhvb\.[A-Za-z0-9_-]{100,}",
+    ),
+    (
+        "linear-api-key",
+        &["lin_api_"],
+        r"\blin_api_[A-Za-z0-9]{40}\b",
+    ),
+    (
+        "new-relic-user-api-key",
+        &["NRAK-"],
+        r"\bNRAK-[A-Z0-9]{27}\b",
+    ),
+    (
+        "postman-api-token",
+        &["PMAK-"],
+        r"\bPMAK-[a-f0-9]{24}-[a-f0-9]{34}\b",
+    ),
     ("pulumi-api-token", &["pul-"], r"\bpul-[a-f0-9]{40}\b"),
-    ("sendgrid-api-token", &["SG."], r"\bSG\.[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{43}"),
-    ("sendinblue-api-token", &["xkeysib-"], r"\bxkeysib-[a-f0-9]{64}-[A-Za-z0-9]{16}\b"),
-    ("shopify-access-token", &["shpat_"], r"\bshpat_[A-Fa-f0-9]{32}\b"),
-    ("shopify-shared-secret", &["shpss_"], r"\bshpss_[A-Fa-f0-9]{32}\b"),
-    ("telegram-bot-api-token", &[":AA"], r"\b([0-9]{8,10}:AA[A-Za-z0-9_-]{33})(?:$|[^A-Za-z0-9_-])"),
+    (
+        "sendgrid-api-token",
+        &["SG."],
+        r"\bSG\.[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{43}",
+    ),
+    (
+        "sendinblue-api-token",
+        &["xkeysib-"],
+        r"\bxkeysib-[a-f0-9]{64}-[A-Za-z0-9]{16}\b",
+    ),
+    (
+        "shopify-access-token",
+        &["shpat_"],
+        r"\bshpat_[A-Fa-f0-9]{32}\b",
+    ),
+    (
+        "shopify-shared-secret",
+        &["shpss_"],
+        r"\bshpss_[A-Fa-f0-9]{32}\b",
+    ),
+    (
+        "telegram-bot-api-token",
+        &[":AA"],
+        r"\b([0-9]{8,10}:AA[A-Za-z0-9_-]{33})(?:$|[^A-Za-z0-9_-])",
+    ),
     ("twilio-api-key", &["SK"], r"\bSK[a-f0-9]{32}\b"),
-    ("age-secret-key", &["AGE-SECRET-KEY-1"], r"\bAGE-SECRET-KEY-1[A-Z0-9]{58}\b"),
-    ("jwt", &["eyJ"], r"\beyJ[A-Za-z0-9_-]{14,}\.eyJ[A-Za-z0-9_-]{14,}\.[A-Za-z0-9_-]{10,}={0,2}"),
+    (
+        "age-secret-key",
+        &["AGE-SECRET-KEY-1"],
+        r"\bAGE-SECRET-KEY-1[A-Z0-9]{58}\b",
+    ),
+    (
+        "jwt",
+        &["eyJ"],
+        r"\beyJ[A-Za-z0-9_-]{14,}\.eyJ[A-Za-z0-9_-]{14,}\.[A-Za-z0-9_-]{10,}={0,2}",
+    ),
     (
         "curl-auth-user",
         &["curl"],
@@ -86,10 +222,23 @@ const RULES: &[(&str, &[&str], &str)] = &[
         &["bearer", "basic", "token"],
         r#"(?i)authorization\\?["']?\s?[:=]\s?\[?\\?["']?(?:bearer|basic|token) ([A-Za-z0-9_.~+/-]{8,}={0,3})"#,
     ),
-    ("url-password", &["://"], r#"://[^\s:/@"']*:([^\s/@"'$*<{(][^\s/"']*)@[A-Za-z0-9\[]"#),
+    (
+        "url-password",
+        &["://"],
+        r#"://[^\s:/@"']*:([^\s/@"'$*<{(][^\s/"']*)@[A-Za-z0-9\[]"#,
+    ),
     (
         GENERIC,
-        &["key", "secret", "token", "passw", "passphrase", "pwd", "cred", "auth"],
+        &[
+            "key",
+            "secret",
+            "token",
+            "passw",
+            "passphrase",
+            "pwd",
+            "cred",
+            "auth",
+        ],
         concat!(
             r#"(?i-u:((?:api[_.-]?|access[_.-]?|private[_.-]?|public[_.-]?)?"#,
             r#"(?:key|secret|token|passw|passphrase|pwd|cred|auth)[\w.-]{0,30}))"#,
@@ -159,10 +308,15 @@ fn compile((name, keywords, text): &(&str, &[&str], &str)) -> Rule {
         None => (Secret::First, *text),
     };
     // The formats consist of ASCII characters, and without Unicode the expressions are faster.
-    let regex = RegexBuilder::new(&text.replace(r"\b", r"(?-u:\b)")).size_limit(64 << 20).build();
+    let regex = RegexBuilder::new(&text.replace(r"\b", r"(?-u:\b)"))
+        .size_limit(64 << 20)
+        .build();
     Rule {
         name: (*name).into(),
-        keywords: keywords.iter().map(|keyword| keyword.to_ascii_lowercase()).collect(),
+        keywords: keywords
+            .iter()
+            .map(|keyword| keyword.to_ascii_lowercase())
+            .collect(),
         regex: regex.expect("a test compiles all rules"),
         secret,
         entropy: None,
@@ -177,11 +331,21 @@ pub(super) fn is_type(name: &str) -> bool {
 
 impl Rules {
     pub(super) fn new(all: Vec<Rule>) -> Result<Self, regex::Error> {
-        let keywords: Vec<String> =
-            all.iter().flat_map(|rule| &rule.keywords).map(|word| regex::escape(word)).collect();
+        let keywords: Vec<String> = all
+            .iter()
+            .flat_map(|rule| &rule.keywords)
+            .map(|word| regex::escape(word))
+            .collect();
         let searches_all = all.iter().any(|rule| rule.keywords.is_empty());
-        let any = if searches_all { String::new() } else { format!("(?i:{})", keywords.join("|")) };
-        Ok(Rules { all, any: RegexBuilder::new(&any).size_limit(64 << 20).build()? })
+        let any = if searches_all {
+            String::new()
+        } else {
+            format!("(?i:{})", keywords.join("|"))
+        };
+        Ok(Rules {
+            all,
+            any: RegexBuilder::new(&any).size_limit(64 << 20).build()?,
+        })
     }
 
     /// Returns the secrets in a line, in their order. They do not overlap.
@@ -192,23 +356,38 @@ impl Rules {
         let mut found: BTreeMap<usize, Finding<'_>> = BTreeMap::new();
         let lower = line.to_ascii_lowercase();
         for rule in &self.all {
-            if !rule.keywords.is_empty() && !rule.keywords.iter().any(|keyword| lower.contains(keyword)) {
+            if !rule.keywords.is_empty()
+                && !rule.keywords.iter().any(|keyword| lower.contains(keyword))
+            {
                 continue;
             }
             // Whether an exception matches the line is the same for all of its secrets.
             let mut lines = None;
             for captures in rule.regex.captures_iter(line) {
-                let Some(at) = rule.secret_of(line, &captures) else { continue };
+                let Some(at) = rule.secret_of(line, &captures) else {
+                    continue;
+                };
                 let lines: &Vec<bool> = lines.get_or_insert_with(|| {
-                    rule.allowlists.iter().map(|list| list.matches_line(line)).collect()
+                    rule.allowlists
+                        .iter()
+                        .map(|list| list.matches_line(line))
+                        .collect()
                 });
                 let allows = |(list, matches_line): (&Arc<Allowlist>, &bool)| {
                     list.allows(&line[at.clone()], &captures[0], *matches_line)
                 };
-                let overlaps =
-                    found.range(..at.end).next_back().is_some_and(|(_, other)| other.at.end > at.start);
+                let overlaps = found
+                    .range(..at.end)
+                    .next_back()
+                    .is_some_and(|(_, other)| other.at.end > at.start);
                 if !overlaps && !rule.allowlists.iter().zip(lines).any(allows) {
-                    found.insert(at.start, Finding { rule: &rule.name, at });
+                    found.insert(
+                        at.start,
+                        Finding {
+                            rule: &rule.name,
+                            at,
+                        },
+                    );
                 }
             }
         }
@@ -220,14 +399,25 @@ impl Rule {
     /// Returns the place of the secret in a match, if it has one.
     fn secret_of(&self, line: &str, captures: &Captures<'_>) -> Option<Range<usize>> {
         let whole = captures.get(0)?;
-        let first = || captures.iter().skip(1).flatten().find(|group| !group.is_empty()).unwrap_or(whole);
+        let first = || {
+            captures
+                .iter()
+                .skip(1)
+                .flatten()
+                .find(|group| !group.is_empty())
+                .unwrap_or(whole)
+        };
         let secret = match self.secret {
             Secret::First => first(),
             Secret::Word => is_word_start(&line[..whole.start()]).then(first)?,
             Secret::Group(number) => captures.get(number)?,
-            Secret::Named => captures.get(2).filter(|value| is_secret_value(&captures[1], value.as_str()))?,
+            Secret::Named => captures
+                .get(2)
+                .filter(|value| is_secret_value(&captures[1], value.as_str()))?,
         };
-        let is_random = self.entropy.is_none_or(|least| entropy(secret.as_str()) > least);
+        let is_random = self
+            .entropy
+            .is_none_or(|least| entropy(secret.as_str()) > least);
         (is_random && !secret.is_empty()).then(|| secret.range())
     }
 }
@@ -238,13 +428,18 @@ mod tests {
 
     fn found(line: &str) -> Vec<(&'static str, &str)> {
         static ALL: LazyLock<Rules> = LazyLock::new(|| Rules::new(built_in()).unwrap());
-        ALL.find(line).into_iter().map(|finding| (&**finding.rule, &line[finding.at])).collect()
+        ALL.find(line)
+            .into_iter()
+            .map(|finding| (&**finding.rule, &line[finding.at]))
+            .collect()
     }
 
     /// Returns a text that has the form of a token without being one.
     fn random(length: usize, alphabet: &str) -> String {
         let letters: Vec<char> = alphabet.chars().collect();
-        (0..length).map(|at| letters[(at * 7 + at * at / 3) % letters.len()]).collect()
+        (0..length)
+            .map(|at| letters[(at * 7 + at * at / 3) % letters.len()])
+            .collect()
     }
 
     #[test]
@@ -266,12 +461,24 @@ mod tests {
                 assert_eq!(found(&line), [(rule, secret.as_str())], "{line}");
             }
         };
-        check("aws-access-token", format!("AKIA{}", random(16, "ABCDEFGH234567")));
+        check(
+            "aws-access-token",
+            format!("AKIA{}", random(16, "ABCDEFGH234567")),
+        );
         check("github-pat", format!("ghp_{}", all(36)));
-        check("github-fine-grained-pat", format!("github_pat_{}_{}", all(22), all(59)));
+        check(
+            "github-fine-grained-pat",
+            format!("github_pat_{}_{}", all(22), all(59)),
+        );
         check("gitlab-pat", format!("glpat-{}", all(20)));
-        check("grafana-service-account-token", format!("glsa_{}_{}", all(32), random(8, HEX)));
-        check("slack-bot-token", format!("xoxb-123456789012-1234567890123-{}", all(24)));
+        check(
+            "grafana-service-account-token",
+            format!("glsa_{}_{}", all(32), random(8, HEX)),
+        );
+        check(
+            "slack-bot-token",
+            format!("xoxb-123456789012-1234567890123-{}", all(24)),
+        );
         check("stripe-access-token", format!("sk_live_{}", all(24)));
         check("npm-access-token", format!("npm_{}", all(36)));
         check("digitalocean-pat", format!("dop_v1_{}", random(64, HEX)));
@@ -284,11 +491,21 @@ mod tests {
 
     #[test]
     fn values_whose_names_say_that_they_are_secret_are_found_if_they_look_random() {
-        let check = |line: &str, expected: &[(&str, &str)]| assert_eq!(found(line), expected, "{line}");
+        let check =
+            |line: &str, expected: &[(&str, &str)]| assert_eq!(found(line), expected, "{line}");
         check("login password=x9$", &[]);
-        check("api_key: \"q8Zr2LmX0vTb5NcE\"", &[("generic-api-key", "q8Zr2LmX0vTb5NcE")]);
-        check("clientSecret=q8Zr2LmX0vTb5NcE done", &[("generic-api-key", "q8Zr2LmX0vTb5NcE")]);
-        check("{\"token\":\"q8Zr2LmX0vTb5NcE\",\"n\":1}", &[("generic-api-key", "q8Zr2LmX0vTb5NcE")]);
+        check(
+            "api_key: \"q8Zr2LmX0vTb5NcE\"",
+            &[("generic-api-key", "q8Zr2LmX0vTb5NcE")],
+        );
+        check(
+            "clientSecret=q8Zr2LmX0vTb5NcE done",
+            &[("generic-api-key", "q8Zr2LmX0vTb5NcE")],
+        );
+        check(
+            "{\"token\":\"q8Zr2LmX0vTb5NcE\",\"n\":1}",
+            &[("generic-api-key", "q8Zr2LmX0vTb5NcE")],
+        );
         check("token=authentication", &[]);
         check("key=1111111111111111", &[]);
         check("the monkey=2024 and the keyboard", &[]);
@@ -312,17 +529,27 @@ mod tests {
             "MYSQL_PWD=#",
             "x-auth-token: #",
         ];
-        for secret in ["q8Zr2LmX0vTb5NcE", "0a1b2c3d4e5f67890f1e2d3c4b5a6978", "qZrLmXvTbNcEwYdKpHsJ"] {
+        for secret in [
+            "q8Zr2LmX0vTb5NcE",
+            "0a1b2c3d4e5f67890f1e2d3c4b5a6978",
+            "qZrLmXvTbNcEwYdKpHsJ",
+        ] {
             for line in around.map(|around| around.replace('#', secret)) {
                 assert_eq!(
-                    found(&line).iter().map(|(_, text)| *text).collect::<Vec<_>>(),
+                    found(&line)
+                        .iter()
+                        .map(|(_, text)| *text)
+                        .collect::<Vec<_>>(),
                     [secret],
                     "{line}"
                 );
             }
         }
         assert_eq!(found("password=S0mmer!2024 ok"), [(GENERIC, "S0mmer!2024")]);
-        assert_eq!(found("secret_key=q8Zr2/LmX0vTb/5NcEwY7dKp"), [(GENERIC, "q8Zr2/LmX0vTb/5NcEwY7dKp")]);
+        assert_eq!(
+            found("secret_key=q8Zr2/LmX0vTb/5NcEwY7dKp"),
+            [(GENERIC, "q8Zr2/LmX0vTb/5NcEwY7dKp")]
+        );
     }
 
     #[test]
@@ -343,7 +570,10 @@ mod tests {
 
     #[test]
     fn a_private_key_is_found_over_lines_and_without_its_end() {
-        let key = format!("-----BEGIN RSA PRIVATE KEY-----\n{}\n-----END", random(64, "aB3dE5"));
+        let key = format!(
+            "-----BEGIN RSA PRIVATE KEY-----\n{}\n-----END",
+            random(64, "aB3dE5")
+        );
         let line = format!("x {key} RSA PRIVATE KEY-----");
         assert_eq!(found(&line), [("private-key", key.as_str())]);
         let cut = format!("-----BEGIN PRIVATE KEY-----\n{}", random(64, "aB3dE5"));

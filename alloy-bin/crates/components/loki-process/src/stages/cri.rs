@@ -17,7 +17,10 @@ pub struct Cri {
 
 impl Default for Cri {
     fn default() -> Self {
-        Cri { max_partial_lines: 100, max_bytes: None }
+        Cri {
+            max_partial_lines: 100,
+            max_bytes: None,
+        }
     }
 }
 
@@ -64,9 +67,21 @@ pub(super) fn parse(line: &Bytes) -> Option<Parts> {
     };
     let tagged = &line[time + 8..];
     let tags = tags(tagged);
-    let behind = if tags > 0 { (tags + 1).min(tagged.len()) } else { 0 };
-    let (flags, content) = (line.slice_ref(&tagged[..tags]), line.slice_ref(&tagged[behind..]));
-    Some(Parts { time: line.slice(..time), stream, flags, content })
+    let behind = if tags > 0 {
+        (tags + 1).min(tagged.len())
+    } else {
+        0
+    };
+    let (flags, content) = (
+        line.slice_ref(&tagged[..tags]),
+        line.slice_ref(&tagged[behind..]),
+    );
+    Some(Parts {
+        time: line.slice(..time),
+        stream,
+        flags,
+        content,
+    })
 }
 
 /// Returns the length of the tags at the beginning of the text, or 0 if it has none.
@@ -74,12 +89,18 @@ fn tags(text: &[u8]) -> usize {
     let is_tagged = matches!(text, [b'F' | b'P'] | [b'F' | b'P', b' ' | b':', ..]);
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\x0c' | b'\r');
     let end = text.iter().position(is_blank).unwrap_or(text.len());
-    if is_tagged && text.get(end).is_none_or(|byte| *byte == b' ') { end } else { 0 }
+    if is_tagged && text.get(end).is_none_or(|byte| *byte == b' ') {
+        end
+    } else {
+        0
+    }
 }
 
 /// Returns the length of the first word, which must end with a space, or `None` if there is none.
 fn word(text: &[u8]) -> Option<usize> {
-    let end = text.iter().position(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\x0c' | b'\r'))?;
+    let end = text
+        .iter()
+        .position(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\x0c' | b'\r'))?;
     (end > 0 && text[end] == b' ').then_some(end)
 }
 
@@ -87,7 +108,10 @@ fn word(text: &[u8]) -> Option<usize> {
 pub(super) fn cut(text: Bytes, max_bytes: Option<usize>) -> Bytes {
     match max_bytes {
         Some(max) if text.len() > max => {
-            let end = (0..=max).rev().find(|at| text[*at] & 0xc0 != 0x80).unwrap_or(0);
+            let end = (0..=max)
+                .rev()
+                .find(|at| text[*at] & 0xc0 != 0x80)
+                .unwrap_or(0);
             text.slice(..end)
         }
         _ => text,
@@ -129,6 +153,9 @@ mod tests {
     #[test]
     fn a_cut_leaves_characters_whole() {
         let cut = |max| text(&cut(Bytes::from_static("aé€".as_bytes()), Some(max)));
-        assert_eq!([0, 1, 2, 3, 4, 5, 6, 7].map(cut), ["", "a", "a", "aé", "aé", "aé", "aé€", "aé€"]);
+        assert_eq!(
+            [0, 1, 2, 3, 4, 5, 6, 7].map(cut),
+            ["", "a", "a", "aé", "aé", "aé", "aé€", "aé€"]
+        );
     }
 }

@@ -7,8 +7,7 @@ use super::line::{Line, text};
 /// The sequences of ECMA-48: `ESC [ ... m` and others with parameters, `ESC ] ... BEL` for titles and
 /// links, and those with one character.
 static SEQUENCES: LazyLock<regex::Regex> = LazyLock::new(|| {
-    let pattern =
-        r"(?:\x1b\[|\u{9b})[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-Z\\^-~]";
+    let pattern = r"(?:\x1b\[|\u{9b})[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-Z\\^-~]";
     regex::Regex::new(pattern).expect("the pattern is constant")
 });
 

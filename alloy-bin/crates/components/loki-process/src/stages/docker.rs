@@ -31,7 +31,9 @@ pub(super) fn parse(line: &Bytes, room: &mut BytesMut) -> Option<Parts> {
 }
 
 fn expect(line: &[u8], at: usize, wanted: &[u8]) -> Option<usize> {
-    line.get(at..)?.starts_with(wanted).then_some(at + wanted.len())
+    line.get(at..)?
+        .starts_with(wanted)
+        .then_some(at + wanted.len())
 }
 
 /// Reads a string without escapes and moves `at` past its closing quote.
@@ -84,7 +86,9 @@ fn escape(rest: &[u8]) -> Option<(char, usize)> {
         b'u' => {
             let digits = std::str::from_utf8(rest.get(1..5)?).ok()?;
             let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-            let code = is_hex.then(|| u32::from_str_radix(digits, 16).ok()).flatten()?;
+            let code = is_hex
+                .then(|| u32::from_str_radix(digits, 16).ok())
+                .flatten()?;
             return Some((char::from_u32(code)?, 5));
         }
         _ => return None,
@@ -99,14 +103,23 @@ mod tests {
     use super::*;
 
     fn fast(line: &str) -> Option<[String; 3]> {
-        let parts = parse(&Bytes::copy_from_slice(line.as_bytes()), &mut BytesMut::new())?;
-        Some([parts.log, parts.stream, parts.time].map(|part| String::from_utf8(part.to_vec()).unwrap()))
+        let parts = parse(
+            &Bytes::copy_from_slice(line.as_bytes()),
+            &mut BytesMut::new(),
+        )?;
+        Some(
+            [parts.log, parts.stream, parts.time]
+                .map(|part| String::from_utf8(part.to_vec()).unwrap()),
+        )
     }
 
     #[test]
     fn only_lines_of_dockers_own_shape_are_taken() {
         let taken = fast("{\"log\":\"a\\u003cb\\n\",\"stream\":\"stdout\",\"time\":\"t\"}");
-        assert_eq!(taken, Some(["a<b\n".to_owned(), "stdout".to_owned(), "t".to_owned()]));
+        assert_eq!(
+            taken,
+            Some(["a<b\n".to_owned(), "stdout".to_owned(), "t".to_owned()])
+        );
         for other in [
             "{\"log\":\"a\",\"stream\":\"stdout\",\"time\":\"t\",\"attrs\":{}}",
             "{\"log\":\"a\",\"stream\":\"std\\u0041\",\"time\":\"t\"}",

@@ -25,9 +25,14 @@ impl Drop {
         older_than: Option<Duration>,
         longer_than: Option<usize>,
     ) -> Result<Self, String> {
-        if source.is_empty() && expression.is_empty() && older_than.is_none() && longer_than.is_none() {
+        if source.is_empty()
+            && expression.is_empty()
+            && older_than.is_none()
+            && longer_than.is_none()
+        {
             return Err(
-                "at least one of source, expression, older_than and longer_than must be set".to_owned()
+                "at least one of source, expression, older_than and longer_than must be set"
+                    .to_owned(),
             );
         }
         if !value.is_empty() && source.is_empty() {
@@ -43,7 +48,11 @@ impl Drop {
         };
         let sources = source.split(',').map(|name| name.trim().to_owned());
         Ok(Drop {
-            sources: if source.is_empty() { Vec::new() } else { sources.collect() },
+            sources: if source.is_empty() {
+                Vec::new()
+            } else {
+                sources.collect()
+            },
             separator: separator.to_owned(),
             regex,
             older_than,
@@ -63,10 +72,16 @@ impl Drop {
             return false;
         }
         match (&self.regex, self.sources.is_empty()) {
-            (None, _) => self.sources.iter().all(|name| line.extracted.get(name).is_some()),
+            (None, _) => self
+                .sources
+                .iter()
+                .all(|name| line.extracted.get(name).is_some()),
             (Some(regex), true) => regex.is_match(&text(&line.text)),
             (Some(regex), false) => {
-                let found = self.sources.iter().filter_map(|name| line.extracted.get(name));
+                let found = self
+                    .sources
+                    .iter()
+                    .filter_map(|name| line.extracted.get(name));
                 let texts: Option<Vec<_>> = found.map(|found| found.text()).collect();
                 texts.is_some_and(|texts| regex.is_match(&texts.join(&self.separator)))
             }

@@ -8,7 +8,11 @@ use alloy_formats::telemetry::{Labels, TENANT_LABEL};
 impl Stage {
     /// Changes the line. The error is the reason why a template has no result. Stages that drop,
     /// join or count lines do nothing here.
-    pub(super) fn edit<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) -> Result<(), String> {
+    pub(super) fn edit<'p>(
+        &'p self,
+        line: &mut Line<'p>,
+        sets: &mut LabelSets,
+    ) -> Result<(), String> {
         match self {
             Stage::Decolorize => decolorize::apply(line),
             Stage::GeoIp(stage) => stage.apply(line),
@@ -23,8 +27,15 @@ impl Stage {
             Stage::Luhn(stage) => stage.apply(line),
             Stage::MetadataDrop(names) => {
                 if let Some(metadata) = &line.metadata {
-                    let kept: Vec<_> = metadata.iter().filter(|(name, _)| !contains(names, name)).collect();
-                    line.metadata = if kept.is_empty() { None } else { Some(Labels::new(kept)) };
+                    let kept: Vec<_> = metadata
+                        .iter()
+                        .filter(|(name, _)| !contains(names, name))
+                        .collect();
+                    line.metadata = if kept.is_empty() {
+                        None
+                    } else {
+                        Some(Labels::new(kept))
+                    };
                 }
             }
             Stage::Output(source) => {

@@ -69,7 +69,10 @@ impl EqualTimes {
     }
 
     fn next(&self, moment: Moment) -> Option<i64> {
-        self.recent.get(&moment).or_else(|| self.older.get(&moment)).copied()
+        self.recent
+            .get(&moment)
+            .or_else(|| self.older.get(&moment))
+            .copied()
     }
 
     fn set(&mut self, moment: Moment, next: i64) {
@@ -86,17 +89,31 @@ mod tests {
 
     fn take(times: &mut EqualTimes, stream: u64, wanted: &[i64]) -> (Vec<i64>, Changes) {
         let mut changes = Changes::default();
-        let taken = wanted.iter().map(|time| times.take(stream, *time, &mut changes)).collect();
+        let taken = wanted
+            .iter()
+            .map(|time| times.take(stream, *time, &mut changes))
+            .collect();
         (taken, changes)
     }
 
     #[test]
     fn no_two_lines_of_a_stream_have_one_time() {
         let mut times = EqualTimes::default();
-        assert_eq!(take(&mut times, 1, &[10, 10, 10, 11, 20, 10]).0, [10, 11, 12, 13, 20, 14]);
+        assert_eq!(
+            take(&mut times, 1, &[10, 10, 10, 11, 20, 10]).0,
+            [10, 11, 12, 13, 20, 14]
+        );
         assert_eq!(take(&mut times, 1, &[20, 12, 9]).0, [21, 15, 9]);
-        assert_eq!(take(&mut times, 2, &[10]).0, [10], "another stream has its own times");
-        assert_eq!(take(&mut times, 1, &[i64::MAX, i64::MAX]).0, [i64::MAX; 2], "there is none behind it");
+        assert_eq!(
+            take(&mut times, 2, &[10]).0,
+            [10],
+            "another stream has its own times"
+        );
+        assert_eq!(
+            take(&mut times, 1, &[i64::MAX, i64::MAX]).0,
+            [i64::MAX; 2],
+            "there is none behind it"
+        );
     }
 
     #[test]
@@ -117,9 +134,14 @@ mod tests {
             times.take(1, time * 1000, &mut Changes::default());
         }
         assert!(times.recent.len() + times.older.len() <= 2 * MOMENTS_MIN);
-        assert_eq!(take(&mut times, 1, &[(many - 1) * 1000]).0, [(many - 1) * 1000 + 1]);
+        assert_eq!(
+            take(&mut times, 1, &[(many - 1) * 1000]).0,
+            [(many - 1) * 1000 + 1]
+        );
         // One second has more lines than are remembered.
-        let all: Vec<i64> = (0..many).map(|_| times.take(2, 5, &mut Changes::default())).collect();
+        let all: Vec<i64> = (0..many)
+            .map(|_| times.take(2, 5, &mut Changes::default()))
+            .collect();
         assert!(all.iter().copied().eq(5..5 + many));
     }
 }

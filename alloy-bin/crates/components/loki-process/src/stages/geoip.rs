@@ -51,12 +51,21 @@ const CITY: Places = &[
     ("geoip_timezone", &["location", "time_zone"]),
     ("geoip_location_latitude", &["location", "latitude"]),
     ("geoip_location_longitude", &["location", "longitude"]),
-    ("geoip_subdivision_name", &["subdivisions", "-", "names", "en"]),
+    (
+        "geoip_subdivision_name",
+        &["subdivisions", "-", "names", "en"],
+    ),
     ("geoip_subdivision_code", &["subdivisions", "-", "iso_code"]),
 ];
 const ASN: Places = &[
-    ("geoip_autonomous_system_number", &["autonomous_system_number"]),
-    ("geoip_autonomous_system_organization", &["autonomous_system_organization"]),
+    (
+        "geoip_autonomous_system_number",
+        &["autonomous_system_number"],
+    ),
+    (
+        "geoip_autonomous_system_organization",
+        &["autonomous_system_organization"],
+    ),
 ];
 
 impl GeoIp {
@@ -74,13 +83,28 @@ impl GeoIp {
         if kind == GeoKind::Custom && lookups.is_empty() {
             return Err("db_type or custom_lookups must be set".to_owned());
         }
-        let lookups = if lookups.is_empty() { None } else { Some(Json::new(lookups, None, false)?) };
-        Ok(GeoIp { path, database: OnceLock::new(), source, kind, lookups })
+        let lookups = if lookups.is_empty() {
+            None
+        } else {
+            Some(Json::new(lookups, None, false)?)
+        };
+        Ok(GeoIp {
+            path,
+            database: OnceLock::new(),
+            source,
+            kind,
+            lookups,
+        })
     }
 
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
-        let address = line.extracted.text(&self.source).and_then(|text| text.trim().parse().ok());
-        let Some(record) = address.and_then(|address| self.record(address)) else { return };
+        let address = line
+            .extracted
+            .text(&self.source)
+            .and_then(|text| text.trim().parse().ok());
+        let Some(record) = address.and_then(|address| self.record(address)) else {
+            return;
+        };
         let places: &[Places] = match self.kind {
             GeoKind::City => &[COUNTRY, CITY],
             GeoKind::Country => &[COUNTRY],

@@ -29,7 +29,12 @@ impl Multiline {
         max_wait: Duration,
         trim_newlines: bool,
     ) -> Result<Self, String> {
-        Ok(Multiline { firstline: go_regex(firstline)?, max_lines, max_wait, trim_newlines })
+        Ok(Multiline {
+            firstline: go_regex(firstline)?,
+            max_lines,
+            max_wait,
+            trim_newlines,
+        })
     }
 }
 
@@ -58,21 +63,36 @@ impl<'p> Blocks<'p> {
 
     /// Returns the first entry of the earliest unfinished line.
     pub(super) fn earliest(&self) -> Option<usize> {
-        self.0.values().filter(|block| !block.parts.is_empty()).map(|block| block.from).min()
+        self.0
+            .values()
+            .filter(|block| !block.parts.is_empty())
+            .map(|block| block.from)
+            .min()
     }
 
     /// Finishes all blocks and returns their lines, oldest first.
     pub(super) fn finish(&mut self, separator: &str) -> Vec<Line<'p>> {
         let mut blocks: Vec<Block<'p>> = std::mem::take(&mut self.0).into_values().collect();
         blocks.sort_by_key(|block| block.from);
-        blocks.into_iter().filter_map(|mut block| block.take(separator)).collect()
+        blocks
+            .into_iter()
+            .filter_map(|mut block| block.take(separator))
+            .collect()
     }
 
     /// Adds a line to a multiline block. Returns the lines that can continue to the next stage.
-    pub(super) fn push_multiline(&mut self, stage: &Multiline, line: Line<'p>) -> [Option<Line<'p>>; 2] {
+    pub(super) fn push_multiline(
+        &mut self,
+        stage: &Multiline,
+        line: Line<'p>,
+    ) -> [Option<Line<'p>>; 2] {
         let is_first = stage.firstline.is_match(&text(&line.text));
         let has_room = self.0.len() < STREAMS_MAX;
-        let part = if stage.trim_newlines { trim(&line.text) } else { line.text.clone() };
+        let part = if stage.trim_newlines {
+            trim(&line.text)
+        } else {
+            line.text.clone()
+        };
         let (block, earlier) = match self.0.entry(line.labels.address()) {
             Entry::Vacant(place) if is_first && has_room => (place.insert(Block::new(line)), None),
             // There is no block to which the line could belong.
@@ -91,13 +111,22 @@ impl<'p> Blocks<'p> {
             }
         };
         block.push(part);
-        let full = if block.parts.len() == stage.max_lines { block.take(LINE_END) } else { None };
+        let full = if block.parts.len() == stage.max_lines {
+            block.take(LINE_END)
+        } else {
+            None
+        };
         [earlier, full]
     }
 
     /// Adds a line whose CRI fields were removed. Returns the lines that can continue to the next
     /// stage.
-    pub(super) fn push_cri(&mut self, stage: &Cri, mut line: Line<'p>, is_partial: bool) -> Vec<Line<'p>> {
+    pub(super) fn push_cri(
+        &mut self,
+        stage: &Cri,
+        mut line: Line<'p>,
+        is_partial: bool,
+    ) -> Vec<Line<'p>> {
         let stream = line.labels.address();
         if !is_partial {
             if let Some(mut block) = self.0.remove(&stream) {
@@ -107,7 +136,11 @@ impl<'p> Blocks<'p> {
             }
             return vec![line];
         }
-        let finished = if self.0.len() >= stage.max_partial_lines { self.finish("") } else { Vec::new() };
+        let finished = if self.0.len() >= stage.max_partial_lines {
+            self.finish("")
+        } else {
+            Vec::new()
+        };
         match self.0.entry(stream) {
             Entry::Occupied(place) => {
                 let block = place.into_mut();
@@ -131,7 +164,13 @@ pub(super) const LINE_END: &str = "\n";
 
 impl<'p> Block<'p> {
     fn new(head: Line<'p>) -> Self {
-        Block { from: head.from, to: head.to, head, parts: Vec::new(), bytes: 0 }
+        Block {
+            from: head.from,
+            to: head.to,
+            head,
+            parts: Vec::new(),
+            bytes: 0,
+        }
     }
 
     fn push(&mut self, part: Bytes) {
@@ -145,7 +184,12 @@ impl<'p> Block<'p> {
         }
         self.bytes = 0;
         let text = join(&std::mem::take(&mut self.parts), separator);
-        Some(Line { text, from: self.from, to: self.to, ..self.head.clone() })
+        Some(Line {
+            text,
+            from: self.from,
+            to: self.to,
+            ..self.head.clone()
+        })
     }
 }
 
@@ -166,7 +210,10 @@ fn join(parts: &[Bytes], separator: &str) -> Bytes {
 }
 
 fn trim(line: &Bytes) -> Bytes {
-    let end = line.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |last| last + 1);
+    let end = line
+        .iter()
+        .rposition(|byte| !matches!(byte, b'\r' | b'\n'))
+        .map_or(0, |last| last + 1);
     line.slice(..end)
 }
 
@@ -183,7 +230,10 @@ mod tests {
             labels: Labels::new([("number", number.to_string())]),
             entries: vec![LogEntry::new(1, "a"), LogEntry::new(2, "b")],
         };
-        let batch = LogBatch { streams: (0..STREAMS_MAX + 5).map(stream).collect(), ..LogBatch::default() };
+        let batch = LogBatch {
+            streams: (0..STREAMS_MAX + 5).map(stream).collect(),
+            ..LogBatch::default()
+        };
         let outcome = Pipeline::new(vec![Stage::Multiline(stage)]).process(&batch);
         assert_eq!(outcome.batch.len(), STREAMS_MAX + 10);
     }

@@ -50,7 +50,12 @@ impl Json {
             Expression::Query(_) => None,
         };
         let fields = compiled.iter().map(first).collect();
-        Ok(Json { expressions: compiled, source, drop_malformed, fields })
+        Ok(Json {
+            expressions: compiled,
+            source,
+            drop_malformed,
+            fields,
+        })
     }
 
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), Malformed> {
@@ -63,12 +68,18 @@ impl Json {
     /// Returns the JSON object in the line, with only the needed fields, or `None` if there is no
     /// object.
     pub(super) fn read(&self, line: &Line<'_>) -> Result<Option<Document>, Malformed> {
-        let Some(input) = input(line, self.source.as_deref()) else { return Ok(None) };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return Ok(None);
+        };
         let object = self.parse(&text(&input)).or_else(|| {
             let mended = mended_json(&input)?;
             self.parse(&text(&mended))
         });
-        if object.is_none() && self.drop_malformed { Err(Malformed) } else { Ok(object) }
+        if object.is_none() && self.drop_malformed {
+            Err(Malformed)
+        } else {
+            Ok(object)
+        }
     }
 
     pub(super) fn extract<'p>(&'p self, object: &Document, line: &mut Line<'p>) {
@@ -121,11 +132,17 @@ impl<'de> Visitor<'de> for Fields<'_> {
 impl Expression {
     fn new(text: &str) -> Result<Self, String> {
         let is_name = |part: &str| {
-            part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-                && part.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+            part.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+                && part
+                    .bytes()
+                    .next()
+                    .is_some_and(|first| !first.is_ascii_digit())
         };
         if text.split('.').all(is_name) {
-            return Ok(Expression::Path(text.split('.').map(str::to_owned).collect()));
+            return Ok(Expression::Path(
+                text.split('.').map(str::to_owned).collect(),
+            ));
         }
         Ok(Expression::Query(Box::new(jmespath::compile(text)?)))
     }
@@ -161,5 +178,8 @@ fn value(json: &Document) -> Value {
 
 /// Returns a whole number with all its digits. A float would lose some beyond 2^53.
 fn whole(number: &serde_json::Number) -> Option<i128> {
-    number.as_i64().map(i128::from).or_else(|| number.as_u64().map(i128::from))
+    number
+        .as_i64()
+        .map(i128::from)
+        .or_else(|| number.as_u64().map(i128::from))
 }

@@ -40,7 +40,9 @@ impl LabelSets {
             ^ XxHash3_64::oneshot(value.as_bytes());
         let change = self.changes.get(&key);
         let is_it = |change: &&Change| {
-            change.before.address() == before.address() && *change.name == *name && *change.value == *value
+            change.before.address() == before.address()
+                && *change.name == *name
+                && *change.value == *value
         };
         if let Some(change) = change.filter(is_it) {
             return change.after.clone();
@@ -48,7 +50,15 @@ impl LabelSets {
         let changed = Labels::new(before.iter().chain([(name, value)]));
         let after = self.known(&changed);
         let (before, name, value) = (before.clone(), name.into(), value.into());
-        self.changes.insert(key, Change { before, name, value, after: after.clone() });
+        self.changes.insert(
+            key,
+            Change {
+                before,
+                name,
+                value,
+                after: after.clone(),
+            },
+        );
         after
     }
 

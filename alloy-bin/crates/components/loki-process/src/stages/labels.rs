@@ -26,7 +26,12 @@ impl Mapping {
     /// label. Labels get names that Loki accepts. The error is human-readable.
     pub fn new(values: BTreeMap<String, Option<String>>) -> Result<Self, String> {
         let Mapping(pairs) = Mapping::metadata(values)?;
-        Ok(Mapping(pairs.into_iter().map(|(label, source)| (label_name(&label), source)).collect()))
+        Ok(Mapping(
+            pairs
+                .into_iter()
+                .map(|(label, source)| (label_name(&label), source))
+                .collect(),
+        ))
     }
 
     /// Creates a mapping for structured metadata. Its names are not changed, because Loki itself
@@ -37,7 +42,9 @@ impl Mapping {
             if name.is_empty() {
                 return Err("a name in values must not be empty".to_owned());
             }
-            let source = source.filter(|source| !source.is_empty()).unwrap_or_else(|| name.clone());
+            let source = source
+                .filter(|source| !source.is_empty())
+                .unwrap_or_else(|| name.clone());
             pairs.push((name, source));
         }
         Ok(Mapping(pairs))
@@ -47,9 +54,11 @@ impl Mapping {
         for (label, source) in &self.0 {
             let value = match from {
                 LabelSource::Extracted => line.extracted.text(source),
-                LabelSource::StructuredMetadata => {
-                    line.metadata.as_ref().and_then(|metadata| metadata.get(source)).map(Into::into)
-                }
+                LabelSource::StructuredMetadata => line
+                    .metadata
+                    .as_ref()
+                    .and_then(|metadata| metadata.get(source))
+                    .map(Into::into),
             };
             if let Some(value) = value {
                 line.labels = sets.with(&line.labels, label, &value);
@@ -62,16 +71,24 @@ impl Mapping {
     pub(super) fn set_metadata(&self, line: &mut Line<'_>, sets: &mut LabelSets) {
         let mut found: Vec<(String, String)> = Vec::new();
         for (name, source) in &self.0 {
-            let value = line.extracted.text(source).filter(|value| !value.is_empty());
+            let value = line
+                .extracted
+                .text(source)
+                .filter(|value| !value.is_empty());
             found.extend(value.map(|value| (name.clone(), value.into_owned())));
         }
-        let moved = self.0.iter().filter_map(|(name, source)| Some((name, line.labels.get(source)?)));
+        let moved = self
+            .0
+            .iter()
+            .filter_map(|(name, source)| Some((name, line.labels.get(source)?)));
         found.extend(moved.map(|(name, value)| (name.clone(), value.to_owned())));
         if found.is_empty() {
             return;
         }
         let before = line.metadata.iter().flat_map(Labels::iter);
-        let all = before.map(|(name, value)| (name.to_owned(), value.to_owned())).chain(found);
+        let all = before
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .chain(found);
         line.metadata = Some(Labels::new(all));
         let is_moved = |label: &str| self.0.iter().any(|(_, source)| source == label);
         line.labels = sets.retain(&line.labels, |label| !is_moved(label));
@@ -82,13 +99,23 @@ impl Mapping {
 /// data. Loki refuses streams whose labels have other names.
 pub fn label_name(name: &str) -> String {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
-    let fitting: String =
-        name.chars().map(|character| if is_word(character) { character } else { '_' }).collect();
-    if is_label_name(&fitting) { fitting } else { format!("_{fitting}") }
+    let fitting: String = name
+        .chars()
+        .map(|character| if is_word(character) { character } else { '_' })
+        .collect();
+    if is_label_name(&fitting) {
+        fitting
+    } else {
+        format!("_{fitting}")
+    }
 }
 
 /// Returns true if the name is a label in the classic sense: `[a-zA-Z_][a-zA-Z0-9_]*`.
 pub(super) fn is_label_name(name: &str) -> bool {
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    name.bytes().all(is_word) && name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+    name.bytes().all(is_word)
+        && name
+            .bytes()
+            .next()
+            .is_some_and(|first| !first.is_ascii_digit())
 }

@@ -61,10 +61,20 @@ impl Limit {
             return Err("rate and burst must be above zero".to_owned());
         }
         if by_label.is_some() && !drop {
-            return Err("by_label_name needs drop = true: a stream cannot wait while others go on".to_owned());
+            return Err(
+                "by_label_name needs drop = true: a stream cannot wait while others go on"
+                    .to_owned(),
+            );
         }
         let labels_max = labels_max.max(LABELS_MIN);
-        Ok(Limit { rate, burst: burst as f64, drop, by_label, labels_max, buckets: Mutex::default() })
+        Ok(Limit {
+            rate,
+            burst: burst as f64,
+            drop,
+            by_label,
+            labels_max,
+            buckets: Mutex::default(),
+        })
     }
 
     /// Returns the label whose values have their own limits.
@@ -77,19 +87,31 @@ impl Limit {
         if !buckets.contains_key(value) {
             if buckets.len() >= self.labels_max {
                 // Full buckets can be removed, because a new bucket is full as well.
-                buckets.retain(|_, bucket| bucket.tokens_at(now_ns, self.rate, self.burst) < self.burst);
+                buckets.retain(|_, bucket| {
+                    bucket.tokens_at(now_ns, self.rate, self.burst) < self.burst
+                });
             }
             if buckets.len() >= self.labels_max {
                 buckets.clear();
             }
-            let fresh = Bucket { tokens: self.burst, at_ns: now_ns, dropped: 0 };
+            let fresh = Bucket {
+                tokens: self.burst,
+                at_ns: now_ns,
+                dropped: 0,
+            };
             buckets.insert(value.to_owned(), fresh);
         }
-        let Some(bucket) = buckets.get_mut(value) else { return Verdict::Passes };
+        let Some(bucket) = buckets.get_mut(value) else {
+            return Verdict::Passes;
+        };
         bucket.tokens = bucket.tokens_at(now_ns, self.rate, self.burst);
-        let is_set_back =
-            bucket.at_ns.saturating_sub(now_ns) > SET_BACK_NS && bucket.at_ns > alloy_system::now_ns();
-        bucket.at_ns = if is_set_back { now_ns } else { bucket.at_ns.max(now_ns) };
+        let is_set_back = bucket.at_ns.saturating_sub(now_ns) > SET_BACK_NS
+            && bucket.at_ns > alloy_system::now_ns();
+        bucket.at_ns = if is_set_back {
+            now_ns
+        } else {
+            bucket.at_ns.max(now_ns)
+        };
         if self.drop && bucket.tokens < 1.0 {
             bucket.dropped += 1;
             return Verdict::Drops;
@@ -98,7 +120,9 @@ impl Limit {
         if bucket.tokens >= 0.0 {
             return Verdict::Passes;
         }
-        Verdict::Waits(Duration::try_from_secs_f64(-bucket.tokens / self.rate).unwrap_or(Duration::MAX))
+        Verdict::Waits(
+            Duration::try_from_secs_f64(-bucket.tokens / self.rate).unwrap_or(Duration::MAX),
+        )
     }
 
     /// Puts back the tokens of a batch that was refused.
@@ -112,7 +136,10 @@ impl Limit {
     /// Returns the number of dropped lines for each value of the label.
     pub(super) fn dropped(&self) -> Vec<(String, u64)> {
         let buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all: Vec<_> = buckets.iter().map(|(value, bucket)| (value.clone(), bucket.dropped)).collect();
+        let mut all: Vec<_> = buckets
+            .iter()
+            .map(|(value, bucket)| (value.clone(), bucket.dropped))
+            .collect();
         all.sort_unstable();
         all
     }
@@ -137,8 +164,15 @@ mod tests {
         let passes = |now_ns| limit.take("", now_ns) == Verdict::Passes;
         assert_eq!([0; 5].map(passes), [true, true, true, false, false]);
         assert_eq!([SECOND; 4].map(passes), [true, true, false, false]);
-        assert_eq!([0; 2].map(passes), [false; 2], "an older clock gives nothing");
-        limit.give_back(&Taken { value: String::new(), lines: 2 });
+        assert_eq!(
+            [0; 2].map(passes),
+            [false; 2],
+            "an older clock gives nothing"
+        );
+        limit.give_back(&Taken {
+            value: String::new(),
+            lines: 2,
+        });
         assert_eq!([SECOND; 3].map(passes), [true, true, false]);
         assert_eq!(limit.dropped(), [(String::new(), 7)]);
     }
@@ -147,6 +181,9 @@ mod tests {
     fn without_drop_lines_wait_for_their_turn() {
         let limit = Limit::new(10.0, 1, false, None, 0).unwrap();
         let wait = |millis| Verdict::Waits(Duration::from_millis(millis));
-        assert_eq!([0; 3].map(|now| limit.take("", now)), [Verdict::Passes, wait(100), wait(200)]);
+        assert_eq!(
+            [0; 3].map(|now| limit.take("", now)),
+            [Verdict::Passes, wait(100), wait(200)]
+        );
     }
 }

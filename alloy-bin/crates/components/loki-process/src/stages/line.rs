@@ -54,7 +54,10 @@ pub(super) enum FieldValue<'a> {
 
 impl<'p> Extracted<'p> {
     pub(super) fn new(initial: Labels) -> Self {
-        Extracted { pairs: Vec::new(), initial }
+        Extracted {
+            pairs: Vec::new(),
+            initial,
+        }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<FieldValue<'_>> {
@@ -66,7 +69,10 @@ impl<'p> Extracted<'p> {
 
     /// Returns the names of all values. A name may occur twice.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        self.initial.iter().map(|(name, _)| name).chain(self.pairs.iter().map(|(name, _)| name.as_ref()))
+        self.initial
+            .iter()
+            .map(|(name, _)| name)
+            .chain(self.pairs.iter().map(|(name, _)| name.as_ref()))
     }
 
     /// Returns the extracted value as text, or `None` if there is no value or it has no text.
@@ -124,7 +130,9 @@ impl<'a> FieldValue<'a> {
     pub(super) fn bytes(self) -> Option<Bytes> {
         match self {
             FieldValue::Value(Value::Text(text)) => Some(text.clone()),
-            other => other.text().map(|text| Bytes::copy_from_slice(text.as_bytes())),
+            other => other
+                .text()
+                .map(|text| Bytes::copy_from_slice(text.as_bytes())),
         }
     }
 }

@@ -24,15 +24,23 @@ impl Logfmt {
         if mapping.is_empty() {
             return Err("at least one mapping is needed".to_owned());
         }
-        let inverse = |(name, key): (String, String)| (if key.is_empty() { name.clone() } else { key }, name);
-        Ok(Logfmt { names: mapping.into_iter().map(inverse).collect(), source })
+        let inverse =
+            |(name, key): (String, String)| (if key.is_empty() { name.clone() } else { key }, name);
+        Ok(Logfmt {
+            names: mapping.into_iter().map(inverse).collect(),
+            source,
+        })
     }
 
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
-        let Some(input) = input(line, self.source.as_deref()) else { return };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return;
+        };
         let whole = text(&input);
         for (key, value) in pairs(&whole) {
-            let Some(name) = self.names.get(key) else { continue };
+            let Some(name) = self.names.get(key) else {
+                continue;
+            };
             // Most values are slices of the line, which need no copy.
             let begin = (value.as_ptr() as usize).wrapping_sub(input.as_ptr() as usize);
             let bytes = match &value {
@@ -65,7 +73,9 @@ pub(super) fn pairs(text: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
 /// error.
 fn next_pair<'a>(rest: &mut &'a str) -> Option<(&'a str, Cow<'a, str>)> {
     let text = *rest;
-    let end = text.find(|c: char| c <= ' ' || matches!(c, '=' | '"')).unwrap_or(text.len());
+    let end = text
+        .find(|c: char| c <= ' ' || matches!(c, '=' | '"'))
+        .unwrap_or(text.len());
     let (key, behind) = text.split_at(end);
     // U+FFFD is the replacement for invalid UTF-8. Keys with this character are refused.
     if key.is_empty() || key.contains('\u{fffd}') {
@@ -80,7 +90,9 @@ fn next_pair<'a>(rest: &mut &'a str) -> Option<(&'a str, Cow<'a, str>)> {
         *rest = behind;
         return Some((key, value));
     }
-    let end = value.find(|c: char| c <= ' ' || matches!(c, '=' | '"')).unwrap_or(value.len());
+    let end = value
+        .find(|c: char| c <= ' ' || matches!(c, '=' | '"'))
+        .unwrap_or(value.len());
     let (value, behind) = value.split_at(end);
     *rest = behind;
     (!behind.starts_with(['=', '"'])).then_some((key, Cow::Borrowed(value)))
@@ -125,14 +137,25 @@ mod tests {
     #[test]
     fn pairs_are_read_up_to_the_first_thing_that_is_wrong() {
         let check = |text: &str, expected: &[(&str, &str)]| {
-            let found: Vec<_> = pairs(text).map(|(key, value)| (key, value.into_owned())).collect();
-            let expected: Vec<_> = expected.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+            let found: Vec<_> = pairs(text)
+                .map(|(key, value)| (key, value.into_owned()))
+                .collect();
+            let expected: Vec<_> = expected
+                .iter()
+                .map(|(key, value)| (*key, (*value).to_owned()))
+                .collect();
             assert_eq!(found, expected, "{text}");
         };
         check("", &[]);
-        check("a=1 b=\"two words\" flag c=", &[("a", "1"), ("b", "two words"), ("flag", ""), ("c", "")]);
+        check(
+            "a=1 b=\"two words\" flag c=",
+            &[("a", "1"), ("b", "two words"), ("flag", ""), ("c", "")],
+        );
         check("a=\"x\"b=2", &[("a", "x"), ("b", "2")]);
-        check(r#"a="say \"hi\"\n\u00e9" b=1"#, &[("a", "say \"hi\"\né"), ("b", "1")]);
+        check(
+            r#"a="say \"hi\"\n\u00e9" b=1"#,
+            &[("a", "say \"hi\"\né"), ("b", "1")],
+        );
         check("a=1 b=\"open", &[("a", "1")]);
         check("a=1 b=2=3 c=4", &[("a", "1")]);
         check("a=1 =2 c=4", &[("a", "1")]);

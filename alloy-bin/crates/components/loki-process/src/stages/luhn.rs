@@ -29,10 +29,25 @@ impl Luhn {
         delimiters: String,
         skipped: &str,
     ) -> Result<Self, String> {
-        let replacement = if replacement.is_empty() { Luhn::REPLACEMENT } else { replacement }.to_owned();
+        let replacement = if replacement.is_empty() {
+            Luhn::REPLACEMENT
+        } else {
+            replacement
+        }
+        .to_owned();
         let digits_min = if digits_min == 0 { 13 } else { digits_min };
-        let skipped = if skipped.is_empty() { None } else { Some(go_regex(skipped)?) };
-        Ok(Luhn { replacement, source, digits_min, delimiters, skipped })
+        let skipped = if skipped.is_empty() {
+            None
+        } else {
+            Some(go_regex(skipped)?)
+        };
+        Ok(Luhn {
+            replacement,
+            source,
+            digits_min,
+            delimiters,
+            skipped,
+        })
     }
 
     pub(super) fn reads_extracted(&self) -> bool {
@@ -42,11 +57,16 @@ impl Luhn {
     /// Hides the numbers in the line. With a source, its value replaces the line if it is a text, as in
     /// Alloy.
     pub(super) fn apply(&self, line: &mut Line<'_>) {
-        let source = self.source.as_deref().and_then(|name| line.extracted.get(name));
+        let source = self
+            .source
+            .as_deref()
+            .and_then(|name| line.extracted.get(name));
         if matches!(source, Some(FieldValue::Value(value)) if !matches!(value, Value::Text(_))) {
             return;
         }
-        let Some(input) = input(line, self.source.as_deref()) else { return };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return;
+        };
         let whole = text(&input);
         let numbers = self.numbers(&whole);
         if numbers.is_empty() {
@@ -76,7 +96,8 @@ impl Luhn {
                 }
                 range.end = at + 1;
                 digits.push(character);
-            } else if digits.is_empty() || !self.delimiters.contains(character) || at == text.len() {
+            } else if digits.is_empty() || !self.delimiters.contains(character) || at == text.len()
+            {
                 if digits.len() >= self.digits_min && is_valid(&digits) {
                     found.push(range.clone());
                 }
@@ -84,9 +105,12 @@ impl Luhn {
             }
         }
         if let Some(skipped) = self.skipped.as_ref().filter(|_| !found.is_empty()) {
-            let kept: Vec<Range<usize>> = skipped.find_iter(text).map(|found| found.range()).collect();
+            let kept: Vec<Range<usize>> =
+                skipped.find_iter(text).map(|found| found.range()).collect();
             found.retain(|number| {
-                !kept.iter().any(|kept| kept.start <= number.start && number.end <= kept.end)
+                !kept
+                    .iter()
+                    .any(|kept| kept.start <= number.start && number.end <= kept.end)
             });
         }
         found
@@ -97,7 +121,15 @@ impl Luhn {
 fn is_valid(digits: &str) -> bool {
     let doubled = |digit: u32| if digit > 4 { digit * 2 - 9 } else { digit * 2 };
     let values = digits.chars().rev().filter_map(|digit| digit.to_digit(10));
-    let sum: u32 =
-        values.enumerate().map(|(place, digit)| if place % 2 == 0 { digit } else { doubled(digit) }).sum();
+    let sum: u32 = values
+        .enumerate()
+        .map(|(place, digit)| {
+            if place % 2 == 0 {
+                digit
+            } else {
+                doubled(digit)
+            }
+        })
+        .sum();
     digits.parse::<i64>().is_ok() && sum.is_multiple_of(10)
 }

@@ -87,15 +87,24 @@ impl Metric {
     }
 
     fn bounds(&self) -> &[f64] {
-        if let Measure::Histogram(bounds) = &self.measure { bounds } else { &[] }
+        if let Measure::Histogram(bounds) = &self.measure {
+            bounds
+        } else {
+            &[]
+        }
     }
 
     /// Returns the reason why two metrics cannot have the same name, or `None` if they can.
     pub(super) fn conflict(&self, other: &Metric) -> Option<String> {
-        if self.name != other.name || (self.kind() == other.kind() && self.bounds() == other.bounds()) {
+        if self.name != other.name
+            || (self.kind() == other.kind() && self.bounds() == other.bounds())
+        {
             return None;
         }
-        Some(format!("the metric {} exists twice, with different types or buckets", self.name))
+        Some(format!(
+            "the metric {} exists twice, with different types or buckets",
+            self.name
+        ))
     }
 
     /// Returns the change that a line makes.
@@ -132,7 +141,9 @@ fn number(found: FieldValue<'_>) -> Option<f64> {
         FieldValue::Value(Value::Bool(value)) => Some(f64::from(u8::from(*value))),
         other => {
             let text = other.text()?;
-            text.parse().ok().or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))
+            text.parse()
+                .ok()
+                .or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))
         }
     }
 }
@@ -156,11 +167,15 @@ pub struct Measured {
 impl Measured {
     pub(super) fn measure(&mut self, metrics: &[Arc<Metric>], line: &Line<'_>) {
         for metric in metrics {
-            let Some(change) = metric.change(line) else { continue };
+            let Some(change) = metric.change(line) else {
+                continue;
+            };
             let key = (Arc::as_ptr(metric) as usize, line.labels.address());
             let place = *self.places.entry(key).or_insert(self.list.len());
             match self.list.get_mut(place).map(|(.., before)| before) {
-                None => self.list.push((metric.clone(), line.labels.clone(), change)),
+                None => self
+                    .list
+                    .push((metric.clone(), line.labels.clone(), change)),
                 Some(before) => match (before, change) {
                     (Change::Add(sum) | Change::Set(sum), Change::Add(more)) => *sum += more,
                     (Change::Observe(all), Change::Observe(more)) => all.extend(more),
@@ -230,7 +245,8 @@ impl Series {
     pub(super) fn retain(&mut self, metrics: &[&Arc<Metric>]) {
         self.0.retain(|name, family| {
             let of_name = metrics.iter().find(|metric| metric.name == *name);
-            let Some(metric) = of_name.filter(|metric| metric.conflict(&family.metric).is_none()) else {
+            let Some(metric) = of_name.filter(|metric| metric.conflict(&family.metric).is_none())
+            else {
                 return false;
             };
             family.metric = Arc::clone(metric);
@@ -248,11 +264,21 @@ impl Series {
             for (labels, state) in sorted {
                 let labels: Vec<(&str, &str)> = labels.iter().collect();
                 let mut cumulative = 0;
-                let bounds = family.metric.bounds().iter().map(f64::to_string).chain(["+Inf".to_owned()]);
+                let bounds = family
+                    .metric
+                    .bounds()
+                    .iter()
+                    .map(f64::to_string)
+                    .chain(["+Inf".to_owned()]);
                 for (count, bound) in state.buckets.iter().zip(bounds) {
                     cumulative += count;
                     let with_bound = [labels.as_slice(), &[("le", &bound)]].concat();
-                    page.sample((name, "_bucket"), kind.clone(), &with_bound, cumulative as f64);
+                    page.sample(
+                        (name, "_bucket"),
+                        kind.clone(),
+                        &with_bound,
+                        cumulative as f64,
+                    );
                 }
                 if state.buckets.is_empty() {
                     page.sample((name, ""), kind.clone(), &labels, state.value);
@@ -269,7 +295,8 @@ impl Family {
     fn remove_idle(&mut self, now_ns: i64) {
         self.swept_ns = now_ns;
         let idle_ns = i64::try_from(self.metric.idle.as_nanos()).unwrap_or(i64::MAX);
-        self.series.retain(|_, state| now_ns.saturating_sub(state.changed_ns) < idle_ns);
+        self.series
+            .retain(|_, state| now_ns.saturating_sub(state.changed_ns) < idle_ns);
     }
 }
 
@@ -294,8 +321,20 @@ impl State {
 fn exposed(labels: &Labels, metric: &Metric) -> Labels {
     let is_exposed = |name: &str| is_label_name(name) && !name.starts_with("__");
     let is_taken = |name: &str| {
-        matches!(name, "component_id" | "component_path") || (name == "le" && metric.kind() == "histogram")
+        matches!(name, "component_id" | "component_path")
+            || (name == "le" && metric.kind() == "histogram")
     };
-    let name = |name: &str| if is_taken(name) { format!("exported_{name}") } else { name.to_owned() };
-    Labels::new(labels.iter().filter(|(name, _)| is_exposed(name)).map(|(label, value)| (name(label), value)))
+    let name = |name: &str| {
+        if is_taken(name) {
+            format!("exported_{name}")
+        } else {
+            name.to_owned()
+        }
+    };
+    Labels::new(
+        labels
+            .iter()
+            .filter(|(name, _)| is_exposed(name))
+            .map(|(label, value)| (name(label), value)),
+    )
 }

@@ -25,7 +25,11 @@ struct Capture {
 
 impl Pattern {
     /// Compiles a pattern. The error is human-readable.
-    pub fn new(pattern: &str, source: Option<String>, labels_from_groups: bool) -> Result<Self, String> {
+    pub fn new(
+        pattern: &str,
+        source: Option<String>,
+        labels_from_groups: bool,
+    ) -> Result<Self, String> {
         let mut start = String::new();
         let mut captures: Vec<Capture> = Vec::new();
         let mut rest = pattern;
@@ -34,7 +38,10 @@ impl Pattern {
                 Some(found) => found,
                 None => {
                     let length = rest.chars().next().map_or(1, char::len_utf8);
-                    captures.last_mut().map_or(&mut start, |last| &mut last.until).push_str(&rest[..length]);
+                    captures
+                        .last_mut()
+                        .map_or(&mut start, |last| &mut last.until)
+                        .push_str(&rest[..length]);
                     rest = &rest[length..];
                     continue;
                 }
@@ -48,32 +55,47 @@ impl Pattern {
             if name.is_some() && captures.iter().any(|other| other.name == name) {
                 return Err(format!("<{}> occurs twice", name.unwrap_or_default()));
             }
-            captures.push(Capture { name, until: String::new() });
+            captures.push(Capture {
+                name,
+                until: String::new(),
+            });
             rest = behind;
         }
         if captures.iter().all(|capture| capture.name.is_none()) {
             return Err("the pattern has no capture such as <name>".to_owned());
         }
-        Ok(Pattern { start, captures, source, labels_from_groups })
+        Ok(Pattern {
+            start,
+            captures,
+            source,
+            labels_from_groups,
+        })
     }
 
     /// Extracts the captures. The line must begin with the pattern. If a text between two captures
     /// is missing, the capture before it gets the rest of the line.
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) {
-        let Some(input) = input(line, self.source.as_deref()) else { return };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return;
+        };
         let whole = text(&input);
         if whole.is_empty() || !whole.starts_with(&self.start) {
             return;
         }
         let mut at = self.start.len();
         for Capture { name, until } in &self.captures {
-            let found = if until.is_empty() { None } else { whole[at..].find(until.as_str()) };
+            let found = if until.is_empty() {
+                None
+            } else {
+                whole[at..].find(until.as_str())
+            };
             let end = found.map_or(whole.len(), |length| at + length);
             if let Some(name) = name {
                 if self.labels_from_groups {
                     line.labels = sets.with(&line.labels, name, &whole[at..end]);
                 }
-                line.extracted.set(name.as_str(), Value::Text(slice(&input, &whole, at..end)));
+                line.extracted
+                    .set(name.as_str(), Value::Text(slice(&input, &whole, at..end)));
             }
             if found.is_none() {
                 break;

@@ -11,9 +11,9 @@ use super::equal_times::{Changes, EqualTimes};
 use super::limit::Taken;
 use super::run::Run;
 use super::{
-    Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric, Multiline,
-    OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Series, Template, TimeFormat,
-    Timestamp,
+    Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric,
+    Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Series,
+    Template, TimeFormat, Timestamp,
 };
 use alloy_formats::telemetry::LogBatch;
 
@@ -189,7 +189,13 @@ impl Pipeline {
         }
         let is_join = |step: &Step| matches!(step, Step::Do(Stage::Cri(_) | Stage::Multiline(_)));
         let joins = steps.iter().rposition(is_join).map_or(0, |last| last + 1);
-        Pipeline { steps, reads, joins, times: Arc::default(), series: Arc::default() }
+        Pipeline {
+            steps,
+            reads,
+            joins,
+            times: Arc::default(),
+            series: Arc::default(),
+        }
     }
 
     /// Takes over the times that the previous pipeline of the component has given to lines, and the
@@ -202,25 +208,35 @@ impl Pipeline {
 
     fn metrics(&self) -> Vec<&Arc<Metric>> {
         let steps = self.steps.iter();
-        let of_steps =
-            steps.filter_map(|step| if let Step::Do(Stage::Metrics(all)) = step { Some(all) } else { None });
+        let of_steps = steps.filter_map(|step| {
+            if let Step::Do(Stage::Metrics(all)) = step {
+                Some(all)
+            } else {
+                None
+            }
+        });
         of_steps.flatten().collect()
     }
 
     /// Returns the reason why two metrics of the stages cannot exist together.
     pub fn conflict(&self) -> Option<String> {
         let metrics = self.metrics();
-        metrics
-            .iter()
-            .enumerate()
-            .find_map(|(index, metric)| metrics[..index].iter().find_map(|earlier| metric.conflict(earlier)))
+        metrics.iter().enumerate().find_map(|(index, metric)| {
+            metrics[..index]
+                .iter()
+                .find_map(|earlier| metric.conflict(earlier))
+        })
     }
 
     /// Returns the stages that need a database.
     pub fn geo_stages(&self) -> impl Iterator<Item = &GeoIp> {
-        self.steps
-            .iter()
-            .filter_map(|step| if let Step::Do(Stage::GeoIp(stage)) = step { Some(stage) } else { None })
+        self.steps.iter().filter_map(|step| {
+            if let Step::Do(Stage::GeoIp(stage)) = step {
+                Some(stage)
+            } else {
+                None
+            }
+        })
     }
 
     /// Returns the series of `stage.metrics`.
@@ -249,7 +265,9 @@ impl Pipeline {
     /// Returns true if the times of lines depend on earlier lines.
     pub fn remembers(&self) -> bool {
         let moves = |stage: &Timestamp| stage.on_duplicate == OnDuplicate::Fudge;
-        self.steps.iter().any(|step| matches!(step, Step::Do(Stage::Timestamp(stage)) if moves(stage)))
+        self.steps
+            .iter()
+            .any(|step| matches!(step, Step::Do(Stage::Timestamp(stage)) if moves(stage)))
     }
 
     /// Gives lines that were accepted earlier the same times again, so that the lines after them
@@ -292,9 +310,14 @@ impl Pipeline {
             Step::Do(Stage::Limit(limit)) => Some(limit),
             _ => None,
         });
-        limits.filter_map(|limit| Some((limit.by_label()?, limit))).flat_map(|(label, limit)| {
-            limit.dropped().into_iter().map(move |(value, lines)| (label, value, lines))
-        })
+        limits
+            .filter_map(|limit| Some((limit.by_label()?, limit)))
+            .flat_map(|(label, limit)| {
+                limit
+                    .dropped()
+                    .into_iter()
+                    .map(move |(value, lines)| (label, value, lines))
+            })
     }
 }
 
@@ -302,14 +325,22 @@ fn push_all(steps: &mut Vec<Step>, stages: Vec<Stage>) {
     for stage in stages {
         match stage {
             Stage::Docker => {
-                steps.push(Step::DockerAtOnce { jump: steps.len() + 1 + DOCKER_STAGES });
+                steps.push(Step::DockerAtOnce {
+                    jump: steps.len() + 1 + DOCKER_STAGES,
+                });
                 steps.extend(docker_stages().map(Step::Do));
             }
             Stage::Match(Match::Keep(selector, inner)) => {
                 let at = steps.len();
-                steps.push(Step::Select { selector: selector.clone(), jump: 0 });
+                steps.push(Step::Select {
+                    selector: selector.clone(),
+                    jump: 0,
+                });
                 push_all(steps, inner);
-                steps[at] = Step::Select { selector, jump: steps.len() };
+                steps[at] = Step::Select {
+                    selector,
+                    jump: steps.len(),
+                };
             }
             other => steps.push(Step::Do(other)),
         }
@@ -323,7 +354,11 @@ pub(super) const DOCKER_TIMESTAMP: usize = 3;
 
 /// Returns the stages for which `stage.docker` stands.
 fn docker_stages() -> [Stage; DOCKER_STAGES] {
-    let expressions = [("output", "log"), ("stream", "stream"), ("timestamp", "time")];
+    let expressions = [
+        ("output", "log"),
+        ("stream", "stream"),
+        ("timestamp", "time"),
+    ];
     let expressions = expressions.map(|(name, field)| (name.to_owned(), field.to_owned()));
     let json = Json::new(expressions.into(), None, false).expect("the expressions are constant");
     let stream = Mapping::new([("stream".to_owned(), None)].into()).expect("the label is constant");

@@ -17,30 +17,46 @@ pub struct Regex {
 
 impl Regex {
     /// Compiles the expression. The error is human-readable.
-    pub fn new(expression: &str, source: Option<String>, labels_from_groups: bool) -> Result<Self, String> {
+    pub fn new(
+        expression: &str,
+        source: Option<String>,
+        labels_from_groups: bool,
+    ) -> Result<Self, String> {
         if expression.is_empty() {
             return Err("the expression must not be empty".to_owned());
         }
         let regex = go_regex(expression)?;
         if labels_from_groups
-            && let Some(name) = regex.capture_names().flatten().find(|name| !is_label_name(name))
+            && let Some(name) = regex
+                .capture_names()
+                .flatten()
+                .find(|name| !is_label_name(name))
         {
             return Err(format!("{name:?} is not a label's name"));
         }
-        Ok(Regex { regex, source, labels_from_groups })
+        Ok(Regex {
+            regex,
+            source,
+            labels_from_groups,
+        })
     }
 
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) {
-        let Some(input) = input(line, self.source.as_deref()) else { return };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return;
+        };
         let whole = text(&input);
-        let Some(found) = self.regex.captures(&whole) else { return };
+        let Some(found) = self.regex.captures(&whole) else {
+            return;
+        };
         for (index, name) in self.regex.capture_names().enumerate() {
             let Some(name) = name else { continue };
             let range = found.get(index).map_or(0..0, |group| group.range());
             if self.labels_from_groups {
                 line.labels = sets.with(&line.labels, name, &whole[range.clone()]);
             }
-            line.extracted.set(name, Value::Text(slice(&input, &whole, range)));
+            line.extracted
+                .set(name, Value::Text(slice(&input, &whole, range)));
         }
     }
 }

@@ -31,7 +31,11 @@ impl Replace {
         if expression.is_empty() {
             return Err("the expression must not be empty".to_owned());
         }
-        Ok(Replace { regex: go_regex(expression)?, source, template })
+        Ok(Replace {
+            regex: go_regex(expression)?,
+            source,
+            template,
+        })
     }
 
     pub(super) fn reads_extracted(&self) -> bool {
@@ -42,15 +46,21 @@ impl Replace {
     /// Replaces the groups. The error is the reason why the template has no result; then nothing
     /// changes.
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), String> {
-        let Some(input) = input(line, self.source.as_deref()) else { return Ok(()) };
+        let Some(input) = input(line, self.source.as_deref()) else {
+            return Ok(());
+        };
         let whole = text(&input);
         let mut found = self.regex.captures_iter(&whole).peekable();
-        let Some(first) = found.peek() else { return Ok(()) };
+        let Some(first) = found.peek() else {
+            return Ok(());
+        };
         let names: Vec<(&str, &str)> = self
             .regex
             .capture_names()
             .enumerate()
-            .filter_map(|(index, name)| Some((name?, first.get(index).map_or("", |group| group.as_str()))))
+            .filter_map(|(index, name)| {
+                Some((name?, first.get(index).map_or("", |group| group.as_str())))
+            })
             .collect();
 
         let mut result = String::with_capacity(whole.len());
@@ -60,7 +70,11 @@ impl Replace {
         let mut captured: Vec<(&str, String)> = Vec::new();
         for groups in found {
             for group in groups.iter().skip(1).flatten() {
-                let fields = Values { extracted: &line.extracted, value: Some(group.as_str()), entry: None };
+                let fields = Values {
+                    extracted: &line.extracted,
+                    value: Some(group.as_str()),
+                    entry: None,
+                };
                 let replaced = self.template.expand(&fields)?;
                 // A group inside another group is not replaced again.
                 if done == 0 || done <= group.start() {
@@ -74,15 +88,30 @@ impl Replace {
         }
         result.push_str(&whole[done..]);
 
-        let became = |text: &str| captured.iter().find(|(other, _)| *other == text).map(|(_, new)| new);
-        let values: Vec<_> = names.iter().filter_map(|(name, text)| Some((*name, became(text)?))).collect();
+        let became = |text: &str| {
+            captured
+                .iter()
+                .find(|(other, _)| *other == text)
+                .map(|(_, new)| new)
+        };
+        let values: Vec<_> = names
+            .iter()
+            .filter_map(|(name, text)| Some((*name, became(text)?)))
+            .collect();
         match &self.source {
-            Some(source) => line.extracted.set(source.as_str(), Value::Text(result.into())),
+            Some(source) => line
+                .extracted
+                .set(source.as_str(), Value::Text(result.into())),
             None => line.text = Bytes::from(result),
         }
         for (name, value) in values {
             // The name comes from the expression, which lives as long as the pipeline.
-            let name = self.regex.capture_names().flatten().find(|own| *own == name).unwrap_or_default();
+            let name = self
+                .regex
+                .capture_names()
+                .flatten()
+                .find(|own| *own == name)
+                .unwrap_or_default();
             line.extracted.set(name, Value::copy(value));
         }
         Ok(())

@@ -10,10 +10,13 @@ use super::join::{Blocks, LINE_END};
 use super::label_sets::LabelSets;
 use super::limit::{Taken, Verdict};
 use super::line::{Extracted, Line, Value};
-use super::pipeline::{CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, LIMITED, MALFORMED, Misread, Step};
+use super::pipeline::{
+    CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, LIMITED, MALFORMED, Misread, Step,
+};
 use super::timestamp::Clocks;
 use super::{
-    Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker, truncate,
+    Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker,
+    truncate,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_go_compat::time::TimeFormat;
@@ -194,7 +197,9 @@ impl<'p> Run<'p> {
         match stage {
             Stage::Cri(stage) => return self.cri(stage, line, at),
             Stage::Multiline(stage) => {
-                let Memory::Blocks(blocks) = &mut self.memory[at] else { return Some(line) };
+                let Memory::Blocks(blocks) = &mut self.memory[at] else {
+                    return Some(line);
+                };
                 for line in blocks.push_multiline(stage, line).into_iter().flatten() {
                     self.go_joined(line, at + 1);
                 }
@@ -207,15 +212,21 @@ impl<'p> Run<'p> {
                 });
                 let is_set = found.is_some() || stage.on_failure == OnFailure::Fudge;
                 line.may_move = is_set && stage.on_duplicate == OnDuplicate::Fudge;
-                let Memory::Clocks(clocks) = &mut self.memory[at] else { return Some(line) };
+                let Memory::Clocks(clocks) = &mut self.memory[at] else {
+                    return Some(line);
+                };
                 let (earlier, line) = clocks.set(line, found, stage.on_failure);
                 for line in earlier {
                     self.go(line, at + 1);
                 }
                 return line;
             }
-            Stage::Drop(stage, reason) if stage.drops(&line, self.now_ns) => return self.drop(reason),
-            Stage::Match(Match::Drop(selector, reason)) if selector.matches(&line.labels, &line.text) => {
+            Stage::Drop(stage, reason) if stage.drops(&line, self.now_ns) => {
+                return self.drop(reason);
+            }
+            Stage::Match(Match::Drop(selector, reason))
+                if selector.matches(&line.labels, &line.text) =>
+            {
                 return self.drop(reason);
             }
             Stage::Json(stage) if stage.apply(&mut line).is_err() => return self.drop(MALFORMED),
@@ -228,7 +239,9 @@ impl<'p> Run<'p> {
             }
             Stage::Truncate(rules) => {
                 let cut = &mut self.cut;
-                truncate::apply(rules, &mut line, &mut self.sets, |kind| *cut.entry(kind).or_default() += 1);
+                truncate::apply(rules, &mut line, &mut self.sets, |kind| {
+                    *cut.entry(kind).or_default() += 1
+                });
             }
             Stage::Pack(stage) => {
                 stage.apply(&mut line, &mut self.sets);
@@ -257,13 +270,19 @@ impl<'p> Run<'p> {
             line.text = parts.content.clone();
             if self.pipeline.reads[at] {
                 let stream = bytes::Bytes::from_static(parts.stream.name().as_bytes());
-                let all = [("time", parts.time), ("stream", stream), ("flags", parts.flags)];
+                let all = [
+                    ("time", parts.time),
+                    ("stream", stream),
+                    ("flags", parts.flags),
+                ];
                 for (name, value) in all.into_iter().chain([("content", parts.content)]) {
                     line.extracted.set(name, Value::Text(value));
                 }
             }
         }
-        let Memory::Cri(blocks, clocks) = &mut self.memory[at] else { return Some(line) };
+        let Memory::Cri(blocks, clocks) = &mut self.memory[at] else {
+            return Some(line);
+        };
         let (earlier, now) = clocks.set(line, time, OnFailure::Fudge);
         if earlier.is_empty() && !is_partial && blocks.is_empty() {
             return now;
@@ -295,7 +314,9 @@ impl<'p> Run<'p> {
             let time = TimeFormat::parse_rfc3339(&super::line::text(&parts.time))?;
             Some((parts, time))
         });
-        let Some((parts, time)) = parts else { return self.unusual_docker(line, at) };
+        let Some((parts, time)) = parts else {
+            return self.unusual_docker(line, at);
+        };
         if parts.log.is_empty() {
             return Docker::None;
         }
@@ -309,8 +330,13 @@ impl<'p> Run<'p> {
             }
         }
         if self.pipeline.reads[at + DOCKER_STAGES] {
-            let all = [("output", parts.log), ("stream", parts.stream), ("timestamp", parts.time)];
-            all.into_iter().for_each(|(name, value)| line.extracted.set(name, Value::Text(value)));
+            let all = [
+                ("output", parts.log),
+                ("stream", parts.stream),
+                ("timestamp", parts.time),
+            ];
+            all.into_iter()
+                .for_each(|(name, value)| line.extracted.set(name, Value::Text(value)));
         }
         Docker::Done
     }
@@ -318,9 +344,17 @@ impl<'p> Run<'p> {
     /// Handles other JSON lines. Docker's driver always writes a text `log`; a line without it is
     /// not from Docker.
     fn unusual_docker(&self, line: &mut Line<'p>, at: usize) -> Docker {
-        let Step::Do(Stage::Json(json)) = &self.pipeline.steps[at + 1] else { return Docker::None };
-        let Ok(Some(object)) = json.read(line) else { return Docker::None };
-        if object.get("log").and_then(|log| log.as_str()).is_none_or(str::is_empty) {
+        let Step::Do(Stage::Json(json)) = &self.pipeline.steps[at + 1] else {
+            return Docker::None;
+        };
+        let Ok(Some(object)) = json.read(line) else {
+            return Docker::None;
+        };
+        if object
+            .get("log")
+            .and_then(|log| log.as_str())
+            .is_none_or(str::is_empty)
+        {
             return Docker::None;
         }
         json.extract(&object, line);
@@ -332,16 +366,27 @@ impl<'p> Run<'p> {
             Some(name) => line.labels.get(name),
             None => Some(""),
         };
-        let Some(value) = value.filter(|_| !self.is_look && !self.is_earlier) else { return true };
+        let Some(value) = value.filter(|_| !self.is_look && !self.is_earlier) else {
+            return true;
+        };
         match limit.take(value, self.now_ns) {
             Verdict::Drops => return false,
             Verdict::Waits(wait) => self.wait = self.wait.max(wait),
             Verdict::Passes => {}
         }
-        let mine = self.taken.iter_mut().find(|(other, taken)| *other == at && taken.value == value);
+        let mine = self
+            .taken
+            .iter_mut()
+            .find(|(other, taken)| *other == at && taken.value == value);
         match mine {
             Some((_, taken)) => taken.lines += 1,
-            None => self.taken.push((at, Taken { value: value.to_owned(), lines: 1 })),
+            None => self.taken.push((
+                at,
+                Taken {
+                    value: value.to_owned(),
+                    lines: 1,
+                },
+            )),
         }
         true
     }
@@ -361,15 +406,32 @@ impl<'p> Run<'p> {
         let streams = &mut self.streams;
         let place = *self.places.entry(line.labels.address()).or_insert_with(|| {
             let labels: Labels = line.labels.clone();
-            streams.push((LogStream { labels, entries: Vec::new() }, Vec::new()));
+            streams.push((
+                LogStream {
+                    labels,
+                    entries: Vec::new(),
+                },
+                Vec::new(),
+            ));
             streams.len() - 1
         });
-        let Line { timestamp_ns, may_move, text, metadata, from, .. } = line;
+        let Line {
+            timestamp_ns,
+            may_move,
+            text,
+            metadata,
+            from,
+            ..
+        } = line;
         let (stream, origins) = &mut streams[place];
         if may_move {
             self.movable.push((place, stream.entries.len()));
         }
-        stream.entries.push(LogEntry { timestamp_ns, line: text, metadata });
+        stream.entries.push(LogEntry {
+            timestamp_ns,
+            line: text,
+            metadata,
+        });
         origins.push(from);
     }
 
@@ -378,7 +440,10 @@ impl<'p> Run<'p> {
         let mut times = self.pipeline.times();
         for (place, index) in &self.movable {
             let stream = &self.streams[*place].0;
-            times.forget(stream.labels.as_ref().fingerprint(), stream.entries[*index].timestamp_ns);
+            times.forget(
+                stream.labels.as_ref().fingerprint(),
+                stream.entries[*index].timestamp_ns,
+            );
         }
     }
 
@@ -388,8 +453,11 @@ impl<'p> Run<'p> {
         if self.movable.is_empty() {
             return changes;
         }
-        let fingerprints: Vec<u64> =
-            self.streams.iter().map(|(stream, _)| stream.labels.as_ref().fingerprint()).collect();
+        let fingerprints: Vec<u64> = self
+            .streams
+            .iter()
+            .map(|(stream, _)| stream.labels.as_ref().fingerprint())
+            .collect();
         let mut times = self.pipeline.times();
         for (place, index) in &self.movable {
             let entry = &mut self.streams[*place].0.entries[*index];

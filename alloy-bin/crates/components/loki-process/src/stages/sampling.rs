@@ -18,7 +18,9 @@ impl Sampling {
         if !(0.0..=1.0).contains(&rate) {
             return Err("rate must be between 0 and 1".to_owned());
         }
-        Ok(Sampling { last: (rate > 0.0).then_some((rate * u64::MAX as f64) as u64) })
+        Ok(Sampling {
+            last: (rate > 0.0).then_some((rate * u64::MAX as f64) as u64),
+        })
     }
 
     pub(super) fn keeps(&self, line: &Line<'_>) -> bool {

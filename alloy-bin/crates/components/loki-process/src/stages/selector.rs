@@ -51,13 +51,17 @@ impl Selector {
             format!("{text:?} is no selector: {reason}, at character {at}")
         })?;
         if selector.matchers.is_empty() && selector.filters.is_empty() {
-            return Err(format!("{text:?} selects every line: it needs a matcher or a filter"));
+            return Err(format!(
+                "{text:?} selects every line: it needs a matcher or a filter"
+            ));
         }
         Ok(selector)
     }
 
     pub(super) fn matches(&self, labels: &Labels, line: &[u8]) -> bool {
-        self.matchers.iter().all(|matcher| matcher.matches(labels.get(&matcher.name).unwrap_or_default()))
+        self.matchers
+            .iter()
+            .all(|matcher| matcher.matches(labels.get(&matcher.name).unwrap_or_default()))
             && self.filters.iter().all(|filter| filter.matches(line))
     }
 }
@@ -116,23 +120,45 @@ impl Parser<'_> {
             return Err("a label's name is expected".to_owned());
         }
         self.rest = &self.rest[end..];
-        let operators = [("=~", true, false), ("!~", true, true), ("!=", false, true), ("=", false, false)];
-        let found = operators.into_iter().find(|(operator, ..)| self.take(operator));
+        let operators = [
+            ("=~", true, false),
+            ("!~", true, true),
+            ("!=", false, true),
+            ("=", false, false),
+        ];
+        let found = operators
+            .into_iter()
+            .find(|(operator, ..)| self.take(operator));
         let Some((_, is_regex, negated)) = found else {
             return Err("one of =, !=, =~, !~ is expected".to_owned());
         };
         let value = self.string()?;
-        let wanted =
-            if is_regex { Wanted::Regex(go_regex(&format!("^(?s:{value})$"))?) } else { Wanted::Text(value) };
-        Ok(Matcher { name, wanted, negated })
+        let wanted = if is_regex {
+            Wanted::Regex(go_regex(&format!("^(?s:{value})$"))?)
+        } else {
+            Wanted::Text(value)
+        };
+        Ok(Matcher {
+            name,
+            wanted,
+            negated,
+        })
     }
 
     fn filter(&mut self) -> Result<Filter, String> {
-        let operators = [("|=", false, false), ("|~", true, false), ("!=", false, true), ("!~", true, true)];
-        let found = operators.into_iter().find(|(operator, ..)| self.take(operator));
+        let operators = [
+            ("|=", false, false),
+            ("|~", true, false),
+            ("!=", false, true),
+            ("!~", true, true),
+        ];
+        let found = operators
+            .into_iter()
+            .find(|(operator, ..)| self.take(operator));
         let Some((_, is_regex, negated)) = found else {
             return Err(
-                "only line filters are supported here (|= != |~ !~); extract with stages instead".to_owned()
+                "only line filters are supported here (|= != |~ !~); extract with stages instead"
+                    .to_owned(),
             );
         };
         let mut any = vec![self.part(is_regex)?];
@@ -147,7 +173,9 @@ impl Parser<'_> {
         Ok(if is_regex {
             Part::Regex(go_regex(&wanted)?)
         } else {
-            Part::Text(Box::new(memmem::Finder::new(wanted.as_bytes()).into_owned()))
+            Part::Text(Box::new(
+                memmem::Finder::new(wanted.as_bytes()).into_owned(),
+            ))
         })
     }
 
@@ -172,9 +200,17 @@ impl Parser<'_> {
                 '\\' => {
                     let escaped = characters.next().map_or('\0', |(_, escaped)| escaped);
                     let mut code = |digits: usize| {
-                        let text: String = characters.by_ref().take(digits).map(|(_, digit)| digit).collect();
-                        let is_hex = text.len() == digits && text.bytes().all(|b| b.is_ascii_hexdigit());
-                        is_hex.then(|| u32::from_str_radix(&text, 16).ok()).flatten().and_then(char::from_u32)
+                        let text: String = characters
+                            .by_ref()
+                            .take(digits)
+                            .map(|(_, digit)| digit)
+                            .collect();
+                        let is_hex =
+                            text.len() == digits && text.bytes().all(|b| b.is_ascii_hexdigit());
+                        is_hex
+                            .then(|| u32::from_str_radix(&text, 16).ok())
+                            .flatten()
+                            .and_then(char::from_u32)
                     };
                     let character = match escaped {
                         'n' => Some('\n'),
@@ -199,7 +235,11 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, token: &str) -> Result<(), String> {
-        if self.take(token) { Ok(()) } else { Err(format!("{token:?} is expected")) }
+        if self.take(token) {
+            Ok(())
+        } else {
+            Err(format!("{token:?} is expected"))
+        }
     }
 
     fn take(&mut self, token: &str) -> bool {
@@ -233,7 +273,11 @@ mod tests {
         let check = |selector: &str, line: &str, expected: bool| {
             let labels = Labels::new([("app", "nginx"), ("env", "prod")]);
             let selector = Selector::new(selector).unwrap();
-            assert_eq!(selector.matches(&labels, line.as_bytes()), expected, "{selector:?} {line}");
+            assert_eq!(
+                selector.matches(&labels, line.as_bytes()),
+                expected,
+                "{selector:?} {line}"
+            );
         };
         check(r#"{app="nginx"}"#, "", true);
         check(r#"{app="nginx", env!="dev",}"#, "", true);

@@ -22,13 +22,18 @@ impl Template {
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), String> {
         let made = {
             let (value, entry) = (line.extracted.text(&self.source), text(&line.text));
-            let fields = Values { extracted: &line.extracted, value: value.as_deref(), entry: Some(&entry) };
+            let fields = Values {
+                extracted: &line.extracted,
+                value: value.as_deref(),
+                entry: Some(&entry),
+            };
             self.template.expand(&fields)?
         };
         if made.is_empty() {
             line.extracted.remove(&self.source);
         } else {
-            line.extracted.set(self.source.as_str(), Value::Text(made.into()));
+            line.extracted
+                .set(self.source.as_str(), Value::Text(made.into()));
         }
         Ok(())
     }
@@ -56,6 +61,8 @@ impl Fields for Values<'_> {
     fn all(&self) -> BTreeMap<String, String> {
         let own = [self.value.map(|_| "Value"), self.entry.map(|_| "Entry")];
         let names = self.extracted.names().chain(own.into_iter().flatten());
-        names.filter_map(|name| Some((name.to_owned(), self.field(name)?.into_owned()))).collect()
+        names
+            .filter_map(|name| Some((name.to_owned(), self.field(name)?.into_owned())))
+            .collect()
     }
 }

@@ -11,7 +11,10 @@ fn batch(lines: &[&str]) -> LogBatch {
     let entry = |(line, at): (&&str, i64)| LogEntry::new(at, line.to_string());
     let entries = lines.iter().zip(1000..).map(entry).collect();
     LogBatch {
-        streams: vec![LogStream { labels: Labels::new([("job", "j")]), entries }],
+        streams: vec![LogStream {
+            labels: Labels::new([("job", "j")]),
+            entries,
+        }],
         taken_ns: 2000,
         ..LogBatch::default()
     }
@@ -20,7 +23,9 @@ fn batch(lines: &[&str]) -> LogBatch {
 /// Returns the labels, the time and the text of each line.
 fn lines(pipeline: &Pipeline, batch: &LogBatch) -> Vec<(String, i64, String)> {
     let streams = pipeline.process(batch).batch.streams;
-    let all = streams.iter().flat_map(|stream| stream.entries.iter().map(move |entry| (stream, entry)));
+    let all = streams
+        .iter()
+        .flat_map(|stream| stream.entries.iter().map(move |entry| (stream, entry)));
     all.map(|(stream, entry)| {
         let text = String::from_utf8(entry.line.to_vec()).expect("text stays text");
         (stream.labels.as_ref().to_string(), entry.timestamp_ns, text)
@@ -29,7 +34,10 @@ fn lines(pipeline: &Pipeline, batch: &LogBatch) -> Vec<(String, i64, String)> {
 }
 
 fn texts(pipeline: &Pipeline, batch: &LogBatch) -> Vec<String> {
-    lines(pipeline, batch).into_iter().map(|(_, _, text)| text).collect()
+    lines(pipeline, batch)
+        .into_iter()
+        .map(|(_, _, text)| text)
+        .collect()
 }
 
 fn cri() -> Pipeline {
@@ -54,7 +62,10 @@ fn parts_of_a_runtimes_line_are_joined_and_open_ones_are_told() {
     ]);
     let second = 1_000_000_000;
     let from = 1_704_067_200 * second;
-    let (out, err) = ("{job=\"j\", stream=\"stdout\"}", "{job=\"j\", stream=\"stderr\"}");
+    let (out, err) = (
+        "{job=\"j\", stream=\"stdout\"}",
+        "{job=\"j\", stream=\"stderr\"}",
+    );
     let expected = [
         (out, from + second, "whole"),
         (out, from + 5 * second, "one two three"),
@@ -65,14 +76,21 @@ fn parts_of_a_runtimes_line_are_joined_and_open_ones_are_told() {
     let expected = expected.map(|(labels, at, text)| (labels.to_owned(), at, text.to_owned()));
     assert_eq!(lines(&cri(), &input), expected);
     assert_eq!(cri().unfinished(&input), Some((5, Duration::from_secs(3))));
-    assert_eq!(cri().unfinished(&batch(&["2024-01-01T00:00:01Z stdout F whole"])), None);
+    assert_eq!(
+        cri().unfinished(&batch(&["2024-01-01T00:00:01Z stdout F whole"])),
+        None
+    );
 }
 
 #[test]
 fn blocks_begin_with_their_first_line_and_end_with_the_next_or_when_they_are_long() {
     let check = |input: &[&str], expected: &[&str], open: Option<usize>| {
         assert_eq!(texts(&multiline(), &batch(input)), expected);
-        assert_eq!(multiline().unfinished(&batch(input)).map(|(from, _)| from), open, "{input:?}");
+        assert_eq!(
+            multiline().unfinished(&batch(input)).map(|(from, _)| from),
+            open,
+            "{input:?}"
+        );
     };
     check(&["a", "b"], &["a", "b"], None);
     check(&["a", "S", "b", "S", "c"], &["a", "S\nb", "S\nc"], Some(3));
@@ -90,21 +108,36 @@ fn texts_that_are_no_time_come_next_to_the_lines_around_them() {
         on_failure,
         on_duplicate: OnDuplicate::Fudge,
     };
-    let pipeline =
-        |on_failure| Pipeline::new(vec![Stage::Regex(regex.clone()), Stage::Timestamp(stamp(on_failure))]);
+    let pipeline = |on_failure| {
+        Pipeline::new(vec![
+            Stage::Regex(regex.clone()),
+            Stage::Timestamp(stamp(on_failure)),
+        ])
+    };
     let times = |on_failure| -> Vec<i64> {
-        let all = lines(&pipeline(on_failure), &batch(&["a", "b", "500", "c", "d", "700", "e"]));
+        let all = lines(
+            &pipeline(on_failure),
+            &batch(&["a", "b", "500", "c", "d", "700", "e"]),
+        );
         all.into_iter().map(|(_, at, _)| at).collect()
     };
     assert_eq!(times(OnFailure::Fudge), [498, 499, 500, 501, 502, 700, 701]);
-    assert_eq!(times(OnFailure::Skip), [1000, 1001, 500, 1003, 1004, 700, 1006]);
+    assert_eq!(
+        times(OnFailure::Skip),
+        [1000, 1001, 500, 1003, 1004, 700, 1006]
+    );
 }
 
 #[test]
 fn lines_of_one_second_are_moved_apart_over_batches_and_files() {
     let pipeline = |on_duplicate| {
         let formats = vec![TimeFormat::new("Unix", None).unwrap()];
-        let stamp = Timestamp { source: "t".to_owned(), formats, on_failure: OnFailure::Fudge, on_duplicate };
+        let stamp = Timestamp {
+            source: "t".to_owned(),
+            formats,
+            on_failure: OnFailure::Fudge,
+            on_duplicate,
+        };
         let regex = Regex::new(r"^(?P<t>\d+)", None, false).unwrap();
         // The names of the files are removed from the labels in the end.
         let drop = Stage::LabelDrop(vec!["filename".to_owned()]);
@@ -116,7 +149,11 @@ fn lines_of_one_second_are_moved_apart_over_batches_and_files() {
         batch
     };
     let times = |outcome: &Outcome| -> Vec<i64> {
-        outcome.batch.streams[0].entries.iter().map(|entry| entry.timestamp_ns).collect()
+        outcome.batch.streams[0]
+            .entries
+            .iter()
+            .map(|entry| entry.timestamp_ns)
+            .collect()
     };
     let moving = pipeline(OnDuplicate::Fudge);
     let second = 1_000_000_000;
@@ -128,11 +165,18 @@ fn lines_of_one_second_are_moved_apart_over_batches_and_files() {
     let refused = moving.process(&other);
     assert_eq!(times(&refused), [second + 3, 2 * second + 1]);
     moving.give_back(&refused);
-    assert_eq!(times(&moving.process(&other)), times(&refused), "it comes again");
+    assert_eq!(
+        times(&moving.process(&other)),
+        times(&refused),
+        "it comes again"
+    );
     let mut reloaded = pipeline(OnDuplicate::Fudge);
     reloaded.go_on_from(&moving);
     assert_eq!(times(&reloaded.process(&of("a", &["2"]))), [2 * second + 2]);
-    assert_eq!(times(&pipeline(OnDuplicate::Keep).process(&of("a", &["1", "1"]))), [second, second]);
+    assert_eq!(
+        times(&pipeline(OnDuplicate::Keep).process(&of("a", &["1", "1"]))),
+        [second, second]
+    );
 }
 
 #[test]
@@ -140,10 +184,19 @@ fn after_a_restart_lines_get_the_times_that_they_had() {
     let pipeline = || {
         let formats = vec![TimeFormat::new("Unix", None).unwrap()];
         let (on_failure, on_duplicate) = (OnFailure::Fudge, OnDuplicate::Fudge);
-        let stamp = Timestamp { source: "t".to_owned(), formats, on_failure, on_duplicate };
+        let stamp = Timestamp {
+            source: "t".to_owned(),
+            formats,
+            on_failure,
+            on_duplicate,
+        };
         let regex = Regex::new(r"^(?P<t>\d+)", None, false).unwrap();
         let limit = Limit::new(1.0, 9, true, None, 10_000).unwrap();
-        Pipeline::new(vec![Stage::Regex(regex), Stage::Timestamp(stamp), Stage::Limit(limit)])
+        Pipeline::new(vec![
+            Stage::Regex(regex),
+            Stage::Timestamp(stamp),
+            Stage::Limit(limit),
+        ])
     };
     let before = pipeline();
     assert!(before.remembers() && !cri().remembers());
@@ -175,7 +228,10 @@ fn json_that_is_not_dockers_is_left_alone() {
     }
     let at = 1_704_067_201_000_000_000;
     let expected = ("{job=\"j\", stream=\"stdout\"}", at, "a\u{fffd}");
-    check(r#"{"log":"a\ud83d","stream":"stdout","attrs":{},"time":"2024-01-01T00:00:01Z"}"#, expected);
+    check(
+        r#"{"log":"a\ud83d","stream":"stdout","attrs":{},"time":"2024-01-01T00:00:01Z"}"#,
+        expected,
+    );
 }
 
 #[test]
@@ -187,7 +243,8 @@ fn values_of_json_keep_their_digits_and_half_an_emoji_costs_no_line() {
         Stage::Json(Json::new(expressions.into(), None, true).unwrap()),
         Stage::Labels(Mapping::new(names.into()).unwrap(), LabelSource::Extracted),
     ]);
-    let line = r#"{"id":1234567890123456789,"all":[18446744073709551615,-1.5],"level":"WARN\ud83d"}"#;
+    let line =
+        r#"{"id":1234567890123456789,"all":[18446744073709551615,-1.5],"level":"WARN\ud83d"}"#;
     let labels = &lines(&pipeline, &batch(&[line]))[0].0;
     assert_eq!(
         labels,
@@ -199,9 +256,18 @@ fn values_of_json_keep_their_digits_and_half_an_emoji_costs_no_line() {
 fn names_with_dots_are_taken_as_loki_names_them() {
     let names = |name: &str| [(name.to_owned(), None)].into();
     let regex = Regex::new(r"^(?P<v>.*)$", None, false).unwrap();
-    let json = Json::new([("service.version".to_owned(), "v".to_owned())].into(), None, false).unwrap();
-    let pipeline = |stage| Pipeline::new(vec![Stage::Regex(regex.clone()), Stage::Json(json), stage]);
-    let labels = Stage::Labels(Mapping::new(names("service.version")).unwrap(), LabelSource::Extracted);
+    let json = Json::new(
+        [("service.version".to_owned(), "v".to_owned())].into(),
+        None,
+        false,
+    )
+    .unwrap();
+    let pipeline =
+        |stage| Pipeline::new(vec![Stage::Regex(regex.clone()), Stage::Json(json), stage]);
+    let labels = Stage::Labels(
+        Mapping::new(names("service.version")).unwrap(),
+        LabelSource::Extracted,
+    );
     let made = pipeline(labels).process(&batch(&[r#"{"v":"1"}"#])).batch;
     assert_eq!(made.streams[0].labels.get("service_version"), Some("1"));
 }

@@ -55,9 +55,18 @@ pub(super) struct Clocks<'p> {
 impl Timestamp {
     /// Returns the time in the line. The error is a text that matches no format.
     pub(super) fn find(&self, line: &Line<'_>) -> Result<Option<i64>, String> {
-        let Some(text) = line.extracted.text(&self.source) else { return Ok(None) };
-        let found = self.formats.iter().find_map(|format| format.parse(&text, line.timestamp_ns));
-        if found.is_none() { Err(text.into_owned()) } else { Ok(found) }
+        let Some(text) = line.extracted.text(&self.source) else {
+            return Ok(None);
+        };
+        let found = self
+            .formats
+            .iter()
+            .find_map(|format| format.parse(&text, line.timestamp_ns));
+        if found.is_none() {
+            Err(text.into_owned())
+        } else {
+            Ok(found)
+        }
     }
 }
 
@@ -105,7 +114,10 @@ impl<'p> Clocks<'p> {
     /// Returns the lines whose stream never had a time. They keep their own.
     pub(super) fn rest(&mut self) -> Vec<Line<'p>> {
         let streams = std::mem::take(&mut self.order);
-        streams.iter().flat_map(|stream| self.waiting.remove(stream).unwrap_or_default()).collect()
+        streams
+            .iter()
+            .flat_map(|stream| self.waiting.remove(stream).unwrap_or_default())
+            .collect()
     }
 }
 

@@ -46,7 +46,12 @@ impl CutPlace {
 
 impl CutRule {
     /// Creates a rule for texts with more than `limit` bytes. The error is human-readable.
-    pub fn new(place: CutPlace, names: Vec<String>, limit: usize, suffix: String) -> Result<Self, String> {
+    pub fn new(
+        place: CutPlace,
+        names: Vec<String>,
+        limit: usize,
+        suffix: String,
+    ) -> Result<Self, String> {
         if limit == 0 {
             return Err("limit must be above zero".to_owned());
         }
@@ -55,7 +60,12 @@ impl CutRule {
         }
         let kept = limit.checked_sub(suffix.len()).filter(|kept| *kept > 0);
         let kept = kept.ok_or("the suffix must be shorter than the limit")?;
-        Ok(CutRule { place, names, kept, suffix })
+        Ok(CutRule {
+            place,
+            names,
+            kept,
+            suffix,
+        })
     }
 
     fn is_for(&self, name: &str) -> bool {
@@ -65,11 +75,22 @@ impl CutRule {
     /// Returns the shorter text, or `None` if the text is not too long. A character is never cut.
     fn cut(&self, text: &str) -> Option<String> {
         let is_long = text.len() > self.kept;
-        is_long.then(|| format!("{}{}", &text[..text.floor_char_boundary(self.kept)], self.suffix))
+        is_long.then(|| {
+            format!(
+                "{}{}",
+                &text[..text.floor_char_boundary(self.kept)],
+                self.suffix
+            )
+        })
     }
 
     fn cut_labels(&self, labels: &Labels) -> Vec<(String, String)> {
-        let cut = |(name, value)| Some((String::from(name), self.cut(value).filter(|_| self.is_for(name))?));
+        let cut = |(name, value)| {
+            Some((
+                String::from(name),
+                self.cut(value).filter(|_| self.is_for(name))?,
+            ))
+        };
         labels.iter().filter_map(cut).collect()
     }
 }
@@ -96,11 +117,16 @@ pub(super) fn apply<'p>(
                 shorter.len()
             }
             CutPlace::Metadata => {
-                let shorter =
-                    line.metadata.as_ref().map(|labels| rule.cut_labels(labels)).unwrap_or_default();
+                let shorter = line
+                    .metadata
+                    .as_ref()
+                    .map(|labels| rule.cut_labels(labels))
+                    .unwrap_or_default();
                 let count = shorter.len();
                 if let Some(before) = line.metadata.as_ref().filter(|_| count > 0) {
-                    let before = before.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+                    let before = before
+                        .iter()
+                        .map(|(name, value)| (name.to_owned(), value.to_owned()));
                     line.metadata = Some(Labels::new(before.chain(shorter)));
                 }
                 count
@@ -114,7 +140,12 @@ pub(super) fn apply<'p>(
         if !kinds.is_empty() {
             // Earlier stages may have cut other texts.
             let before = line.extracted.text(CUT).unwrap_or_default().into_owned();
-            kinds.extend(before.split(',').filter(|kind| !kind.is_empty()).map(str::to_owned));
+            kinds.extend(
+                before
+                    .split(',')
+                    .filter(|kind| !kind.is_empty())
+                    .map(str::to_owned),
+            );
             let all: Vec<&str> = kinds.iter().map(String::as_str).collect();
             line.extracted.set(CUT, Value::copy(&all.join(",")));
         }
@@ -122,16 +153,26 @@ pub(super) fn apply<'p>(
 }
 
 fn cut_extracted(rule: &CutRule, line: &mut Line<'_>) -> usize {
-    let mut names: Vec<String> =
-        line.extracted.names().filter(|name| rule.is_for(name)).map(str::to_owned).collect();
+    let mut names: Vec<String> = line
+        .extracted
+        .names()
+        .filter(|name| rule.is_for(name))
+        .map(str::to_owned)
+        .collect();
     names.sort_unstable();
     names.dedup();
     let mut count = 0;
     for name in names {
         // Numbers have no length.
         let found = line.extracted.get(&name);
-        let is_text = matches!(found, Some(FieldValue::Label(_) | FieldValue::Value(Value::Text(_))));
-        let shorter = found.filter(|_| is_text).and_then(FieldValue::text).and_then(|text| rule.cut(&text));
+        let is_text = matches!(
+            found,
+            Some(FieldValue::Label(_) | FieldValue::Value(Value::Text(_)))
+        );
+        let shorter = found
+            .filter(|_| is_text)
+            .and_then(FieldValue::text)
+            .and_then(|text| rule.cut(&text));
         if let Some(shorter) = shorter {
             line.extracted.set(name, Value::Text(shorter.into()));
             count += 1;

@@ -61,7 +61,12 @@ impl Source for File {
     }
 
     async fn read(&self, arguments: &Arguments) -> anyhow::Result<Value> {
-        let Arguments { filename, is_secret, is_notified, .. } = arguments;
+        let Arguments {
+            filename,
+            is_secret,
+            is_notified,
+            ..
+        } = arguments;
         if *is_notified && let Some(notices) = self.notices() {
             // The folders are watched before the file is read, so that no change is missed. A link
             // may lead elsewhere by now.
@@ -71,7 +76,11 @@ impl Source for File {
         let text = tokio::task::spawn_blocking(move || read(&path)).await?;
         let text = text.with_context(|| format!("cannot read {}", filename.display()))?;
         // Most editors end a file with a line break, which is no part of a password.
-        let text = if *is_secret { text.trim_end_matches(['\r', '\n']) } else { &text };
+        let text = if *is_secret {
+            text.trim_end_matches(['\r', '\n'])
+        } else {
+            &text
+        };
         Ok(text_value(text, *is_secret))
     }
 
@@ -107,11 +116,20 @@ impl File {
 /// Reads a text file with any byte-order mark. This function blocks.
 fn read(path: &Path) -> anyhow::Result<String> {
     // Opening a pipe would wait for a writer.
-    ensure!(std::fs::metadata(path)?.is_file(), "it is not a regular file");
+    ensure!(
+        std::fs::metadata(path)?.is_file(),
+        "it is not a regular file"
+    );
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it has more than {FILE_BYTES_MAX} bytes");
-    let text = decode_text(&bytes).context("it is neither UTF-8 nor UTF-16 with a byte-order mark")?;
+    std::fs::File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    ensure!(
+        bytes.len() as u64 <= FILE_BYTES_MAX,
+        "it has more than {FILE_BYTES_MAX} bytes"
+    );
+    let text =
+        decode_text(&bytes).context("it is neither UTF-8 nor UTF-16 with a byte-order mark")?;
     Ok(text.into_owned())
 }
 

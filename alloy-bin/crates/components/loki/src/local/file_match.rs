@@ -47,7 +47,11 @@ impl Decode for Arguments {
             body.error_at("sync_period", "must be longer than nothing");
         }
         let ignore_older_than = body.optional("ignore_older_than", Duration::ZERO);
-        Arguments { path_targets, sync_period, ignore_older_than }
+        Arguments {
+            path_targets,
+            sync_period,
+            ignore_older_than,
+        }
     }
 }
 
@@ -75,10 +79,18 @@ impl Component for FileMatch {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Arguments { path_targets, ignore_older_than, .. } = &arguments;
+        let Arguments {
+            path_targets,
+            ignore_older_than,
+            ..
+        } = &arguments;
         let first = find_changed(path_targets, *ignore_older_than, None);
         let (exports, arguments) = (context.exports, watch::Sender::new(Arc::new(arguments)));
-        let file_match = FileMatch { exports, arguments, found: Mutex::default() };
+        let file_match = FileMatch {
+            exports,
+            arguments,
+            found: Mutex::default(),
+        };
         // The components that refer to the targets are created next, and should have the targets
         // from the beginning.
         file_match.export(first);
@@ -92,7 +104,9 @@ impl Component for FileMatch {
             let period = now.sync_period;
             let before = self.found().fingerprint;
             let find = move || find_changed(&now.path_targets, now.ignore_older_than, before);
-            let Ok(found) = alloy_component::spawn_blocking(find).await else { return };
+            let Ok(found) = alloy_component::spawn_blocking(find).await else {
+                return;
+            };
             self.export(found);
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -114,7 +128,8 @@ impl FileMatch {
         if found.fingerprint != Some(fingerprint) {
             found.targets = Arc::new(target_values(&targets, &found.targets));
             found.fingerprint = Some(fingerprint);
-            self.exports.set("targets", Value::Array(found.targets.clone()));
+            self.exports
+                .set("targets", Value::Array(found.targets.clone()));
         }
     }
 
@@ -133,7 +148,12 @@ mod tests {
     use super::*;
 
     fn target(pairs: &[(&str, &str)]) -> Target {
-        Target(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+        Target(
+            pairs
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect(),
+        )
     }
 
     #[test]
@@ -144,23 +164,47 @@ mod tests {
             std::fs::write(path(name), "").unwrap();
         }
         let long_ago = SystemTime::now() - Duration::from_secs(7200);
-        std::fs::File::options().write(true).open(path("old.log")).unwrap().set_modified(long_ago).unwrap();
+        std::fs::File::options()
+            .write(true)
+            .open(path("old.log"))
+            .unwrap()
+            .set_modified(long_ago)
+            .unwrap();
         let (all, a) = (path("*.log"), path("{a,a}.log"));
-        let first = target(&[("__path__", &all), ("__path_exclude__", &path("b*")), ("job", "x")]);
+        let first = target(&[
+            ("__path__", &all),
+            ("__path_exclude__", &path("b*")),
+            ("job", "x"),
+        ]);
         let second = target(&[("__path__", &a), ("job", "y")]);
         let globs = [first, second].map(|target| Glob::new(target).unwrap());
         let by_first = |name: &str| {
-            target(&[("__path__", &path(name)), ("__path_exclude__", &path("b*")), ("job", "x")])
+            target(&[
+                ("__path__", &path(name)),
+                ("__path_exclude__", &path("b*")),
+                ("job", "x"),
+            ])
         };
         let by_second = target(&[("__path__", &path("a.log")), ("job", "y")]);
         let expected: BTreeSet<_> = [by_first("a.log"), by_second, by_first("old.log")].into();
-        let young: BTreeSet<_> =
-            expected.iter().filter(|found| **found != by_first("old.log")).cloned().collect();
+        let young: BTreeSet<_> = expected
+            .iter()
+            .filter(|found| **found != by_first("old.log"))
+            .cloned()
+            .collect();
         assert_eq!(find(&globs, Duration::ZERO), expected);
         assert_eq!(find(&globs, Duration::from_secs(3600)), young);
         let (known, _) = find_changed(&globs, Duration::ZERO, None);
-        assert_eq!(find_changed(&globs, Duration::ZERO, Some(known)), (known, BTreeSet::new()));
-        assert_eq!(find_changed(&globs[..1], Duration::ZERO, Some(known)).1.len(), 2);
+        assert_eq!(
+            find_changed(&globs, Duration::ZERO, Some(known)),
+            (known, BTreeSet::new())
+        );
+        assert_eq!(
+            find_changed(&globs[..1], Duration::ZERO, Some(known))
+                .1
+                .len(),
+            2
+        );
         let other = Glob::new(target(&[("__path__", &a), ("job", "z")])).unwrap();
         let others = find_changed(&[globs[0].clone(), other], Duration::ZERO, Some(known)).1;
         assert_eq!(others.len(), 3, "the same files, other labels");

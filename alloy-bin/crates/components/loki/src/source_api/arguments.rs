@@ -39,12 +39,24 @@ const MESSAGE_BYTES: u64 = 100 << 20;
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::ignore_with_warning(body, &[("grpc", "log lines come over HTTP only, as in Alloy")]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("grpc", "log lines come over HTTP only, as in Alloy")],
+        );
         let rules: Option<Arc<Rules>> = body.optional("relabel_rules", None);
-        let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
+        let PortBlock {
+            mut listen,
+            read,
+            write,
+            protection,
+        } = body.block("http").unwrap_or_default();
         // Converted configurations of Promtail have zeros, which stand for the defaults.
         let or = |given: u64, default: u64| if given == 0 { default } else { given };
-        let bytes = or(body.optional("max_send_message_size", ByteSize(MESSAGE_BYTES)).0, MESSAGE_BYTES);
+        let bytes = or(
+            body.optional("max_send_message_size", ByteSize(MESSAGE_BYTES))
+                .0,
+            MESSAGE_BYTES,
+        );
         if bytes > u32::MAX.into() {
             body.error_at("max_send_message_size", "must be below 4GiB");
         }
@@ -58,7 +70,11 @@ impl Decode for Arguments {
                 rules: rules.map(|rules| Rules::clone(&rules)).unwrap_or_default(),
                 use_incoming_timestamp: body.optional("use_incoming_timestamp", false),
             },
-            bounds: Bounds { bytes: bytes as usize, read, write },
+            bounds: Bounds {
+                bytes: bytes as usize,
+                read,
+                write,
+            },
         }
     }
 }

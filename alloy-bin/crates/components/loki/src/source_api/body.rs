@@ -36,10 +36,24 @@ pub(super) enum Content {
 impl Form {
     /// Returns the format of a push request, according to its headers.
     pub(super) fn push(headers: &HeaderMap) -> Result<Form, Refusal> {
-        let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
+        let content_type = headers
+            .get(header::CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok());
+        let essence = content_type
+            .unwrap_or_default()
+            .split(';')
+            .next()
+            .unwrap_or_default()
+            .trim();
         let is_json = essence.eq_ignore_ascii_case("application/json");
-        Form::of(headers, if is_json { Content::Json } else { Content::Protobuf })
+        Form::of(
+            headers,
+            if is_json {
+                Content::Json
+            } else {
+                Content::Protobuf
+            },
+        )
     }
 
     /// Returns the format of a request with plain lines, according to its headers.
@@ -48,20 +62,23 @@ impl Form {
     }
 
     fn of(headers: &HeaderMap, content: Content) -> Result<Form, Refusal> {
-        let packing =
-            match headers.get(header::CONTENT_ENCODING).map_or(b"".as_slice(), |name| name.as_bytes()) {
-                // Protobuf is always compressed with snappy, even if the header does not mention
-                // it, as in Loki.
-                b"" | b"snappy" | b"identity" => Compression::None,
-                b"gzip" => Compression::Gzip,
-                b"deflate" => Compression::Deflate,
-                other => {
-                    let other = String::from_utf8_lossy(other);
-                    let reason =
-                        format!("Content-Encoding {other:?} is not supported; use snappy, gzip or deflate");
-                    return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
-                }
-            };
+        let packing = match headers
+            .get(header::CONTENT_ENCODING)
+            .map_or(b"".as_slice(), |name| name.as_bytes())
+        {
+            // Protobuf is always compressed with snappy, even if the header does not mention
+            // it, as in Loki.
+            b"" | b"snappy" | b"identity" => Compression::None,
+            b"gzip" => Compression::Gzip,
+            b"deflate" => Compression::Deflate,
+            other => {
+                let other = String::from_utf8_lossy(other);
+                let reason = format!(
+                    "Content-Encoding {other:?} is not supported; use snappy, gzip or deflate"
+                );
+                return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+            }
+        };
         Ok(Form { packing, content })
     }
 
@@ -90,13 +107,24 @@ impl Form {
             }
             Content::Lines => {
                 memory.add(memchr::memchr_iter(b'\n', &body).count() * ELEMENT_BYTES)?;
-                Ok(vec![PushedStream { labels: Ok(Vec::new()), entries: lines(&body) }])
+                Ok(vec![PushedStream {
+                    labels: Ok(Vec::new()),
+                    entries: lines(&body),
+                }])
             }
         };
         let streams = streams.map_err(|error| Refusal::malformed(error.to_string()))?;
-        let lengths = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.line.len());
+        let lengths = streams
+            .iter()
+            .flat_map(|stream| &stream.entries)
+            .map(|entry| entry.line.len());
         let parsed = lengths.max().unwrap_or_default() * PARSED_RATIO;
-        memory.resize(streams.iter().map(stream_bytes).fold(before + parsed, usize::saturating_add))?;
+        memory.resize(
+            streams
+                .iter()
+                .map(stream_bytes)
+                .fold(before + parsed, usize::saturating_add),
+        )?;
         Ok(streams)
     }
 }
@@ -105,15 +133,23 @@ impl Form {
 /// copies them.
 fn stream_bytes(stream: &PushedStream) -> usize {
     let labels = stream.labels.as_deref().unwrap_or_default();
-    let label_bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let label_bytes: usize = labels
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
     let own = (1 + labels.len()) * ELEMENT_BYTES;
-    (ELEMENT_BYTES + label_bytes).saturating_mul(stream.entries.len()).saturating_add(own)
+    (ELEMENT_BYTES + label_bytes)
+        .saturating_mul(stream.entries.len())
+        .saturating_add(own)
 }
 
 /// Returns the lines that are not empty, without their line ends.
 fn lines(body: &Bytes) -> Vec<LogEntry> {
-    let ends = |line: &[u8]| line.len() - line.iter().rev().take_while(|byte| **byte == b'\r').count();
-    let lines = body.split(|byte| *byte == b'\n').map(|line| &line[..ends(line)]);
+    let ends =
+        |line: &[u8]| line.len() - line.iter().rev().take_while(|byte| **byte == b'\r').count();
+    let lines = body
+        .split(|byte| *byte == b'\n')
+        .map(|line| &line[..ends(line)]);
     let entry = |line| match String::from_utf8_lossy(line) {
         std::borrow::Cow::Borrowed(line) => LogEntry::new(0, body.slice_ref(line.as_bytes())),
         std::borrow::Cow::Owned(line) => LogEntry::new(0, line),

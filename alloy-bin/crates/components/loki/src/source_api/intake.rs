@@ -48,10 +48,24 @@ impl PushApi for LokiApi {
     type Settings = Settings;
 
     fn configure(arguments: Arguments, _id: &str) -> PushConfig<Settings> {
-        let Arguments { forward_to, listen, protection, shape, bounds } = arguments;
+        let Arguments {
+            forward_to,
+            listen,
+            protection,
+            shape,
+            bounds,
+        } = arguments;
         let limits = RequestLimits::new(bounds.bytes, bounds.read, bounds.write)
             .with_size_argument("max_send_message_size");
-        PushConfig::new(listen, protection, limits, Settings { next: Fanout::new(forward_to), shape })
+        PushConfig::new(
+            listen,
+            protection,
+            limits,
+            Settings {
+                next: Fanout::new(forward_to),
+                shape,
+            },
+        )
     }
 
     fn routes() -> Router<Arc<Intake<Self>>> {
@@ -78,10 +92,18 @@ async fn take(
     let forward = |streams: Vec<PushedStream>, bytes: usize| async move {
         let Settings { next, shape } = push.settings();
         api.bytes.fetch_add(bytes as u64, Relaxed);
-        let first_ns = api.times.reserve(streams.iter().map(|stream| stream.entries.len()).sum());
-        let Shaped { batches, dropped, wrong } =
-            shape.shape(streams, tenant.as_deref(), push.lanes(), first_ns);
-        let batches = batches.values().map(|batch| (batch.lane, batch.len(), batch)).collect();
+        let first_ns = api
+            .times
+            .reserve(streams.iter().map(|stream| stream.entries.len()).sum());
+        let Shaped {
+            batches,
+            dropped,
+            wrong,
+        } = shape.shape(streams, tenant.as_deref(), push.lanes(), first_ns);
+        let batches = batches
+            .values()
+            .map(|batch| (batch.lane, batch.len(), batch))
+            .collect();
         push.forward(next, batches, &api.entries).await?;
         if dropped > 0 {
             api.dropped.fetch_add(dropped, Relaxed);
@@ -89,20 +111,33 @@ async fn take(
         }
         match wrong {
             None => Ok(StatusCode::NO_CONTENT),
-            Some(reason) => Err(Refusal::malformed(format!("streams were left out; the first: {reason}"))),
+            Some(reason) => Err(Refusal::malformed(format!(
+                "streams were left out; the first: {reason}"
+            ))),
         }
     };
-    push.take(body, |body, memory| form.read(body, push.limits(), memory), forward).await
+    push.take(
+        body,
+        |body, memory| form.read(body, push.limits(), memory),
+        forward,
+    )
+    .await
 }
 
 /// Returns the tenant of the request, if it names one. A name that Loki would not accept is an
 /// error: otherwise the lines would be stored for another tenant.
 fn tenant(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
-    let Some(name) = headers.get("x-scope-orgid").filter(|name| !name.is_empty()) else { return Ok(None) };
+    let Some(name) = headers.get("x-scope-orgid").filter(|name| !name.is_empty()) else {
+        return Ok(None);
+    };
     let is_sound = |byte: &u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(byte);
-    let text = name.to_str().ok().filter(|_| name.as_bytes().iter().all(is_sound));
+    let text = name
+        .to_str()
+        .ok()
+        .filter(|_| name.as_bytes().iter().all(is_sound));
     let text = text.filter(|text| text.len() <= TENANT_BYTES_MAX && !matches!(*text, "." | ".."));
-    let text =
-        text.ok_or_else(|| Refusal::malformed(format!("X-Scope-OrgID {name:?} is no name of one tenant")))?;
+    let text = text.ok_or_else(|| {
+        Refusal::malformed(format!("X-Scope-OrgID {name:?} is no name of one tenant"))
+    })?;
     Ok(Some(text.to_owned()))
 }

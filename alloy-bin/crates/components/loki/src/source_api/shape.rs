@@ -65,17 +65,31 @@ impl Shape {
                 continue;
             }
             let index = (labels.as_ref().fingerprint() % lanes.len() as u64) as usize;
-            let batch =
-                || LogBatch { streams: Vec::new(), lane: lanes[index], taken_ns: first_ns, origin: None };
-            shaped.batches.entry(index).or_insert_with(batch).streams.push(LogStream { labels, entries });
+            let batch = || LogBatch {
+                streams: Vec::new(),
+                lane: lanes[index],
+                taken_ns: first_ns,
+                origin: None,
+            };
+            shaped
+                .batches
+                .entry(index)
+                .or_insert_with(batch)
+                .streams
+                .push(LogStream { labels, entries });
         }
         shaped
     }
 
     /// Returns the labels of a stream, or `None` if it is dropped.
     fn relabel(&self, own: &[(String, String)], tenant: Option<&str>) -> Option<Labels> {
-        let fixed = self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let fixed = self
+            .labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let own = own
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         let before = Labels::new(own.chain(fixed));
         let mut set = LabelSet::new(before.iter());
         if !self.rules.apply(&mut set) {

@@ -31,13 +31,19 @@ impl Journalctl {
     /// Starts reading at that entry or, without a cursor, at the beginning of the selection.
     pub(super) fn start(selection: &Selection, cursor: Option<&str>) -> io::Result<Self> {
         let mut command = Command::new("journalctl");
-        command.args(arguments(selection, cursor)).stdin(Stdio::null());
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(|error| {
-            io::Error::new(
-                error.kind(),
-                format!("cannot start journalctl, which is part of systemd: {error}"),
-            )
-        })?;
+        command
+            .args(arguments(selection, cursor))
+            .stdin(Stdio::null());
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| {
+                io::Error::new(
+                    error.kind(),
+                    format!("cannot start journalctl, which is part of systemd: {error}"),
+                )
+            })?;
         open_files::restore_limit(&child);
         let stdout = child.stdout.take().expect("it is a pipe");
         let stderr = child.stderr.take().expect("it is a pipe");
@@ -59,10 +65,16 @@ impl Drop for Journalctl {
 
 fn arguments(selection: &Selection, cursor: Option<&str>) -> Vec<String> {
     // IMPORTANT: without `--merge`, `--follow` shows only the last boot in systemd 250 to 257.
-    let mut arguments: Vec<String> =
-        ["--output=export", "--follow", "--merge", "--no-tail", "--quiet", "--no-pager"]
-            .map(str::to_owned)
-            .into();
+    let mut arguments: Vec<String> = [
+        "--output=export",
+        "--follow",
+        "--merge",
+        "--no-tail",
+        "--quiet",
+        "--no-pager",
+    ]
+    .map(str::to_owned)
+    .into();
     if let Some(path) = &selection.path {
         arguments.push(format!("--directory={}", path.display()));
     }
@@ -70,8 +82,13 @@ fn arguments(selection: &Selection, cursor: Option<&str>) -> Vec<String> {
         // `--after-cursor` would skip the next entry if the cursor's own one is deleted.
         Some(cursor) => format!("--cursor={cursor}"),
         None => {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            format!("--since=@{}", now.saturating_sub(selection.max_age).as_secs())
+            let now = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
+            format!(
+                "--since=@{}",
+                now.saturating_sub(selection.max_age).as_secs()
+            )
         }
     });
     arguments.push("--".to_owned());
@@ -97,7 +114,9 @@ fn read(stdout: ChildStdout, stderr: ChildStderr, sender: &mpsc::Sender<io::Resu
         let mut complaint = String::new();
         // The text only explains the error. Without it, the error still says that `journalctl` has
         // ended.
-        let _ = stderr.take(COMPLAINT_BYTES_MAX).read_to_string(&mut complaint);
+        let _ = stderr
+            .take(COMPLAINT_BYTES_MAX)
+            .read_to_string(&mut complaint);
         io::Error::other(format!("journalctl has ended: {}", complaint.trim()))
     });
     let _ = sender.blocking_send(Err(error));
@@ -108,9 +127,14 @@ fn read(stdout: ChildStdout, stderr: ChildStderr, sender: &mpsc::Sender<io::Resu
 fn read_batch(stream: &mut BufReader<ChildStdout>) -> io::Result<Vec<Entry>> {
     let (mut batch, mut bytes, begun) = (Vec::new(), 0, Instant::now());
     while let Some(entry) = entries::read_entry(stream)? {
-        bytes += entry.0.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        bytes += entry
+            .0
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum::<usize>();
         batch.push(entry);
-        let is_full = batch.len() >= BATCH_ENTRIES || bytes >= BATCH_BYTES || begun.elapsed() >= BATCH_WAIT;
+        let is_full =
+            batch.len() >= BATCH_ENTRIES || bytes >= BATCH_BYTES || begun.elapsed() >= BATCH_WAIT;
         // The program writes each entry completely at once. So if the buffer contains the beginning
         // of an entry, reading the rest does not take long.
         if is_full || stream.buffer().is_empty() {
@@ -126,15 +150,37 @@ mod tests {
 
     #[test]
     fn journalctl_is_asked_for_what_the_block_says() {
-        let matches = vec!["_SYSTEMD_UNIT=a.service".to_owned(), "PRIORITY=3".to_owned()];
-        let selection =
-            Selection { path: Some("/journal".into()), matches, max_age: Duration::from_secs(60) };
+        let matches = vec![
+            "_SYSTEMD_UNIT=a.service".to_owned(),
+            "PRIORITY=3".to_owned(),
+        ];
+        let selection = Selection {
+            path: Some("/journal".into()),
+            matches,
+            max_age: Duration::from_secs(60),
+        };
         let asked = arguments(&selection, Some("s=1"));
         assert_eq!(
             asked[6..],
-            ["--directory=/journal", "--cursor=s=1", "--", "_SYSTEMD_UNIT=a.service", "PRIORITY=3"]
+            [
+                "--directory=/journal",
+                "--cursor=s=1",
+                "--",
+                "_SYSTEMD_UNIT=a.service",
+                "PRIORITY=3"
+            ]
         );
-        let fresh = arguments(&Selection { path: None, matches: Vec::new(), ..selection }, None);
-        assert!(fresh[6].starts_with("--since=@1") && fresh[7] == "--", "{fresh:?}");
+        let fresh = arguments(
+            &Selection {
+                path: None,
+                matches: Vec::new(),
+                ..selection
+            },
+            None,
+        );
+        assert!(
+            fresh[6].starts_with("--since=@1") && fresh[7] == "--",
+            "{fresh:?}"
+        );
     }
 }

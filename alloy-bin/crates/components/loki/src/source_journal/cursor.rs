@@ -19,7 +19,10 @@ pub(super) fn load(folder: &Path) -> io::Result<Option<String>> {
     };
     match text.strip_suffix('\n') {
         Some(cursor) if is_cursor(cursor) => Ok(Some(cursor.to_owned())),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("the file {FILE:?} is damaged"))),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the file {FILE:?} is damaged"),
+        )),
     }
 }
 
@@ -28,15 +31,24 @@ pub(super) fn load(folder: &Path) -> io::Result<Option<String>> {
 /// # Errors
 /// Fails if the system reports an error; the old file is then unchanged.
 pub(super) fn save(folder: &Path, cursor: &str) -> io::Result<()> {
-    storage::replace(&folder.join(FILE), |file| file.write_all(format!("{cursor}\n").as_bytes()))
+    storage::replace(&folder.join(FILE), |file| {
+        file.write_all(format!("{cursor}\n").as_bytes())
+    })
 }
 
 /// Returns true if both cursors name the same entry. The copy of an entry in another file has another sequence number, but
 /// the same boot, times and hash.
 pub(super) fn is_same_entry(one: &str, other: &str) -> bool {
-    let parts = |cursor| Some((str::split_once(cursor, ';')?.0, str::split_once(cursor, ";b=")?.1));
+    let parts = |cursor| {
+        Some((
+            str::split_once(cursor, ';')?.0,
+            str::split_once(cursor, ";b=")?.1,
+        ))
+    };
     match (parts(one), parts(other)) {
-        (Some((sequence, entry)), Some((other_sequence, other_entry))) if sequence != other_sequence => {
+        (Some((sequence, entry)), Some((other_sequence, other_entry)))
+            if sequence != other_sequence =>
+        {
             entry == other_entry
         }
         _ => one == other,

@@ -16,7 +16,10 @@ pub(super) struct Entry(pub(super) Vec<(String, Vec<u8>)>);
 impl Entry {
     /// Returns the first value of a field.
     pub(super) fn get(&self, name: &str) -> Option<&[u8]> {
-        self.0.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_slice())
+        self.0
+            .iter()
+            .find(|(field, _)| field == name)
+            .map(|(_, value)| value.as_slice())
     }
 
     pub(super) fn message(&self) -> Option<&[u8]> {
@@ -30,7 +33,10 @@ impl Entry {
 
     /// Returns the time at which the entry was received, in nanoseconds since the Unix epoch.
     pub(super) fn timestamp_ns(&self) -> Option<i64> {
-        let micros: i64 = std::str::from_utf8(self.get("__REALTIME_TIMESTAMP")?).ok()?.parse().ok()?;
+        let micros: i64 = std::str::from_utf8(self.get("__REALTIME_TIMESTAMP")?)
+            .ok()?
+            .parse()
+            .ok()?;
         micros.checked_mul(1000)
     }
 }
@@ -40,7 +46,9 @@ impl Entry {
 pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>> {
     let mut entry = Entry::default();
     loop {
-        let Some(line) = read_line(stream)? else { return Ok(None) };
+        let Some(line) = read_line(stream)? else {
+            return Ok(None);
+        };
         if line.is_empty() && entry.0.is_empty() {
             continue;
         }
@@ -48,7 +56,10 @@ pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>>
             return Ok(Some(entry));
         }
         if entry.0.len() >= FIELDS_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "an entry has too many fields"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "an entry has too many fields",
+            ));
         }
         let (name, value) = match memchr::memchr(b'=', &line) {
             Some(at) => (line[..at].to_vec(), line[at + 1..].to_vec()),
@@ -58,7 +69,9 @@ pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>>
             },
         };
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        entry.0.push((String::from_utf8(name).map_err(invalid)?, value));
+        entry
+            .0
+            .push((String::from_utf8(name).map_err(invalid)?, value));
     }
 }
 
@@ -66,7 +79,10 @@ pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>>
 fn read_line(stream: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
     // The limit includes room for the name of the field.
-    stream.by_ref().take(VALUE_BYTES_MAX as u64 + 128).read_until(b'\n', &mut line)?;
+    stream
+        .by_ref()
+        .take(VALUE_BYTES_MAX as u64 + 128)
+        .read_until(b'\n', &mut line)?;
     if line.pop_if(|last| *last == b'\n').is_some() {
         return Ok(Some(line));
     }
@@ -81,7 +97,11 @@ fn read_value(stream: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut length = [0; 8];
     let mut value = Vec::new();
     if let Err(error) = stream.read_exact(&mut length) {
-        return if error.kind() == io::ErrorKind::UnexpectedEof { Ok(None) } else { Err(error) };
+        return if error.kind() == io::ErrorKind::UnexpectedEof {
+            Ok(None)
+        } else {
+            Err(error)
+        };
     }
     let length = u64::from_le_bytes(length);
     let kept = length.min(VALUE_BYTES_MAX as u64);
@@ -93,7 +113,10 @@ fn read_value(stream: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     match (is_whole, end) {
         (false, _) => Ok(None),
         (true, [b'\n']) => Ok(Some(value)),
-        (true, _) => Err(io::Error::new(io::ErrorKind::InvalidData, "a value is longer than it says")),
+        (true, _) => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "a value is longer than it says",
+        )),
     }
 }
 
@@ -112,13 +135,25 @@ mod tests {
     }
 
     fn binary(name: &str, value: &[u8]) -> Vec<u8> {
-        [name.as_bytes(), b"\n", &(value.len() as u64).to_le_bytes(), value, b"\n"].concat()
+        [
+            name.as_bytes(),
+            b"\n",
+            &(value.len() as u64).to_le_bytes(),
+            value,
+            b"\n",
+        ]
+        .concat()
     }
 
     #[test]
     fn entries_are_read_as_they_were_exported() {
-        let text = b"__CURSOR=s=1;i=2\n__REALTIME_TIMESTAMP=1700000000000001\nMESSAGE=a=b\n\n\n".to_vec();
-        let stream = [text, binary("MESSAGE", b"two\nlines"), b"PRIORITY=6\n\nMESSAGE=not whole\n".to_vec()];
+        let text =
+            b"__CURSOR=s=1;i=2\n__REALTIME_TIMESTAMP=1700000000000001\nMESSAGE=a=b\n\n\n".to_vec();
+        let stream = [
+            text,
+            binary("MESSAGE", b"two\nlines"),
+            b"PRIORITY=6\n\nMESSAGE=not whole\n".to_vec(),
+        ];
         let entries = read_all(&stream.concat()).unwrap();
         assert_eq!(entries.len(), 2, "{entries:?}");
         assert_eq!(entries[0].message(), Some(&b"a=b"[..]));
@@ -134,7 +169,10 @@ mod tests {
         let text = [b"MESSAGE=", &long[..], b"\nA=1\n\nB=2\n\n"].concat();
         let stream = [binary("MESSAGE", &long), b"A=1\n\n".to_vec(), text].concat();
         let entries = read_all(&stream).unwrap();
-        let lengths: Vec<_> = entries.iter().map(|entry| entry.message().map_or(0, <[u8]>::len)).collect();
+        let lengths: Vec<_> = entries
+            .iter()
+            .map(|entry| entry.message().map_or(0, <[u8]>::len))
+            .collect();
         assert_eq!(lengths.len(), 3);
         assert_eq!((lengths[0], lengths[2]), (VALUE_BYTES_MAX, 0));
         assert!((VALUE_BYTES_MAX..VALUE_BYTES_MAX + 200).contains(&lengths[1]));

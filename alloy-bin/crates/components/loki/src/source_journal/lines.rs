@@ -22,7 +22,9 @@ pub struct Shape {
 }
 
 /// The names of priorities in syslog.
-const PRIORITIES: [&str; 8] = ["emerg", "alert", "crit", "error", "warning", "notice", "info", "debug"];
+const PRIORITIES: [&str; 8] = [
+    "emerg", "alert", "crit", "error", "warning", "notice", "info", "debug",
+];
 
 /// Adds the line of an entry to the queue, unless the rules drop it or it has no message.
 pub(super) fn push(shape: &Shape, id: &str, entry: &Entry, queue: &mut LineQueue<Arc<str>>) {
@@ -41,9 +43,17 @@ pub(super) fn push(shape: &Shape, id: &str, entry: &Entry, queue: &mut LineQueue
 fn line(shape: &Shape, entry: &Entry) -> Option<Bytes> {
     let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
     if shape.is_json {
-        let fields: BTreeMap<&str, String> =
-            entry.0.iter().rev().map(|(name, value)| (name.as_str(), text(value))).collect();
-        return Some(serde_json::to_vec(&fields).expect("text is always JSON").into());
+        let fields: BTreeMap<&str, String> = entry
+            .0
+            .iter()
+            .rev()
+            .map(|(name, value)| (name.as_str(), text(value)))
+            .collect();
+        return Some(
+            serde_json::to_vec(&fields)
+                .expect("text is always JSON")
+                .into(),
+        );
     }
     entry.message().map(Bytes::copy_from_slice)
 }
@@ -54,7 +64,10 @@ fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Labels> {
     for (name, value) in entry.0.iter().rev() {
         let value = String::from_utf8_lossy(value).into_owned();
         if name == "PRIORITY" {
-            let word = value.parse().ok().and_then(|number: usize| PRIORITIES.get(number));
+            let word = value
+                .parse()
+                .ok()
+                .and_then(|number: usize| PRIORITIES.get(number));
             let word = word.map_or_else(|| value.clone(), |word| (*word).to_owned());
             fields.insert("__journal_priority_keyword".to_owned(), word);
         }
@@ -62,7 +75,11 @@ fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Labels> {
     }
     fields.extend(shape.labels.clone());
     fields.insert("job".to_owned(), id.to_owned());
-    let mut labels = LabelSet::new(fields.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut labels = LabelSet::new(
+        fields
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     if !shape.rules.apply(&mut labels) {
         return None;
     }

@@ -28,14 +28,20 @@ impl Consumer<LogBatch> for Receiver {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
         let has_refused = std::mem::replace(&mut *self.has_refused.lock().unwrap(), true);
         if !has_refused {
-            return Err(ConsumeError::Full { by: "test".to_owned(), reason: "told so".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "test".to_owned(),
+                reason: "told so".to_owned(),
+            });
         }
         *self.has_refused.lock().unwrap() = false;
         for stream in &batch.streams {
             let unit = stream.labels.get("unit").unwrap_or_default().to_owned();
             for entry in &stream.entries {
                 let line = String::from_utf8(entry.line.to_vec()).unwrap();
-                self.taken.lock().unwrap().push((entry.timestamp_ns, unit.clone(), line));
+                self.taken
+                    .lock()
+                    .unwrap()
+                    .push((entry.timestamp_ns, unit.clone(), line));
             }
         }
         self.changed.notify_one();
@@ -55,7 +61,12 @@ impl Receiver {
     }
 
     fn lines(&self) -> Vec<String> {
-        self.taken.lock().unwrap().iter().map(|(_, _, line)| line.clone()).collect()
+        self.taken
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|(_, _, line)| line.clone())
+            .collect()
     }
 }
 
@@ -69,10 +80,19 @@ struct World {
 impl World {
     fn new() -> Self {
         assert!(Path::new(WRITER).exists(), "{WRITER} is not installed");
-        let begun_us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64 - 60_000_000;
+        let begun_us = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_micros() as u64
+            - 60_000_000;
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("journal")).unwrap();
-        World { folder, receiver: Arc::default(), written: 0, begun_us }
+        World {
+            folder,
+            receiver: Arc::default(),
+            written: 0,
+            begun_us,
+        }
     }
 
     /// Writes entries of that unit and continues their numbers.
@@ -95,20 +115,30 @@ impl World {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        writer.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+        writer
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(text.as_bytes())
+            .unwrap();
         assert!(writer.wait().unwrap().success());
     }
 
     fn component(&self, more: &str) -> SourceJournal {
-        let arguments =
-            decode(&format!("path = {:?}\n{more}", self.folder.path().join("journal")), &self.receiver);
+        let arguments = decode(
+            &format!("path = {:?}\n{more}", self.folder.path().join("journal")),
+            &self.receiver,
+        );
         let base = Base {
             id: "loki.source.journal.test".into(),
             storage: self.folder.path().join("storage"),
             health: Health::default(),
             metrics: Arc::default(),
         };
-        SourceJournal { base, arguments: watch::Sender::new(Arc::new(arguments.unwrap())) }
+        SourceJournal {
+            base,
+            arguments: watch::Sender::new(Arc::new(arguments.unwrap())),
+        }
     }
 
     /// Runs the component until this number of lines has arrived.
@@ -130,7 +160,9 @@ fn decode(body: &str, receiver: &Arc<Receiver>) -> Result<Arguments, String> {
     let text = format!("loki.source.journal \"x\" {{\nforward_to = [sink]\n{body}\n}}\n");
     let id = sources.add("test.alloy", text);
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     let mut scope = Scope::default();
     let receiver: LogsReceiver = receiver.clone();
     scope.set("sink", receiver.into());
@@ -150,7 +182,9 @@ fn rules(text: &str) -> Rules {
     let mut sources = Sources::default();
     let id = sources.add("test.alloy", format!("rules {{\n{text}\n}}\n"));
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     let decoded = decode_block::<Block>(block, &Scope::default());
     decoded.map_err(|errors| errors.render(&sources)).unwrap().0
 }
@@ -164,9 +198,17 @@ async fn every_entry_is_delivered_once_over_restarts() {
     world.write("b.service", 10);
     world.run("", 2510).await;
     let expected: Vec<String> = (0..2510).map(|number| format!("line {number}")).collect();
-    assert!(world.receiver.lines() == expected, "{:?}", world.receiver.lines());
+    assert!(
+        world.receiver.lines() == expected,
+        "{:?}",
+        world.receiver.lines()
+    );
     let first_ns = world.receiver.taken.lock().unwrap()[0].0;
-    assert_eq!(first_ns, world.begun_us as i64 * 1000, "the entry's own time");
+    assert_eq!(
+        first_ns,
+        world.begun_us as i64 * 1000,
+        "the entry's own time"
+    );
 }
 
 #[tokio::test]
@@ -194,8 +236,13 @@ async fn entries_are_selected_by_matches() {
     let mut world = World::new();
     world.write("a.service", 5);
     world.write("b.service", 5);
-    world.run("matches = \"_SYSTEMD_UNIT=b.service PRIORITY=3\"", 5).await;
-    assert_eq!(world.receiver.lines(), ["line 5", "line 6", "line 7", "line 8", "line 9"]);
+    world
+        .run("matches = \"_SYSTEMD_UNIT=b.service PRIORITY=3\"", 5)
+        .await;
+    assert_eq!(
+        world.receiver.lines(),
+        ["line 5", "line 6", "line 7", "line 8", "line 9"]
+    );
 }
 
 #[tokio::test]
@@ -207,12 +254,17 @@ async fn the_entry_after_a_deleted_one_is_not_skipped() {
     std::fs::remove_file(world.folder.path().join("journal/test.journal")).unwrap();
     world.write("a.service", 2);
     world.run("", 4).await;
-    assert_eq!(world.receiver.lines(), ["line 0", "line 1", "line 2", "line 3"]);
+    assert_eq!(
+        world.receiver.lines(),
+        ["line 0", "line 1", "line 2", "line 3"]
+    );
 }
 
 fn batch(shape: &Shape, id: &str, entries: &[Entry]) -> LogBatch {
     let mut queue = LineQueue::new(0);
-    entries.iter().for_each(|entry| lines::push(shape, id, entry, &mut queue));
+    entries
+        .iter()
+        .for_each(|entry| lines::push(shape, id, entry, &mut queue));
     queue.take(&Fanout::new(Vec::new()), Release::All).unwrap()
 }
 
@@ -229,45 +281,77 @@ fn an_entry_becomes_a_line_with_labels() {
         .into(),
     );
     let receiver = Arc::default();
-    let arguments = decode("labels = {color = \"red\"}\nrelabel_rules = no_rules", &receiver).unwrap();
+    let arguments = decode(
+        "labels = {color = \"red\"}\nrelabel_rules = no_rules",
+        &receiver,
+    )
+    .unwrap();
     let made = batch(&arguments.shape, "id", std::slice::from_ref(&entry));
     assert_eq!(
         made.streams[0].labels,
         alloy_formats::telemetry::Labels::new([("color", "red"), ("job", "id")])
     );
     assert_eq!(
-        (made.streams[0].entries[0].timestamp_ns, &made.streams[0].entries[0].line[..]),
+        (
+            made.streams[0].entries[0].timestamp_ns,
+            &made.streams[0].entries[0].line[..]
+        ),
         (7000, &b"hello"[..])
     );
     let arguments = decode("format_as_json = true\nlabels = {job = \"own\"}", &receiver).unwrap();
     let made = batch(&arguments.shape, "id", &[entry]);
-    assert_eq!(made.streams[0].labels.get("job"), Some("id"), "it says where the line was read");
-    let expected =
-        r#"{"MESSAGE":"hello","PRIORITY":"4","_SYSTEMD_UNIT":"a.service","__REALTIME_TIMESTAMP":"7"}"#;
+    assert_eq!(
+        made.streams[0].labels.get("job"),
+        Some("id"),
+        "it says where the line was read"
+    );
+    let expected = r#"{"MESSAGE":"hello","PRIORITY":"4","_SYSTEMD_UNIT":"a.service","__REALTIME_TIMESTAMP":"7"}"#;
     assert_eq!(made.streams[0].entries[0].line, expected);
 }
 
 #[test]
 fn rules_see_every_field_of_an_entry() {
     let entry = |text: &str| {
-        let fields = [("__REALTIME_TIMESTAMP", "7"), ("PRIORITY", "9"), ("MESSAGE", text)];
-        Entry(fields.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec())).into())
+        let fields = [
+            ("__REALTIME_TIMESTAMP", "7"),
+            ("PRIORITY", "9"),
+            ("MESSAGE", text),
+        ];
+        Entry(
+            fields
+                .map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()))
+                .into(),
+        )
     };
-    let rule = |source: &str, more: &str| format!("rule {{\nsource_labels = [\"{source}\"]\n{more}\n}}");
-    let drop = rule("__journal_message", "regex = \"noise.*\"\naction = \"drop\"");
+    let rule =
+        |source: &str, more: &str| format!("rule {{\nsource_labels = [\"{source}\"]\n{more}\n}}");
+    let drop = rule(
+        "__journal_message",
+        "regex = \"noise.*\"\naction = \"drop\"",
+    );
     let keyword = rule("__journal_priority_keyword", "target_label = \"level\"");
     let rules = rules(&(drop + "\n" + &keyword));
-    let shape = lines::Shape { is_json: false, labels: BTreeMap::new(), rules };
+    let shape = lines::Shape {
+        is_json: false,
+        labels: BTreeMap::new(),
+        rules,
+    };
     let made = batch(&shape, "id", &[entry("noise of a fan"), entry("signal")]);
     assert_eq!(made.len(), 1);
     assert_eq!(made.streams[0].entries[0].line, "signal");
-    assert_eq!(made.streams[0].labels.get("level"), Some("9"), "a priority without a word");
+    assert_eq!(
+        made.streams[0].labels.get("level"),
+        Some("9"),
+        "a priority without a word"
+    );
 }
 
 #[test]
 fn wrong_arguments_are_told() {
     let check = |body: &str, expected: &str| {
-        let Err(errors) = decode(body, &Arc::default()) else { panic!("{body} is accepted") };
+        let Err(errors) = decode(body, &Arc::default()) else {
+            panic!("{body} is accepted")
+        };
         assert!(errors.contains(expected), "{errors}");
     };
     check("matches = \"--file=/etc/shadow\"", "is no FIELD=value");
@@ -279,13 +363,20 @@ fn wrong_arguments_are_told() {
 #[test]
 fn a_cursor_of_another_program_that_cannot_be_read_refuses_the_component() {
     let folder = tempfile::tempdir().unwrap();
-    let legacy = LegacyPosition { file: folder.path().join("positions.yml"), name: "journal".to_owned() };
+    let legacy = LegacyPosition {
+        file: folder.path().join("positions.yml"),
+        name: "journal".to_owned(),
+    };
     let check = || check_legacy(folder.path(), Some(&legacy)).map_err(|error| error.to_string());
     assert_eq!(check(), Ok(()), "the other program never ran here");
     std::fs::write(&legacy.file, "positions:\n  cursor-journal: s=12;i=3\n").unwrap();
     assert_eq!(check(), Ok(()));
     std::fs::write(&legacy.file, "positions: [").unwrap();
-    assert!(check().unwrap_err().contains("cannot read the legacy_position"));
+    assert!(
+        check()
+            .unwrap_err()
+            .contains("cannot read the legacy_position")
+    );
     cursor::save(folder.path(), "s=1;i=2").unwrap();
     assert_eq!(check(), Ok(()), "it is not needed any more");
 }

@@ -27,7 +27,10 @@ impl Limits {
     pub(super) fn apply(self, batch: &LogBatch) -> Cow<'_, LogBatch> {
         let fits = |stream: &LogStream| {
             self.accepts(&stream.labels)
-                && stream.entries.iter().all(|entry| entry.line.len() <= self.line_bytes)
+                && stream
+                    .entries
+                    .iter()
+                    .all(|entry| entry.line.len() <= self.line_bytes)
         };
         if batch.streams.iter().all(fits) {
             return Cow::Borrowed(batch);
@@ -41,8 +44,14 @@ impl Limits {
 
     fn accepts(self, labels: &Labels) -> bool {
         let mut has_label = self.has_external_labels;
-        for (name, value) in labels.as_ref().iter_bytes().filter(|(name, _)| !name.starts_with(b"__")) {
-            let is_name = name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+        for (name, value) in labels
+            .as_ref()
+            .iter_bytes()
+            .filter(|(name, _)| !name.starts_with(b"__"))
+        {
+            let is_name = name
+                .iter()
+                .all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
                 && name.first().is_some_and(|first| !first.is_ascii_digit());
             if !is_name || name.len() > NAME_BYTES_MAX || value.len() > VALUE_BYTES_MAX {
                 return false;
@@ -78,11 +87,17 @@ impl Limits {
         let mut taken = 0..0;
         for entry in entries {
             let is_moved = taken.contains(&entry.timestamp_ns);
-            let mut timestamp_ns = if is_moved { taken.end } else { entry.timestamp_ns };
+            let mut timestamp_ns = if is_moved {
+                taken.end
+            } else {
+                entry.timestamp_ns
+            };
             let mut rest = entry.line.clone();
             while rest.len() > self.line_bytes {
                 let mut ends = (self.line_bytes - 3..=self.line_bytes).rev();
-                let end = ends.find(|at| rest[*at] & 0xc0 != 0x80).unwrap_or(self.line_bytes);
+                let end = ends
+                    .find(|at| rest[*at] & 0xc0 != 0x80)
+                    .unwrap_or(self.line_bytes);
                 pieces.push(LogEntry {
                     timestamp_ns,
                     line: rest.split_to(end),
@@ -90,7 +105,11 @@ impl Limits {
                 });
                 timestamp_ns = timestamp_ns.saturating_add(1);
             }
-            pieces.push(LogEntry { timestamp_ns, line: rest, metadata: entry.metadata.clone() });
+            pieces.push(LogEntry {
+                timestamp_ns,
+                line: rest,
+                metadata: entry.metadata.clone(),
+            });
             if timestamp_ns != entry.timestamp_ns {
                 taken = entry.timestamp_ns..timestamp_ns.saturating_add(1);
             }
@@ -115,26 +134,55 @@ fn valid_name(name: &str) -> String {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { line_bytes: 8, has_external_labels: false };
+    const LIMITS: Limits = Limits {
+        line_bytes: 8,
+        has_external_labels: false,
+    };
 
     fn apply(labels: &[(&str, &str)], entries: Vec<LogEntry>) -> LogStream {
-        let streams = vec![LogStream { labels: Labels::new(labels.iter().copied()), entries }];
-        LIMITS.apply(&LogBatch { streams, ..LogBatch::default() }).streams[0].clone()
+        let streams = vec![LogStream {
+            labels: Labels::new(labels.iter().copied()),
+            entries,
+        }];
+        LIMITS
+            .apply(&LogBatch {
+                streams,
+                ..LogBatch::default()
+            })
+            .streams[0]
+            .clone()
     }
 
     #[test]
     fn long_lines_become_pieces_that_loki_tells_apart() {
-        let lines = [(5, "xxxxxxxxxxxxxxxx"), (6, "xxxxxxxx"), (20, "1234567é"), (30, "")];
-        let pieces =
-            [(5, "xxxxxxxx"), (6, "xxxxxxxx"), (7, "xxxxxxxx"), (20, "1234567"), (21, "é"), (30, "")];
+        let lines = [
+            (5, "xxxxxxxxxxxxxxxx"),
+            (6, "xxxxxxxx"),
+            (20, "1234567é"),
+            (30, ""),
+        ];
+        let pieces = [
+            (5, "xxxxxxxx"),
+            (6, "xxxxxxxx"),
+            (7, "xxxxxxxx"),
+            (20, "1234567"),
+            (21, "é"),
+            (30, ""),
+        ];
         let entry = |(time, text): (i64, &'static str)| LogEntry::new(time, text);
-        assert_eq!(apply(&[("a", "b")], lines.map(entry).into()).entries, pieces.map(entry));
+        assert_eq!(
+            apply(&[("a", "b")], lines.map(entry).into()).entries,
+            pieces.map(entry)
+        );
     }
 
     #[test]
     fn labels_get_names_and_lengths_that_loki_takes() {
         let check = |labels: &[(&str, &str)], expected: &[(&str, &str)]| {
-            assert_eq!(apply(labels, Vec::new()).labels, Labels::new(expected.iter().copied()));
+            assert_eq!(
+                apply(labels, Vec::new()).labels,
+                Labels::new(expected.iter().copied())
+            );
         };
         check(
             &[("sd_2636.1_source-address", "a"), ("1st", "b")],
@@ -142,6 +190,9 @@ mod tests {
         );
         check(&[("a.b", "1"), ("a_b", "2")], &[("a_b", "2")]);
         check(&[("a", &"é".repeat(1025))], &[("a", &"é".repeat(1024))]);
-        check(&[("__tenant_id__", "t")], &[("__tenant_id__", "t"), UNKNOWN]);
+        check(
+            &[("__tenant_id__", "t")],
+            &[("__tenant_id__", "t"), UNKNOWN],
+        );
     }
 }

@@ -23,20 +23,26 @@ pub(crate) struct Docker {
 
 impl Decode for Docker {
     fn decode(body: &mut Body<'_>) -> Self {
-        Docker { wanted: Wanted::read(body, &[("host.name", true), ("os.type", true)]) }
+        Docker {
+            wanted: Wanted::read(body, &[("host.name", true), ("os.type", true)]),
+        }
     }
 }
 
 impl Docker {
     /// Asks the daemon. The error says why there is no answer.
     pub(crate) async fn detect(&self) -> Result<Detected, String> {
-        self.detect_at(&access(&std::env::var("DOCKER_HOST").unwrap_or_default())?).await
+        self.detect_at(&access(&std::env::var("DOCKER_HOST").unwrap_or_default())?)
+            .await
     }
 
     async fn detect_at(&self, access: &Access) -> Result<Detected, String> {
         let engine = Engine::new(access).with_answer_limit(ANSWER_BYTES_MAX);
         // The processor has one timeout for all detectors.
-        let info: Json = engine.get("/info", Duration::MAX).await.map_err(|problem| problem.to_string())?;
+        let info: Json = engine
+            .get("/info", Duration::MAX)
+            .await
+            .map_err(|problem| problem.to_string())?;
         let mut detected = Detected::with_schema();
         for (name, field) in [("host.name", "Name"), ("os.type", "OSType")] {
             let text = info.get(field).and_then(Json::as_str).unwrap_or_default();
@@ -71,14 +77,23 @@ mod tests {
         let length = stream.read(&mut request).await.unwrap();
         assert!(request[..length].starts_with(b"GET /info HTTP/1.1\r\n"));
         let body = r#"{"Name":"box","OSType":"linux"}"#;
-        let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let answer = format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         stream.write_all(answer.as_bytes()).await.unwrap();
     }
 
     async fn detect(host: String) -> Result<Vec<String>, String> {
-        let docker = Docker { wanted: Wanted(vec!["host.name", "os.type"]) };
+        let docker = Docker {
+            wanted: Wanted(vec!["host.name", "os.type"]),
+        };
         let detected = docker.detect_at(&access(&host)?).await?;
-        Ok(detected.attributes.iter().map(|(name, value)| format!("{name}={}", value.to_text())).collect())
+        Ok(detected
+            .attributes
+            .iter()
+            .map(|(name, value)| format!("{name}={}", value.to_text()))
+            .collect())
     }
 
     #[tokio::test]
@@ -92,7 +107,11 @@ mod tests {
             ["host.name=box", "os.type=linux"]
         );
         daemon.await.unwrap();
-        assert!(detect(format!("unix://{}/none", folder.path().display())).await.is_err());
+        assert!(
+            detect(format!("unix://{}/none", folder.path().display()))
+                .await
+                .is_err()
+        );
     }
 
     #[tokio::test]
@@ -100,7 +119,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = format!("tcp://{}", listener.local_addr().unwrap());
         let daemon = tokio::spawn(async move { answer(listener.accept().await.unwrap().0).await });
-        assert_eq!(detect(host).await.unwrap(), ["host.name=box", "os.type=linux"]);
+        assert_eq!(
+            detect(host).await.unwrap(),
+            ["host.name=box", "os.type=linux"]
+        );
         daemon.await.unwrap();
     }
 
@@ -108,9 +130,14 @@ mod tests {
     fn docker_host_is_empty_or_the_address_of_an_engine() {
         assert_eq!(access(""), Ok(Access::at_socket(SOCKET.into())));
         let path = "/run/user/1000/docker.sock";
-        assert_eq!(access(&format!("unix://{path}")), Ok(Access::at_socket(path.into())));
+        assert_eq!(
+            access(&format!("unix://{path}")),
+            Ok(Access::at_socket(path.into()))
+        );
         assert!(
-            access("ssh://box").unwrap_err().starts_with("DOCKER_HOST: \"ssh://box\" is not the address")
+            access("ssh://box")
+                .unwrap_err()
+                .starts_with("DOCKER_HOST: \"ssh://box\" is not the address")
         );
     }
 }

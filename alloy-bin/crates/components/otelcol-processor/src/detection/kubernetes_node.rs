@@ -37,7 +37,9 @@ impl KubernetesNode {
     /// Checks that the node's name and the API's address are known.
     pub(crate) fn check(&self) -> Result<(), String> {
         self.node()?;
-        Api::shared(&self.access).map(drop).map_err(|error| format!("{error:#}"))
+        Api::shared(&self.access)
+            .map(drop)
+            .map_err(|error| format!("{error:#}"))
     }
 
     fn node(&self) -> Result<String, String> {
@@ -58,9 +60,10 @@ impl KubernetesNode {
             .await
             .map_err(|problem| format!("the node {name:?}: {problem}"))?;
         let mut detected = Detected::with_schema();
-        for (attribute, text) in
-            [("k8s.node.name", &node.metadata.name), ("k8s.node.uid", &node.metadata.uid)]
-        {
+        for (attribute, text) in [
+            ("k8s.node.name", &node.metadata.name),
+            ("k8s.node.uid", &node.metadata.uid),
+        ] {
             if self.wanted.has(attribute) && !text.is_empty() {
                 detected.add(attribute, AnyValue::text(text));
             }

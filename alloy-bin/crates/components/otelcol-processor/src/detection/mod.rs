@@ -41,7 +41,10 @@ pub(crate) struct Detected {
 impl Detected {
     /// Returns the result of a detector whose names follow the schema.
     fn with_schema() -> Self {
-        Detected { attributes: Vec::new(), has_schema: true }
+        Detected {
+            attributes: Vec::new(),
+            has_schema: true,
+        }
     }
 
     fn add(&mut self, name: &str, value: AnyValue<'static>) {
@@ -51,8 +54,13 @@ impl Detected {
     /// Returns texts as a result, without a schema.
     #[cfg(test)]
     pub(crate) fn of(texts: &[(&str, &str)]) -> Self {
-        let attributes = texts.iter().map(|(name, text)| ((*name).to_owned(), AnyValue::text(text)));
-        Detected { attributes: attributes.collect(), has_schema: false }
+        let attributes = texts
+            .iter()
+            .map(|(name, text)| ((*name).to_owned(), AnyValue::text(text)));
+        Detected {
+            attributes: attributes.collect(),
+            has_schema: false,
+        }
     }
 
     /// Adds the attributes of another detector. Those that exist stay.
@@ -93,9 +101,15 @@ impl Wanted {
     fn read(body: &mut Body<'_>, all: &[(&'static str, bool)]) -> Self {
         body.block_or_empty("resource_attributes", |body| {
             let is_wanted = |(name, default): &&(&'static str, bool)| {
-                body.block::<Switch>(name).map_or(*default, |switch| switch.0)
+                body.block::<Switch>(name)
+                    .map_or(*default, |switch| switch.0)
             };
-            Wanted(all.iter().filter(is_wanted).map(|(name, _)| *name).collect())
+            Wanted(
+                all.iter()
+                    .filter(is_wanted)
+                    .map(|(name, _)| *name)
+                    .collect(),
+            )
         })
     }
 

@@ -28,8 +28,12 @@ pub(super) enum Source {
 
 impl FromValue for Source {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices =
-            [("os", Source::Os), ("dns", Source::Dns), ("cname", Source::Cname), ("lookup", Source::Lookup)];
+        let choices = [
+            ("os", Source::Os),
+            ("dns", Source::Dns),
+            ("cname", Source::Cname),
+            ("lookup", Source::Lookup),
+        ];
         ConversionError::one_of(value, &choices)
     }
 
@@ -67,7 +71,10 @@ pub(super) async fn machine_name(sources: &[Source]) -> Result<String, String> {
             Err(_) => troubles.push(format!("DNS has not answered within {PATIENCE:?}")),
         }
     }
-    Err(format!("no source of hostname_sources knows the name of {host:?}: {}", troubles.join("; ")))
+    Err(format!(
+        "no source of hostname_sources knows the name of {host:?}: {}",
+        troubles.join("; ")
+    ))
 }
 
 /// Returns the first name of the line that contains the host's name.
@@ -81,7 +88,8 @@ fn in_hosts(text: &str, host: &str) -> Option<String> {
 }
 
 fn resolver() -> Result<TokioResolver, String> {
-    let builder = TokioResolver::builder_tokio().map_err(|error| format!("resolv.conf: {error}"))?;
+    let builder =
+        TokioResolver::builder_tokio().map_err(|error| format!("resolv.conf: {error}"))?;
     builder.build().map_err(|error| error.to_string())
 }
 
@@ -91,11 +99,18 @@ async fn resolve(resolver: &TokioResolver, host: &str) -> Result<(String, Vec<Ip
     for kind in [RecordType::A, RecordType::AAAA] {
         match resolver.lookup(host, kind).await {
             Ok(found) => {
-                let records = found.answers().iter().filter_map(|record| match &record.data {
-                    RData::A(address) => Some((record.name.to_string(), IpAddr::from(address.0))),
-                    RData::AAAA(address) => Some((record.name.to_string(), IpAddr::from(address.0))),
-                    _ => None,
-                });
+                let records = found
+                    .answers()
+                    .iter()
+                    .filter_map(|record| match &record.data {
+                        RData::A(address) => {
+                            Some((record.name.to_string(), IpAddr::from(address.0)))
+                        }
+                        RData::AAAA(address) => {
+                            Some((record.name.to_string(), IpAddr::from(address.0)))
+                        }
+                        _ => None,
+                    });
                 let (names, addresses): (Vec<String>, Vec<IpAddr>) = records.unzip();
                 if let Some(name) = names.first() {
                     return Ok((name.trim_end_matches('.').to_owned(), addresses));
@@ -114,11 +129,16 @@ async fn canonical(host: &str) -> Result<String, String> {
 async fn reverse(host: &str) -> Result<String, String> {
     let resolver = resolver()?;
     for address in resolve(&resolver, host).await?.1 {
-        let Ok(found) = resolver.lookup(Name::from(address), RecordType::PTR).await else { continue };
-        let names = found.answers().iter().filter_map(|record| match &record.data {
-            RData::PTR(name) => Some(name.to_string().trim_end_matches('.').to_owned()),
-            _ => None,
-        });
+        let Ok(found) = resolver.lookup(Name::from(address), RecordType::PTR).await else {
+            continue;
+        };
+        let names = found
+            .answers()
+            .iter()
+            .filter_map(|record| match &record.data {
+                RData::PTR(name) => Some(name.to_string().trim_end_matches('.').to_owned()),
+                _ => None,
+            });
         if let Some(name) = names.into_iter().next() {
             return Ok(name);
         }
@@ -132,8 +152,7 @@ mod tests {
 
     #[test]
     fn the_first_name_of_a_line_is_the_full_one() {
-        const HOSTS: &str =
-            "127.0.0.1\tlocalhost\n# 10.0.0.9 old.example one\n10.0.0.1  one.example.com one # me\n::1 two\n";
+        const HOSTS: &str = "127.0.0.1\tlocalhost\n# 10.0.0.9 old.example one\n10.0.0.1  one.example.com one # me\n::1 two\n";
         let check = |host: &str, expected: Option<&str>| {
             assert_eq!(in_hosts(HOSTS, host).as_deref(), expected, "{host}");
         };
@@ -146,6 +165,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_kernel_always_knows_a_name() {
-        assert_eq!(machine_name(&[Source::Os]).await, Ok(read("/proc/sys/kernel/hostname")));
+        assert_eq!(
+            machine_name(&[Source::Os]).await,
+            Ok(read("/proc/sys/kernel/hostname"))
+        );
     }
 }

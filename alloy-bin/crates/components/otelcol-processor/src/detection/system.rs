@@ -42,8 +42,15 @@ impl Decode for System {
     fn decode(body: &mut Body<'_>) -> Self {
         let sources: Vec<Source> = body.optional("hostname_sources", vec![Source::Dns, Source::Os]);
         // An empty list stands for the default.
-        let sources = if sources.is_empty() { vec![Source::Dns, Source::Os] } else { sources };
-        System { sources, wanted: Wanted::read(body, &ATTRIBUTES) }
+        let sources = if sources.is_empty() {
+            vec![Source::Dns, Source::Os]
+        } else {
+            sources
+        };
+        System {
+            sources,
+            wanted: Wanted::read(body, &ATTRIBUTES),
+        }
     }
 }
 
@@ -63,13 +70,17 @@ fn facts(name: &str, wanted: &Wanted) -> Detected {
     let release = release();
     let processor = processor();
     for name_of_fact in &wanted.0 {
-        let text =
-            |text: Option<String>| text.filter(|text| !text.is_empty()).map(|text| AnyValue::text(&text));
+        let text = |text: Option<String>| {
+            text.filter(|text| !text.is_empty())
+                .map(|text| AnyValue::text(&text))
+        };
         let of_processor = |name: &str| text(processor.get(name).cloned());
         let value = match *name_of_fact {
             "host.arch" => text(Some(architecture().to_owned())),
             "host.cpu.cache.l2.size" => {
-                let kib = processor.get("cache size").and_then(|size| size.split(' ').next()?.parse().ok());
+                let kib = processor
+                    .get("cache size")
+                    .and_then(|size| size.split(' ').next()?.parse().ok());
                 kib.map(|kib| AnyValue::of(Scalar::Int(kib)))
             }
             "host.cpu.family" => of_processor("cpu family"),
@@ -82,12 +93,19 @@ fn facts(name: &str, wanted: &Wanted) -> Detected {
                 text(files.into_iter().map(read).find(|id| !id.is_empty()))
             }
             "host.interface" => Some(list(interfaces(|_| true).into_iter().map(|it| it.name))),
-            "host.ip" => Some(list(interfaces(is_in_use).into_iter().flat_map(|it| it.addresses))),
+            "host.ip" => Some(list(
+                interfaces(is_in_use)
+                    .into_iter()
+                    .flat_map(|it| it.addresses),
+            )),
             "host.mac" => Some(list(interfaces(is_in_use).into_iter().map(|it| it.mac))),
             "host.name" => text(Some(name.to_owned())),
-            "os.build.id" => {
-                text(release.get("BUILD_ID").cloned().or_else(|| Some(read("/proc/sys/kernel/osrelease"))))
-            }
+            "os.build.id" => text(
+                release
+                    .get("BUILD_ID")
+                    .cloned()
+                    .or_else(|| Some(read("/proc/sys/kernel/osrelease"))),
+            ),
             "os.description" => text(Some(description(&release))),
             "os.name" => text(release.get("ID").cloned()),
             "os.type" => text(Some("linux".to_owned())),
@@ -107,7 +125,9 @@ fn list(texts: impl Iterator<Item = String>) -> AnyValue<'static> {
 
 /// Returns a small file's text without white space around it, or an empty text.
 pub(super) fn read(path: &str) -> String {
-    std::fs::read(path).map(|text| String::from_utf8_lossy(&text).trim().to_owned()).unwrap_or_default()
+    std::fs::read(path)
+        .map(|text| String::from_utf8_lossy(&text).trim().to_owned())
+        .unwrap_or_default()
 }
 
 /// Returns the name of the processor's architecture in the OpenTelemetry conventions.
@@ -125,15 +145,22 @@ fn architecture() -> &'static str {
 /// Returns the fields of the first processor in `/proc/cpuinfo`.
 fn processor() -> BTreeMap<String, String> {
     let text = read("/proc/cpuinfo");
-    let fields = text.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(':'));
-    fields.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect()
+    let fields = text
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .filter_map(|line| line.split_once(':'));
+    fields
+        .map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned()))
+        .collect()
 }
 
 /// Returns the variables in `/etc/os-release`.
 fn release() -> BTreeMap<String, String> {
     let text = read("/etc/os-release");
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| (name.to_owned(), value.trim_matches(['"', '\'']).to_owned())).collect()
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.trim_matches(['"', '\'']).to_owned()))
+        .collect()
 }
 
 /// Describes the operating system and its kernel, for humans.
@@ -164,12 +191,22 @@ fn is_in_use(interface: &Interface) -> bool {
 fn interfaces(is_wanted: impl Fn(&Interface) -> bool) -> Vec<Interface> {
     let mut all: Vec<Interface> = Vec::new();
     for part in getifaddrs().into_iter().flatten() {
-        let at = all.iter().position(|interface| interface.name == part.interface_name).unwrap_or(all.len());
+        let at = all
+            .iter()
+            .position(|interface| interface.name == part.interface_name)
+            .unwrap_or(all.len());
         if at == all.len() {
             let (name, flags) = (part.interface_name, part.flags);
-            all.push(Interface { name, flags, mac: String::new(), addresses: Vec::new() });
+            all.push(Interface {
+                name,
+                flags,
+                mac: String::new(),
+                addresses: Vec::new(),
+            });
         }
-        let Some(address) = part.address else { continue };
+        let Some(address) = part.address else {
+            continue;
+        };
         if let Some(ip) = address.as_sockaddr_in() {
             all[at].addresses.push(ip.ip().to_string());
         } else if let Some(ip) = address.as_sockaddr_in6() {
@@ -220,8 +257,14 @@ mod tests {
             let error = decode::<System>(text).err().unwrap_or_default();
             assert!(error.contains(expected), "{error}");
         };
-        check("hostname_sources = [\"ldap\"]", "expected one of \"os\", \"dns\", \"cname\", \"lookup\"");
-        check("resource_attributes {\nhost.color { enabled = true }\n}", "host.color");
+        check(
+            "hostname_sources = [\"ldap\"]",
+            "expected one of \"os\", \"dns\", \"cname\", \"lookup\"",
+        );
+        check(
+            "resource_attributes {\nhost.color { enabled = true }\n}",
+            "host.color",
+        );
         check("resource_attributes {\nhost.name { }\n}", "enabled");
     }
 }

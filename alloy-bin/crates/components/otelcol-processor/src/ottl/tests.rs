@@ -30,7 +30,10 @@ struct Taker {
 impl Consumer<OtlpBatch> for Taker {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if *self.refuses.lock().unwrap() {
-            return Err(ConsumeError::Full { by: "taker".to_owned(), reason: "full".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "taker".to_owned(),
+                reason: "full".to_owned(),
+            });
         }
         self.taken.lock().unwrap().push(batch.clone());
         Ok(())
@@ -45,12 +48,23 @@ fn logs() -> OtlpBatch {
 
 fn stage<W: Work>(work: W) -> (Stage<W>, Arc<Taker>) {
     let taker = Arc::new(Taker::default());
-    (Stage::new("stage".into(), work, Output::all(taker.clone())), taker)
+    (
+        Stage::new("stage".into(), work, Output::all(taker.clone())),
+        taker,
+    )
 }
 
 fn below(severity: u32) -> Filter {
     let conditions = [format!("severity_number < {severity}")];
-    Filter(Conditions::compile(Signal::Logs, Some(Context::Log), &conditions, ErrorMode::Ignore).unwrap())
+    Filter(
+        Conditions::compile(
+            Signal::Logs,
+            Some(Context::Log),
+            &conditions,
+            ErrorMode::Ignore,
+        )
+        .unwrap(),
+    )
 }
 
 #[tokio::test]
@@ -62,33 +76,68 @@ async fn items_are_left_out_and_counted_once() {
     *taker.refuses.lock().unwrap() = false;
     let batch = logs();
     assert!(stage.consume(&batch).await.is_ok());
-    assert_eq!((stage.left_out(Signal::Logs), taker.taken.lock().unwrap()[0].items), (1, 2));
-    assert_eq!(batch.dropped.so_far().0, 0, "the sender has nothing to worry about");
+    assert_eq!(
+        (
+            stage.left_out(Signal::Logs),
+            taker.taken.lock().unwrap()[0].items
+        ),
+        (1, 2)
+    );
+    assert_eq!(
+        batch.dropped.so_far().0,
+        0,
+        "the sender has nothing to worry about"
+    );
 
     stage.update(below(20), Output::all(taker.clone()));
     assert!(stage.consume(&logs()).await.is_ok());
-    assert_eq!((stage.left_out(Signal::Logs), taker.taken.lock().unwrap().len()), (4, 1));
+    assert_eq!(
+        (
+            stage.left_out(Signal::Logs),
+            taker.taken.lock().unwrap().len()
+        ),
+        (4, 1)
+    );
 }
 
 #[tokio::test]
 async fn an_error_costs_what_the_error_mode_says() {
-    for (mode, passed, dropped) in
-        [(ErrorMode::Ignore, 3, 0), (ErrorMode::Silent, 3, 0), (ErrorMode::Propagate, 0, 3)]
-    {
+    for (mode, passed, dropped) in [
+        (ErrorMode::Ignore, 3, 0),
+        (ErrorMode::Silent, 3, 0),
+        (ErrorMode::Propagate, 0, 3),
+    ] {
         let statements = ["set(severity_text, 5) where severity_number == 17".to_owned()];
-        let group = Statements::compile(Signal::Logs, Some(Context::Log), &statements, &[], mode).unwrap();
+        let group =
+            Statements::compile(Signal::Logs, Some(Context::Log), &statements, &[], mode).unwrap();
         let (stage, taker) = stage(Transform(vec![group]));
         let batch = logs();
-        assert!(stage.consume(&batch).await.is_ok(), "the same message would fail again");
-        let taken: u32 = taker.taken.lock().unwrap().iter().map(|batch| batch.items).sum();
-        assert_eq!((taken, batch.dropped.so_far().0), (passed, dropped), "{mode:?}");
+        assert!(
+            stage.consume(&batch).await.is_ok(),
+            "the same message would fail again"
+        );
+        let taken: u32 = taker
+            .taken
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|batch| batch.items)
+            .sum();
+        assert_eq!(
+            (taken, batch.dropped.so_far().0),
+            (passed, dropped),
+            "{mode:?}"
+        );
         assert_eq!(stage.complaints.errors.load(Ordering::Relaxed), 1);
         assert_eq!(
             stage.complaints.by_statement.lock().unwrap().len(),
             usize::from(mode != ErrorMode::Silent)
         );
         if dropped > 0 {
-            assert_eq!(batch.dropped.so_far().1, "stage: expected a string, got an int");
+            assert_eq!(
+                batch.dropped.so_far().1,
+                "stage: expected a string, got an int"
+            );
         }
     }
 }
@@ -96,12 +145,21 @@ async fn an_error_costs_what_the_error_mode_says() {
 #[tokio::test]
 async fn a_statement_that_fails_often_has_one_line() {
     let statements = ["set(severity_text, 5)".to_owned()];
-    let group = Statements::compile(Signal::Logs, Some(Context::Log), &statements, &[], ErrorMode::Ignore);
+    let group = Statements::compile(
+        Signal::Logs,
+        Some(Context::Log),
+        &statements,
+        &[],
+        ErrorMode::Ignore,
+    );
     let (stage, _taker) = stage(Transform(vec![group.unwrap()]));
     for _ in 0..10 {
         assert!(stage.consume(&logs()).await.is_ok());
     }
     let complaints = stage.complaints.by_statement.lock().unwrap();
-    assert_eq!((complaints.len(), complaints["set(severity_text, 5)"].silent), (1, 29));
+    assert_eq!(
+        (complaints.len(), complaints["set(severity_text, 5)"].silent),
+        (1, 29)
+    );
     assert_eq!(stage.complaints.errors.load(Ordering::Relaxed), 30);
 }

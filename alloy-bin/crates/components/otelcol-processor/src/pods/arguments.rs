@@ -21,19 +21,36 @@ impl Decode for Filter {
         let namespace = body.optional("namespace", String::new());
         let labels: Vec<Condition> = body.blocks("label");
         let fields: Vec<Condition> = body.blocks("field");
-        if let Some(field) = fields.iter().find(|field| field.operator.is_about_existence()) {
-            let message = format!("the field {:?} can only be compared with a value", field.name);
+        if let Some(field) = fields
+            .iter()
+            .find(|field| field.operator.is_about_existence())
+        {
+            let message = format!(
+                "the field {:?} can only be compared with a value",
+                field.name
+            );
             body.error(message);
         }
         let joined = |conditions: &[Condition]| {
-            conditions.iter().map(Condition::selector).collect::<Vec<_>>().join(",")
+            conditions
+                .iter()
+                .map(Condition::selector)
+                .collect::<Vec<_>>()
+                .join(",")
         };
         let mut fields = joined(&fields);
         if !node.is_empty() {
             let comma = if fields.is_empty() { "" } else { "," };
             fields = format!("{fields}{comma}spec.nodeName={node}");
         }
-        Filter { node, pods: Selection { namespace, labels: joined(&labels), fields } }
+        Filter {
+            node,
+            pods: Selection {
+                namespace,
+                labels: joined(&labels),
+                fields,
+            },
+        }
     }
 }
 
@@ -83,14 +100,22 @@ impl Decode for Condition {
         } else {
             body.required("value")
         };
-        Condition { name: body.required("key"), value, operator }
+        Condition {
+            name: body.required("key"),
+            value,
+            operator,
+        }
     }
 }
 
 impl Condition {
     /// Returns the condition in the syntax of the API.
     fn selector(&self) -> String {
-        let Condition { name, value, operator } = self;
+        let Condition {
+            name,
+            value,
+            operator,
+        } = self;
         match operator {
             Operator::Equals => format!("{name}={value}"),
             Operator::NotEquals => format!("{name}!={value}"),
@@ -123,7 +148,9 @@ impl Decode for Association {
             body.error("a block \"source\" has to say what is compared");
         }
         if sources.len() > SOURCES_MAX {
-            body.error(format!("at most {SOURCES_MAX} blocks \"source\" can be combined"));
+            body.error(format!(
+                "at most {SOURCES_MAX} blocks \"source\" can be combined"
+            ));
         }
         Association(sources)
     }
@@ -143,7 +170,8 @@ impl Decode for Source {
             }
             _ => {
                 if body.has("from") {
-                    let message = format!("{from:?} is neither \"resource_attribute\" nor \"connection\"");
+                    let message =
+                        format!("{from:?} is neither \"resource_attribute\" nor \"connection\"");
                     body.error_at("from", message);
                 }
                 Source::Connection
@@ -182,7 +210,9 @@ pub(crate) fn identify(
     if associations.is_empty() {
         let known = text(resource, "k8s.pod.ip").or_else(|| text(resource, "ip"));
         let host = || text(resource, "host.name").and_then(|name| name.parse().ok());
-        let address = known.map(str::to_owned).or_else(|| Some(client.or_else(host)?.to_string()))?;
+        let address = known
+            .map(str::to_owned)
+            .or_else(|| Some(client.or_else(host)?.to_string()))?;
         let mut identifier = String::new();
         Source::Connection.identify(&address, &mut identifier);
         return Some((identifier, address.parse().ok()));

@@ -35,8 +35,18 @@ impl CollectedAttributes<'_> {
 }
 
 /// Returns the attributes of a pod.
-pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTreeMap<String, String> {
-    let (meta, mut found) = (&pod.metadata, CollectedAttributes { rules, attributes: BTreeMap::new() });
+pub(super) fn pod_attributes(
+    pod: &Pod,
+    rules: &Rules,
+    objects: &Objects,
+) -> BTreeMap<String, String> {
+    let (meta, mut found) = (
+        &pod.metadata,
+        CollectedAttributes {
+            rules,
+            attributes: BTreeMap::new(),
+        },
+    );
     found.set("k8s.pod.name", &meta.name);
     found.set("service.name", &meta.name);
     found.set("k8s.pod.hostname", &pod.spec.hostname);
@@ -52,7 +62,8 @@ pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTr
             "ReplicaSet" => {
                 found.set_owner("replicaset", name, uid);
                 let known = objects.deployment_of(&meta.namespace, name);
-                let (name, uid) = known.unwrap_or_else(|| (derived_deployment(pod, name), Box::default()));
+                let (name, uid) =
+                    known.unwrap_or_else(|| (derived_deployment(pod, name), Box::default()));
                 found.set_owner("deployment", &name, &uid);
             }
             "DaemonSet" => found.set_owner("daemonset", name, uid),
@@ -60,7 +71,8 @@ pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTr
             "Job" => {
                 found.set_owner("job", name, uid);
                 let known = objects.cron_job_of(&meta.namespace, name);
-                let (name, uid) = known.unwrap_or_else(|| (derived_cron_job(pod, name), Box::default()));
+                let (name, uid) =
+                    known.unwrap_or_else(|| (derived_cron_job(pod, name), Box::default()));
                 found.set_owner("cronjob", &name, &uid);
             }
             _ => {}
@@ -69,7 +81,9 @@ pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTr
     if let Some(uid) = objects.with(Kind::Namespace, "", "kube-system", |meta| meta.uid.clone()) {
         found.set("k8s.cluster.uid", &uid);
     }
-    found.attributes.extend(rules.of_labels(Kind::Pod, &meta.labels));
+    found
+        .attributes
+        .extend(rules.of_labels(Kind::Pod, &meta.labels));
     for (label, name) in [
         ("app.kubernetes.io/name", "service.name"),
         ("app.kubernetes.io/instance", "service.name"),
@@ -77,13 +91,19 @@ pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTr
     ] {
         found.set(name, meta.labels.get(label).map_or("", |value| value));
     }
-    found.attributes.extend(rules.of_annotations(Kind::Pod, &meta.annotations));
+    found
+        .attributes
+        .extend(rules.of_annotations(Kind::Pod, &meta.annotations));
     found.attributes
 }
 
 /// Returns the name of the deployment to which a replica set belongs, or an empty string.
 fn derived_deployment(pod: &Pod, replica_set: &str) -> Box<str> {
-    let hash = pod.metadata.labels.get(TEMPLATE_HASH).filter(|hash| !hash.is_empty());
+    let hash = pod
+        .metadata
+        .labels
+        .get(TEMPLATE_HASH)
+        .filter(|hash| !hash.is_empty());
     let name = hash.and_then(|hash| replica_set.strip_suffix(&**hash)?.strip_suffix('-'));
     name.unwrap_or_default().into()
 }
@@ -91,7 +111,11 @@ fn derived_deployment(pod: &Pod, replica_set: &str) -> Box<str> {
 /// Returns the name of the cron job that has created a job, or an empty string. The name of such a job
 /// ends with the minute for which it was created.
 fn derived_cron_job(pod: &Pod, job: &str) -> Box<str> {
-    let created = pod.metadata.creation_timestamp.parse::<jiff::Timestamp>().map(jiff::Timestamp::as_second);
+    let created = pod
+        .metadata
+        .creation_timestamp
+        .parse::<jiff::Timestamp>()
+        .map(jiff::Timestamp::as_second);
     let name = job.rsplit_once('-').and_then(|(name, minute)| {
         let is_minute = minute.len() == 8 && minute.bytes().all(|digit| digit.is_ascii_digit());
         let minute: i64 = minute.parse().ok().filter(|_| is_minute)?;

@@ -58,12 +58,19 @@ pub(crate) struct IndexedPod {
 
 impl Index {
     pub(crate) fn new(plan: Plan) -> Self {
-        Index { plan, table: Mutex::default() }
+        Index {
+            plan,
+            table: Mutex::default(),
+        }
     }
 
     /// Returns the number of identifiers.
     pub(crate) fn len(&self) -> usize {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner).pods.len()
+        self.table
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pods
+            .len()
     }
 
     /// Returns the pod with this identifier.
@@ -71,13 +78,21 @@ impl Index {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let generations = (objects.pods.generation(), objects.others());
-        let is_due = table.looked.is_none_or(|looked| now.duration_since(looked) >= PACE);
-        let has_expired =
-            table.gone.first().is_some_and(|(since, _)| now.duration_since(*since) > self.plan.grace);
+        let is_due = table
+            .looked
+            .is_none_or(|looked| now.duration_since(looked) >= PACE);
+        let has_expired = table
+            .gone
+            .first()
+            .is_some_and(|(since, _)| now.duration_since(*since) > self.plan.grace);
         if is_due && (table.made_of != generations || has_expired) {
             self.update(&mut table, objects, generations, now);
         }
-        table.pods.get(identifier).filter(|known| !known.is_ignored).cloned()
+        table
+            .pods
+            .get(identifier)
+            .filter(|known| !known.is_ignored)
+            .cloned()
     }
 
     fn update(&self, table: &mut Table, objects: &Objects, generations: (u64, u64), now: Instant) {
@@ -98,23 +113,42 @@ impl Index {
             };
             table.known.insert(key, known);
         }
-        table.gone.extend(before.into_values().map(|known| (now, known)));
-        table.gone.retain(|(since, _)| now.duration_since(*since) <= self.plan.grace);
+        table
+            .gone
+            .extend(before.into_values().map(|known| (now, known)));
+        table
+            .gone
+            .retain(|(since, _)| now.duration_since(*since) <= self.plan.grace);
         // If two pods have the same address, the later one has it now.
         let mut living: Vec<&Arc<IndexedPod>> = table.known.values().collect();
         living.sort_by(|one, other| one.pod.status.start_time.cmp(&other.pod.status.start_time));
         let all = table.gone.iter().map(|(_, known)| known).chain(living);
-        let pairs = all.flat_map(|known| known.identifiers.iter().map(|id| (id.clone(), known.clone())));
+        let pairs = all.flat_map(|known| {
+            known
+                .identifiers
+                .iter()
+                .map(|id| (id.clone(), known.clone()))
+        });
         table.pods = pairs.collect();
         (table.looked, table.made_of) = (Some(now), generations);
     }
 
     fn known(&self, pod: Arc<Pod>, objects: &Objects) -> IndexedPod {
-        let wish = pod.metadata.annotations.get(IGNORE).map(|wish| wish.trim().to_lowercase());
-        let is_ignored = wish.as_deref() == Some("true") || self.plan.excluded.has(&pod.metadata.name);
+        let wish = pod
+            .metadata
+            .annotations
+            .get(IGNORE)
+            .map(|wish| wish.trim().to_lowercase());
+        let is_ignored =
+            wish.as_deref() == Some("true") || self.plan.excluded.has(&pod.metadata.name);
         let attributes = pod_attributes(&pod, &self.plan.rules, objects);
         let identifiers = self.identifiers(&pod, &attributes);
-        IndexedPod { pod, attributes, identifiers, is_ignored }
+        IndexedPod {
+            pod,
+            attributes,
+            identifiers,
+            is_ignored,
+        }
     }
 
     /// Returns the identifiers by which a resource may name the pod.
@@ -149,7 +183,11 @@ impl Index {
 /// Returns the values that a source has for a pod.
 fn values(pod: &Pod, attributes: &BTreeMap<String, String>, source: &Source) -> Vec<String> {
     // A pod with the addresses of its node can't be told from others on that node.
-    let address = if pod.spec.host_network { "" } else { &pod.status.pod_ip };
+    let address = if pod.spec.host_network {
+        ""
+    } else {
+        &pod.status.pod_ip
+    };
     let value = match source {
         Source::Connection => address,
         Source::Attribute(name) => match name.as_str() {
@@ -158,13 +196,24 @@ fn values(pod: &Pod, attributes: &BTreeMap<String, String>, source: &Source) -> 
             "k8s.pod.uid" => &pod.metadata.uid,
             "host.name" | "k8s.pod.ip" => address,
             "container.id" => {
-                let all = pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
-                return all.map(|status| id_of(status).to_owned()).filter(|id| !id.is_empty()).collect();
+                let all = pod
+                    .status
+                    .container_statuses
+                    .iter()
+                    .chain(&pod.status.init_container_statuses);
+                return all
+                    .map(|status| id_of(status).to_owned())
+                    .filter(|id| !id.is_empty())
+                    .collect();
             }
             name => attributes.get(name).map_or("", String::as_str),
         },
     };
-    if value.is_empty() { Vec::new() } else { vec![value.to_owned()] }
+    if value.is_empty() {
+        Vec::new()
+    } else {
+        vec![value.to_owned()]
+    }
 }
 
 impl IndexedPod {
@@ -194,18 +243,35 @@ pub(crate) fn describe_surroundings(
     resource: &mut Attributes<'_>,
 ) {
     let pod = known.map(|known| &known.pod);
-    let named = |name: &str| resource.text(name).map(std::borrow::Cow::into_owned).unwrap_or_default();
-    let namespace = pod.map_or_else(|| named("k8s.namespace.name"), |pod| pod.metadata.namespace.to_string());
-    let node = pod.map_or_else(|| named("k8s.node.name"), |pod| pod.spec.node_name.to_string());
+    let named = |name: &str| {
+        resource
+            .text(name)
+            .map(std::borrow::Cow::into_owned)
+            .unwrap_or_default()
+    };
+    let namespace = pod.map_or_else(
+        || named("k8s.namespace.name"),
+        |pod| pod.metadata.namespace.to_string(),
+    );
+    let node = pod.map_or_else(
+        || named("k8s.node.name"),
+        |pod| pod.spec.node_name.to_string(),
+    );
     if rules.wants("service.namespace") && !namespace.is_empty() {
         complete(resource, "service.namespace", &namespace);
     }
     let owner = |kind: &str| {
-        let owners = pod.into_iter().flat_map(|pod| &pod.metadata.owner_references);
-        owners.into_iter().find(|owner| &*owner.kind == kind).map(|owner| owner.name.clone())
+        let owners = pod
+            .into_iter()
+            .flat_map(|pod| &pod.metadata.owner_references);
+        owners
+            .into_iter()
+            .find(|owner| &*owner.kind == kind)
+            .map(|owner| owner.name.clone())
     };
-    let deployment =
-        owner("ReplicaSet").and_then(|name| objects.deployment_of(&namespace, &name)).map(|(name, _)| name);
+    let deployment = owner("ReplicaSet")
+        .and_then(|name| objects.deployment_of(&namespace, &name))
+        .map(|(name, _)| name);
     let surroundings = [
         (Kind::Namespace, Some(namespace.as_str().into())),
         (Kind::Node, Some(node.as_str().into())),
@@ -215,7 +281,9 @@ pub(crate) fn describe_surroundings(
         (Kind::Job, owner("Job")),
     ];
     for (kind, name) in surroundings {
-        let Some(name) = name.filter(|name| !name.is_empty()) else { continue };
+        let Some(name) = name.filter(|name| !name.is_empty()) else {
+            continue;
+        };
         let found = objects.with(kind, &namespace, &name, |meta| {
             let mut found = rules.of_labels(kind, &meta.labels);
             found.extend(rules.of_annotations(kind, &meta.annotations));
@@ -224,6 +292,9 @@ pub(crate) fn describe_surroundings(
             }
             found
         });
-        found.into_iter().flatten().for_each(|(name, value)| complete(resource, &name, &value));
+        found
+            .into_iter()
+            .flatten()
+            .for_each(|(name, value)| complete(resource, &name, &value));
     }
 }

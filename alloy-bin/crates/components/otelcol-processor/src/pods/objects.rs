@@ -52,7 +52,10 @@ impl Objects {
         let namespace = &filter.pods.namespace;
         let nodes = match filter.node.as_str() {
             "" => Selection::default(),
-            node => Selection { fields: format!("metadata.name={node}"), ..Selection::default() },
+            node => Selection {
+                fields: format!("metadata.name={node}"),
+                ..Selection::default()
+            },
         };
         let has_deployments = rules.read(Kind::Deployment);
         let has_replica_sets = has_deployments
@@ -63,7 +66,8 @@ impl Objects {
         Ok(Objects {
             pods: api.store(filter.pods.clone()),
             namespaces: has_namespaces.then(|| api.store(Selection::default())),
-            nodes: (rules.read(Kind::Node) || rules.wants("k8s.node.uid")).then(|| api.store(nodes)),
+            nodes: (rules.read(Kind::Node) || rules.wants("k8s.node.uid"))
+                .then(|| api.store(nodes)),
             replica_sets: watch(&api, namespace, has_replica_sets),
             deployments: watch(&api, namespace, has_deployments),
             stateful_sets: watch(&api, namespace, rules.read(Kind::StatefulSet)),
@@ -108,9 +112,17 @@ impl Objects {
     /// Returns a number that changes when the attributes of a pod may change although the pod itself
     /// has not.
     pub(super) fn others(&self) -> u64 {
-        let replica_sets = self.replica_sets.as_ref().map_or(0, |store| store.generation());
+        let replica_sets = self
+            .replica_sets
+            .as_ref()
+            .map_or(0, |store| store.generation());
         let jobs = self.jobs.as_ref().map_or(0, |store| store.generation());
-        replica_sets + jobs + self.namespaces.as_ref().map_or(0, |store| store.generation())
+        replica_sets
+            + jobs
+            + self
+                .namespaces
+                .as_ref()
+                .map_or(0, |store| store.generation())
     }
 
     /// Calls `read` with the metadata of an object. Namespaces and nodes are in no namespace.
@@ -135,8 +147,15 @@ impl Objects {
 
     /// Returns the name and the ID of the deployment of a replica set, if replica sets are watched. The
     /// name is empty if there is no deployment.
-    pub(super) fn deployment_of(&self, namespace: &str, replica_set: &str) -> Option<(Box<str>, Box<str>)> {
-        let found = self.replica_sets.as_ref()?.get(&format!("{namespace}/{replica_set}"))?;
+    pub(super) fn deployment_of(
+        &self,
+        namespace: &str,
+        replica_set: &str,
+    ) -> Option<(Box<str>, Box<str>)> {
+        let found = self
+            .replica_sets
+            .as_ref()?
+            .get(&format!("{namespace}/{replica_set}"))?;
         Some(owner(&found.metadata, "Deployment"))
     }
 
@@ -147,10 +166,20 @@ impl Objects {
 }
 
 fn watch<T: Object>(api: &Arc<Api>, namespace: &str, is_needed: bool) -> Option<Arc<Store<T>>> {
-    is_needed.then(|| api.store(Selection { namespace: namespace.to_owned(), ..Selection::default() }))
+    is_needed.then(|| {
+        api.store(Selection {
+            namespace: namespace.to_owned(),
+            ..Selection::default()
+        })
+    })
 }
 
 fn owner(meta: &Meta, kind: &str) -> (Box<str>, Box<str>) {
-    let owner = meta.owner_references.iter().find(|owner| &*owner.kind == kind);
-    owner.map(|owner| (owner.name.clone(), owner.uid.clone())).unwrap_or_default()
+    let owner = meta
+        .owner_references
+        .iter()
+        .find(|owner| &*owner.kind == kind);
+    owner
+        .map(|owner| (owner.name.clone(), owner.uid.clone()))
+        .unwrap_or_default()
 }

@@ -108,7 +108,10 @@ impl Decode for Rules {
         if metadata.is_empty() {
             metadata = default;
         }
-        if let Some(name) = metadata.iter().find(|name| !METADATA.contains(&name.as_str())) {
+        if let Some(name) = metadata
+            .iter()
+            .find(|name| !METADATA.contains(&name.as_str()))
+        {
             let near = alloy_config::did_you_mean(name, METADATA.iter().copied());
             let near = near.map(|near| format!("; {near}")).unwrap_or_default();
             body.error_at("metadata", format!("{name:?} is not known{near}"));
@@ -116,7 +119,8 @@ impl Decode for Rules {
         let labels = body.blocks("label");
         let mut annotations: Vec<Rule> = body.blocks("annotation");
         if body.optional("otel_annotations", false) {
-            let pattern = Regex::new(r"^resource\.opentelemetry\.io/(.+)$").expect("it is a constant");
+            let pattern =
+                Regex::new(r"^resource\.opentelemetry\.io/(.+)$").expect("it is a constant");
             annotations.push(Rule {
                 name: "$1".to_owned(),
                 key: Key::Pattern(Pattern(pattern)),
@@ -124,18 +128,28 @@ impl Decode for Rules {
             });
         }
         let derives_deployment = body.optional("deployment_name_from_replicaset", true);
-        Rules { metadata, labels, annotations, derives_deployment }
+        Rules {
+            metadata,
+            labels,
+            annotations,
+            derives_deployment,
+        }
     }
 }
 
 impl Decode for Rule {
     fn decode(body: &mut Body<'_>) -> Self {
         let name = body.optional("tag_name", String::new());
-        let (key, pattern): (String, String) =
-            (body.optional("key", String::new()), body.optional("key_regex", String::new()));
+        let (key, pattern): (String, String) = (
+            body.optional("key", String::new()),
+            body.optional("key_regex", String::new()),
+        );
         match (key.is_empty(), pattern.is_empty()) {
             (false, false) => body.error("only one of key and key_regex may be set"),
-            (true, true) => body.warn_at("key", "without key or key_regex, nothing becomes an attribute"),
+            (true, true) => body.warn_at(
+                "key",
+                "without key or key_regex, nothing becomes an attribute",
+            ),
             _ => {}
         }
         let key = match pattern.as_str() {
@@ -148,7 +162,11 @@ impl Decode for Rule {
                 }
             },
         };
-        Rule { name, key, of: body.optional("from", Kind::Pod) }
+        Rule {
+            name,
+            key,
+            of: body.optional("from", Kind::Pod),
+        }
     }
 }
 
@@ -197,7 +215,10 @@ impl Rules {
 
     /// Returns true if labels or annotations of this kind of object are wanted.
     pub(super) fn read(&self, kind: Kind) -> bool {
-        self.labels.iter().chain(&self.annotations).any(|rule| rule.of == kind)
+        self.labels
+            .iter()
+            .chain(&self.annotations)
+            .any(|rule| rule.of == kind)
     }
 
     /// Returns the attributes that an object's labels become.
@@ -214,9 +235,16 @@ impl Rules {
 fn apply(rules: &[Rule], kind: Kind, what: &str, texts: &Texts) -> Vec<(String, String)> {
     // The names for pods, namespaces and nodes are older than the convention.
     let is_old = matches!(kind, Kind::Pod | Kind::Namespace | Kind::Node);
-    let prefix = format!("k8s.{}.{what}{}.", kind.name(), if is_old { "s" } else { "" });
+    let prefix = format!(
+        "k8s.{}.{what}{}.",
+        kind.name(),
+        if is_old { "s" } else { "" }
+    );
     let mut found = Vec::new();
-    rules.iter().filter(|rule| rule.of == kind).for_each(|rule| rule.apply(texts, &prefix, &mut found));
+    rules
+        .iter()
+        .filter(|rule| rule.of == kind)
+        .for_each(|rule| rule.apply(texts, &prefix, &mut found));
     found
 }
 
@@ -226,12 +254,22 @@ impl Rule {
         let default = |key: &str| format!("{prefix}{key}");
         match &self.key {
             Key::Name(key) => {
-                let name = if self.name.is_empty() { default(key) } else { self.name.clone() };
-                found.extend(texts.get(key.as_str()).map(|value| (name, value.to_string())));
+                let name = if self.name.is_empty() {
+                    default(key)
+                } else {
+                    self.name.clone()
+                };
+                found.extend(
+                    texts
+                        .get(key.as_str())
+                        .map(|value| (name, value.to_string())),
+                );
             }
             Key::Pattern(pattern) => {
                 for (key, value) in texts.iter().filter(|(_, value)| !value.is_empty()) {
-                    let Some(groups) = pattern.0.captures(key) else { continue };
+                    let Some(groups) = pattern.0.captures(key) else {
+                        continue;
+                    };
                     // Without a group, all attributes would have the same name.
                     let name = if groups.len() > 1 && !self.name.is_empty() {
                         expand(&groups, &self.name)
@@ -252,7 +290,11 @@ pub(crate) struct Excluded(Vec<Pattern>);
 impl Default for Excluded {
     fn default() -> Self {
         let names = ["jaeger-agent", "jaeger-collector"];
-        Excluded(names.map(|name| Pattern(Regex::new(name).expect("it is a constant"))).to_vec())
+        Excluded(
+            names
+                .map(|name| Pattern(Regex::new(name).expect("it is a constant")))
+                .to_vec(),
+        )
     }
 }
 
@@ -262,8 +304,10 @@ impl Decode for Excluded {
         if names.is_empty() {
             return Excluded::default();
         }
-        let patterns: Result<Vec<Pattern>, String> =
-            names.iter().map(|name| go_regex(&name.0).map(Pattern)).collect();
+        let patterns: Result<Vec<Pattern>, String> = names
+            .iter()
+            .map(|name| go_regex(&name.0).map(Pattern))
+            .collect();
         Excluded(patterns.unwrap_or_else(|error| {
             body.error(error);
             Vec::new()

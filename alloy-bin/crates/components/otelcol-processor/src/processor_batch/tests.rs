@@ -16,7 +16,10 @@ struct Script {
 impl Consumer<OtlpBatch> for Script {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if *self.refuses.lock().unwrap() {
-            return Err(ConsumeError::Full { by: "script".to_owned(), reason: "full".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "script".to_owned(),
+                reason: "full".to_owned(),
+            });
         }
         batch.dropped.note(1, "odd");
         self.taken.lock().unwrap().push(batch.clone());
@@ -48,7 +51,11 @@ fn shared(script: &Arc<Script>) -> (Arc<Shared>, mpsc::Receiver<Waiting>) {
     )
 }
 
-const SIZES: Sizes = Sizes { wait: Duration::from_secs(3600), send: 10, max: 6 };
+const SIZES: Sizes = Sizes {
+    wait: Duration::from_secs(3600),
+    send: 10,
+    max: 6,
+};
 
 #[tokio::test(start_paused = true)]
 async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then() {
@@ -61,20 +68,43 @@ async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then()
     });
     let sender = |lines| {
         let (shared, batch) = (shared.clone(), logs(lines));
-        tokio::spawn(async move { shared.consume(&batch).await.map(|()| batch.dropped.so_far()) })
+        tokio::spawn(async move {
+            shared
+                .consume(&batch)
+                .await
+                .map(|()| batch.dropped.so_far())
+        })
     };
     let (one, two) = (sender(4), sender(4));
     tokio::task::yield_now().await;
-    assert!(!one.is_finished() && !two.is_finished(), "eight are not enough");
+    assert!(
+        !one.is_finished() && !two.is_finished(),
+        "eight are not enough"
+    );
     let three = sender(5);
-    let told: Vec<_> =
-        [one.await, two.await, three.await].into_iter().map(|told| told.unwrap().unwrap()).collect();
-    let taken: Vec<u32> = script.taken.lock().unwrap().iter().map(|batch| batch.items).collect();
+    let told: Vec<_> = [one.await, two.await, three.await]
+        .into_iter()
+        .map(|told| told.unwrap().unwrap())
+        .collect();
+    let taken: Vec<u32> = script
+        .taken
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|batch| batch.items)
+        .collect();
     assert_eq!(taken, [6, 6, 1]);
     for batch in &*script.taken.lock().unwrap() {
-        assert_eq!(check_otlp(Signal::Logs, batch.body.clone()).map(|batch| batch.items), Ok(batch.items));
+        assert_eq!(
+            check_otlp(Signal::Logs, batch.body.clone()).map(|batch| batch.items),
+            Ok(batch.items)
+        );
     }
-    assert_eq!(told.iter().map(|(items, _)| items).sum::<u64>(), 3, "what was dropped is told, once");
+    assert_eq!(
+        told.iter().map(|(items, _)| items).sum::<u64>(),
+        3,
+        "what was dropped is told, once"
+    );
     assert_eq!((told[0].0, told[0].1.as_str()), (3, "odd"));
 
     // Messages that wait when the processor stops are sent. Later messages are refused.
@@ -83,27 +113,38 @@ async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then()
     stop.cancel();
     assert!(last.await.unwrap().is_ok());
     filling.await.unwrap();
-    assert!(matches!(shared.consume(&logs(1)).await, Err(ConsumeError::Closed { .. })));
+    assert!(matches!(
+        shared.consume(&logs(1)).await,
+        Err(ConsumeError::Closed { .. })
+    ));
 }
 
 #[tokio::test(start_paused = true)]
 async fn senders_hear_that_nobody_took_it_and_time_is_enough() {
     let script = Arc::new(Script::default());
     let (shared, inbox) = shared(&script);
-    let sizes = Sizes { wait: Duration::from_millis(200), ..SIZES };
+    let sizes = Sizes {
+        wait: Duration::from_millis(200),
+        ..SIZES
+    };
     let filling = {
         let shared = shared.clone();
         tokio::spawn(async move { fill(sizes, &shared, inbox, CancellationToken::new()).await })
     };
     *script.refuses.lock().unwrap() = true;
-    assert!(matches!(shared.consume(&logs(1)).await, Err(ConsumeError::Full { .. })));
+    assert!(matches!(
+        shared.consume(&logs(1)).await,
+        Err(ConsumeError::Full { .. })
+    ));
     *script.refuses.lock().unwrap() = false;
     let start = Instant::now();
     assert!(shared.consume(&logs(1)).await.is_ok());
     assert_eq!(start.elapsed().as_millis() / 10, 20);
     // An empty message is accepted like any other.
-    let empty =
-        OtlpBatch { dropped: Arc::new(Dropped::default()), ..OtlpBatch::new(Signal::Logs, Bytes::new(), 0) };
+    let empty = OtlpBatch {
+        dropped: Arc::new(Dropped::default()),
+        ..OtlpBatch::new(Signal::Logs, Bytes::new(), 0)
+    };
     assert!(shared.consume(&empty).await.is_ok());
     filling.abort();
 }
@@ -115,7 +156,10 @@ async fn messages_keep_their_attempts_and_those_of_senders_that_gave_up_are_not_
     #[async_trait]
     impl Consumer<OtlpBatch> for Attempts {
         async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-            self.0.lock().unwrap().push((Attempt::current(), batch.items));
+            self.0
+                .lock()
+                .unwrap()
+                .push((Attempt::current(), batch.items));
             Ok(())
         }
     }
@@ -123,7 +167,11 @@ async fn messages_keep_their_attempts_and_those_of_senders_that_gave_up_are_not_
     *shared.output.lock().unwrap() = Output::all(attempts.clone());
     let (one, two, stop) = (logs(1), logs(2), CancellationToken::new());
     let send = |attempt: Attempt, batch| attempt.scope(shared.consume(batch));
-    assert!(tokio::time::timeout(Duration::from_secs(1), shared.consume(&two)).await.is_err());
+    assert!(
+        tokio::time::timeout(Duration::from_secs(1), shared.consume(&two))
+            .await
+            .is_err()
+    );
     let sending = async {
         let _ = tokio::join!(
             send(Attempt::Last, &one),
@@ -134,6 +182,10 @@ async fn messages_keep_their_attempts_and_those_of_senders_that_gave_up_are_not_
         stop.cancel();
     };
     tokio::join!(sending, fill(SIZES, &shared, inbox, stop.clone()));
-    let expected = [(Attempt::Last, 3), (Attempt::Repeatable, 1), (Attempt::Committed, 2)];
+    let expected = [
+        (Attempt::Last, 3),
+        (Attempt::Repeatable, 1),
+        (Attempt::Committed, 2),
+    ];
     assert_eq!(*attempts.0.lock().unwrap(), expected);
 }

@@ -24,14 +24,18 @@ const PODS: &str = r#"{"metadata": {"resourceVersion": "1"}, "items": [
 
 /// Returns a message with one record whose resource has these attributes.
 fn logs(resource: &[(&str, &str)], client: Option<&str>) -> OtlpBatch {
-    let pair =
-        |(name, value): &(&str, &str)| format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#);
+    let pair = |(name, value): &(&str, &str)| {
+        format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#)
+    };
     let pairs: Vec<String> = resource.iter().map(pair).collect();
     let text = format!(
         r#"{{"resourceLogs":[{{"resource":{{"attributes":[{}]}},"scopeLogs":[{{"logRecords":[{{"severityNumber":1}}]}}]}}]}}"#,
         pairs.join(",")
     );
-    OtlpBatch { client: client.map(|client| client.parse().unwrap()), ..message(Signal::Logs, &text) }
+    OtlpBatch {
+        client: client.map(|client| client.parse().unwrap()),
+        ..message(Signal::Logs, &text)
+    }
 }
 
 struct Scene {
@@ -42,12 +46,28 @@ struct Scene {
 
 impl Scene {
     async fn new(text: &str) -> Self {
-        let server = Scripted::start([("/api/v1/pods?limit=500", 200, PODS.to_owned())]).await.unwrap();
-        let text = format!("{text}\nclient {{ api_server = \"{}\" }}\noutput {{ }}", server.url());
-        let Settings { access, filter, plan, passes_through, .. } =
-            decode::<Arguments>(&text).unwrap_or_else(|error| panic!("{error}")).settings;
+        let server = Scripted::start([("/api/v1/pods?limit=500", 200, PODS.to_owned())])
+            .await
+            .unwrap();
+        let text = format!(
+            "{text}\nclient {{ api_server = \"{}\" }}\noutput {{ }}",
+            server.url()
+        );
+        let Settings {
+            access,
+            filter,
+            plan,
+            passes_through,
+            ..
+        } = decode::<Arguments>(&text)
+            .unwrap_or_else(|error| panic!("{error}"))
+            .settings;
         if passes_through {
-            return Scene { index: Index::new(plan), objects: None, _server: None };
+            return Scene {
+                index: Index::new(plan),
+                objects: None,
+                _server: None,
+            };
         }
         let objects = Objects::new(&access, &filter, &plan.rules).unwrap();
         let mut changes = Api::shared(&access).unwrap().changes();
@@ -55,13 +75,23 @@ impl Scene {
             changes.changed().await.unwrap();
         }
         assert_eq!(server.mistakes(), [""; 0]);
-        Scene { index: Index::new(plan), objects: Some(objects), _server: Some(server) }
+        Scene {
+            index: Index::new(plan),
+            objects: Some(objects),
+            _server: Some(server),
+        }
     }
 
     fn check(&self, before: &[(&str, &str)], client: Option<&str>, after: &[(&str, &str)]) {
         let (found, missed) = (AtomicU64::new(0), AtomicU64::new(0));
         let objects = self.objects.as_ref();
-        let mut edit = Edit { index: &self.index, objects, client: None, found: &found, missed: &missed };
+        let mut edit = Edit {
+            index: &self.index,
+            objects,
+            client: None,
+            found: &found,
+            missed: &missed,
+        };
         let before = logs(before, client);
         edit.client = before.client;
         assert_same(&edit_otlp(&before, &mut edit), &logs(after, None));
@@ -71,7 +101,10 @@ impl Scene {
 #[tokio::test]
 async fn pods_are_found_by_their_address_and_described_by_default() {
     let scene = Scene::new("").await;
-    let web = [("container.image.name", "reg:5000/web"), ("container.image.tag", "v3")];
+    let web = [
+        ("container.image.name", "reg:5000/web"),
+        ("container.image.tag", "v3"),
+    ];
     let pod = [
         ("k8s.deployment.name", "web"),
         ("k8s.namespace.name", "shop"),
@@ -87,7 +120,11 @@ async fn pods_are_found_by_their_address_and_described_by_default() {
         Some("10.0.0.9"),
         &[&[("k8s.pod.ip", "10.0.0.5")][..], &all].concat(),
     );
-    scene.check(&[("host.name", "10.0.0.5")], None, &[&[("host.name", "10.0.0.5")][..], &all].concat());
+    scene.check(
+        &[("host.name", "10.0.0.5")],
+        None,
+        &[&[("host.name", "10.0.0.5")][..], &all].concat(),
+    );
     // What the resource says itself stays.
     let own = [("k8s.pod.name", "mine"), ("k8s.node.name", "")];
     let expected = [
@@ -143,11 +180,22 @@ async fn associations_and_rules_are_as_configured() {
         ("k8s.container.name", "app"),
     ];
     let names = [("k8s.namespace.name", "shop"), ("k8s.pod.name", "web-6f-x")];
-    scene.check(&names, None, &[&names[..], &web, &[("container.id", "c1")]].concat());
-    scene.check(&[("container.id", "c1")], None, &[&[("container.id", "c1")][..], &web].concat());
+    scene.check(
+        &names,
+        None,
+        &[&names[..], &web, &[("container.id", "c1")]].concat(),
+    );
+    scene.check(
+        &[("container.id", "c1")],
+        None,
+        &[&[("container.id", "c1")][..], &web].concat(),
+    );
     // Both names are necessary, and connections are not asked for.
     scene.check(&names[1..], Some("10.0.0.5"), &names[1..]);
-    let job = [("k8s.namespace.name", "shop"), ("k8s.pod.name", "report-28000000-q")];
+    let job = [
+        ("k8s.namespace.name", "shop"),
+        ("k8s.pod.name", "report-28000000-q"),
+    ];
     let expected = [("k8s.cronjob.name", "report"), ("service.name", "report")];
     scene.check(&job, None, &[&job[..], &expected].concat());
 }
@@ -156,21 +204,42 @@ async fn associations_and_rules_are_as_configured() {
 async fn an_agent_that_passes_data_through_adds_the_address_alone() {
     let scene = Scene::new("passthrough = true").await;
     scene.check(&[], Some("10.0.0.5"), &[("k8s.pod.ip", "10.0.0.5")]);
-    scene.check(&[("k8s.pod.ip", "10.0.0.6")], Some("10.0.0.5"), &[("k8s.pod.ip", "10.0.0.6")]);
+    scene.check(
+        &[("k8s.pod.ip", "10.0.0.6")],
+        Some("10.0.0.5"),
+        &[("k8s.pod.ip", "10.0.0.6")],
+    );
 }
 
 #[test]
 fn wrong_arguments_say_what_to_do() {
     let check = |text: &str, expected: &str| {
-        let error = decode::<Arguments>(&format!("{text}\noutput {{ }}")).err().unwrap_or_default();
+        let error = decode::<Arguments>(&format!("{text}\noutput {{ }}"))
+            .err()
+            .unwrap_or_default();
         assert!(error.contains(expected), "{text}: {error}");
     };
-    check("extract { metadata = [\"k8s.pod.nam\"] }", "did you mean \"k8s.pod.name\"?");
-    check("extract {\nlabel {\nkey = \"a\"\nkey_regex = \"b\"\n}\n}", "only one of key and key_regex");
-    check("extract {\nlabel {\nkey = \"a\"\nfrom = \"moon\"\n}\n}", "expected one of \"pod\"");
+    check(
+        "extract { metadata = [\"k8s.pod.nam\"] }",
+        "did you mean \"k8s.pod.name\"?",
+    );
+    check(
+        "extract {\nlabel {\nkey = \"a\"\nkey_regex = \"b\"\n}\n}",
+        "only one of key and key_regex",
+    );
+    check(
+        "extract {\nlabel {\nkey = \"a\"\nfrom = \"moon\"\n}\n}",
+        "expected one of \"pod\"",
+    );
     check("pod_association { }", "a block \"source\"");
-    check("pod_association {\nsource { from = \"resource_attribute\" }\n}", "needs name");
-    check("filter {\nfield {\nkey = \"a\"\nop = \"exists\"\n}\n}", "only be compared with a value");
+    check(
+        "pod_association {\nsource { from = \"resource_attribute\" }\n}",
+        "needs name",
+    );
+    check(
+        "filter {\nfield {\nkey = \"a\"\nop = \"exists\"\n}\n}",
+        "only be compared with a value",
+    );
     check("auth_type = \"tls\"", "into a block \"client\"");
     let arguments: Arguments = decode(
         "filter {

@@ -27,7 +27,15 @@ fn logs(resource: &str) -> OtlpBatch {
 fn stage(overrides: bool) -> (Arc<Stage>, Arc<Taker>) {
     let taker = Arc::new(Taker::default());
     let output = Mutex::new(Output::all(taker.clone()));
-    (Arc::new(Stage { id: "test".into(), overrides, output, detected: Awaited::new() }), taker)
+    (
+        Arc::new(Stage {
+            id: "test".into(),
+            overrides,
+            output,
+            detected: Awaited::new(),
+        }),
+        taker,
+    )
 }
 
 #[tokio::test]
@@ -44,7 +52,10 @@ async fn data_waits_for_the_detectors() {
     waiting.await.unwrap().unwrap();
     assert_eq!(taker.0.lock().unwrap()[0].body, batch.body);
     stage.detected.refuse("no answer".to_owned());
-    assert!(matches!(stage.consume(&batch).await, Err(ConsumeError::Closed { .. })));
+    assert!(matches!(
+        stage.consume(&batch).await,
+        Err(ConsumeError::Closed { .. })
+    ));
 }
 
 #[test]
@@ -53,9 +64,16 @@ fn attributes_that_exist_are_replaced_only_if_wanted() {
     // The detectors of this machine are tested beside them; the environment is a simple one.
     detected.join(Detected::of(&[("host.name", "new"), ("os.type", "linux")]));
     detected.join(Detected::of(&[("host.name", "later")]));
-    let before = logs(r#""resource":{"attributes":[{"key":"host.name","value":{"stringValue":"old"}}]},"#);
+    let before =
+        logs(r#""resource":{"attributes":[{"key":"host.name","value":{"stringValue":"old"}}]},"#);
     let check = |overrides, name: &str| {
-        let after = edit_otlp(&before, &mut Describe { detected: &detected, overrides });
+        let after = edit_otlp(
+            &before,
+            &mut Describe {
+                detected: &detected,
+                overrides,
+            },
+        );
         let resource = format!(
             r#""resource":{{"attributes":[{{"key":"host.name","value":{{"stringValue":"{name}"}}}},
                {{"key":"os.type","value":{{"stringValue":"linux"}}}}]}},"#
@@ -69,7 +87,9 @@ fn attributes_that_exist_are_replaced_only_if_wanted() {
 #[test]
 fn detectors_of_clouds_are_refused_with_what_to_set_instead() {
     let check = |text: &str, expected: &str| {
-        let error = decode::<Arguments>(&format!("{text}\noutput {{ }}")).err().unwrap_or_default();
+        let error = decode::<Arguments>(&format!("{text}\noutput {{ }}"))
+            .err()
+            .unwrap_or_default();
         assert!(error.contains(expected), "{text}: {error}");
     };
     check(
@@ -81,9 +101,10 @@ fn detectors_of_clouds_are_refused_with_what_to_set_instead() {
     check("detectors = []", "at least one detector");
     check("ec2 { }", "ec2");
     check("timeout = \"0s\"", "above zero");
-    let arguments: Arguments =
-        decode("detectors = [\"env\", \"system\"]\nsystem { hostname_sources = [\"os\"] }\noutput { }")
-            .unwrap();
+    let arguments: Arguments = decode(
+        "detectors = [\"env\", \"system\"]\nsystem { hostname_sources = [\"os\"] }\noutput { }",
+    )
+    .unwrap();
     assert_eq!(arguments.settings.detectors.len(), 2);
     assert!(arguments.settings.overrides && !arguments.settings.must_succeed);
 }

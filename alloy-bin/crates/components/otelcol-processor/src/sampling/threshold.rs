@@ -110,7 +110,9 @@ impl Randomness {
 
     /// Reads 14 hexadecimal digits.
     pub fn parse(text: &str) -> Option<Self> {
-        hexadecimal(text).filter(|_| text.len() == DIGITS).map(Randomness)
+        hexadecimal(text)
+            .filter(|_| text.len() == DIGITS)
+            .map(Randomness)
     }
 
     /// Returns the 14 hexadecimal digits.
@@ -122,7 +124,9 @@ impl Randomness {
 /// The hash FNV-1a with 32 bits (<http://www.isthe.com/chongo/tech/comp/fnv/>).
 fn fnv_1a(parts: &[&[u8]]) -> u32 {
     let bytes = parts.iter().copied().flatten();
-    bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+    bytes.fold(0x811c_9dc5, |hash, byte| {
+        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    })
 }
 
 #[cfg(test)]
@@ -159,7 +163,9 @@ mod tests {
         let randomness = Randomness::of_hash(&[1; 16], 22);
         assert_eq!(Randomness::parse(&randomness.text()), Some(randomness));
         assert!(randomness.0 < VALUES);
-        let id = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 2, 3, 4, 5, 6, 7];
+        let id = [
+            0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 2, 3, 4, 5, 6, 7,
+        ];
         assert_eq!(Randomness::of_trace_id(&id).text(), "01020304050607");
     }
 
@@ -169,7 +175,10 @@ mod tests {
             let threshold = Threshold::of_hashed_percentage(percentage).unwrap();
             let ids = (0..20_000_u64).map(|id| Randomness::of_hash(&id.to_be_bytes(), 0));
             let share = ids.filter(|id| threshold.samples(*id)).count() as f32 / 200.0;
-            assert!((share - percentage).abs() < 1.0, "{share} instead of {percentage}");
+            assert!(
+                (share - percentage).abs() < 1.0,
+                "{share} instead of {percentage}"
+            );
         }
         assert_eq!(Threshold::of_hashed_percentage(0.001), None);
     }

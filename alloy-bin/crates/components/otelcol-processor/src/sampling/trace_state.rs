@@ -41,7 +41,11 @@ impl<'s> TraceState<'s> {
             if index + 1 >= ENTRIES_MAX || !is_key(key) || !is_value(value) {
                 return None;
             }
-            if key == "ot" { state.read_own(value)? } else { state.others.push((key, value)) }
+            if key == "ot" {
+                state.read_own(value)?
+            } else {
+                state.others.push((key, value))
+            }
         }
         Some(state)
     }
@@ -51,7 +55,9 @@ impl<'s> TraceState<'s> {
             let (key, value) = entry.split_once(':')?;
             let is_known = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
             let is_name = key.starts_with(|first: char| first.is_ascii_lowercase())
-                && key.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+                && key
+                    .bytes()
+                    .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
             if !is_name || !value.bytes().all(is_known) {
                 return None;
             }
@@ -66,23 +72,38 @@ impl<'s> TraceState<'s> {
 
     /// Returns the trace state as text.
     pub fn text(&self) -> String {
-        let threshold = self.threshold.map(Threshold::text).filter(|text| !text.is_empty());
-        let sampling = [("rv", self.randomness.map(Randomness::text)), ("th", threshold)];
-        let sampling = sampling.iter().filter_map(|(key, value)| Some(format!("{key}:{}", value.as_ref()?)));
+        let threshold = self
+            .threshold
+            .map(Threshold::text)
+            .filter(|text| !text.is_empty());
+        let sampling = [
+            ("rv", self.randomness.map(Randomness::text)),
+            ("th", threshold),
+        ];
+        let sampling = sampling
+            .iter()
+            .filter_map(|(key, value)| Some(format!("{key}:{}", value.as_ref()?)));
         let own = self.own.iter().map(|(key, value)| format!("{key}:{value}"));
         let own = sampling.chain(own).collect::<Vec<_>>().join(";");
         let own = (!own.is_empty()).then(|| format!("ot={own}"));
-        let others = self.others.iter().map(|(key, value)| format!("{key}={value}"));
+        let others = self
+            .others
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"));
         own.into_iter().chain(others).collect::<Vec<_>>().join(",")
     }
 }
 
 fn is_key(key: &str) -> bool {
     let is_rest = |text: &str| {
-        text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-*/".contains(&byte))
+        text.bytes().all(|byte| {
+            byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-*/".contains(&byte)
+        })
     };
     let begins = |text: &str, may_be_digit: bool| {
-        text.starts_with(|first: char| first.is_ascii_lowercase() || may_be_digit && first.is_ascii_digit())
+        text.starts_with(|first: char| {
+            first.is_ascii_lowercase() || may_be_digit && first.is_ascii_digit()
+        })
     };
     key.len() <= KEY_MAX
         && match key.split_once('@') {
@@ -114,7 +135,10 @@ mod tests {
         };
         check("", "");
         check("a=1 , b@c=x y", "a=1,b@c=x y");
-        check("a=1,ot=th:8;x:9;rv:01020304050607", "ot=rv:01020304050607;th:8;x:9,a=1");
+        check(
+            "a=1,ot=th:8;x:9;rv:01020304050607",
+            "ot=rv:01020304050607;th:8;x:9,a=1",
+        );
         let mut state = TraceState::parse("a=1").unwrap();
         state.threshold = Some(Threshold::ALWAYS);
         assert_eq!(state.text(), "ot=th:0,a=1");
@@ -126,8 +150,8 @@ mod tests {
     fn what_the_specification_forbids_is_refused() {
         let many = vec!["a=1"; 33].join(",");
         let wrong = [
-            "A=1", "a", "a=", "a=b=c", "1a=1", "a@1=1", "ot=", "ot=th", "ot=th:g", "ot=rv:1", "ot=th:8;",
-            &many,
+            "A=1", "a", "a=", "a=b=c", "1a=1", "a@1=1", "ot=", "ot=th", "ot=th:g", "ot=rv:1",
+            "ot=th:8;", &many,
         ];
         for wrong in wrong {
             assert_eq!(TraceState::parse(wrong), None, "{wrong}");

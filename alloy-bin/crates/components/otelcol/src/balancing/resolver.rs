@@ -55,7 +55,12 @@ impl Decode for Dns {
                 body.error_at(name, "must be above zero");
             }
         }
-        Dns(Resolver::Dns { host: body.required("hostname"), port, interval, patience })
+        Dns(Resolver::Dns {
+            host: body.required("hostname"),
+            port,
+            interval,
+            patience,
+        })
     }
 }
 
@@ -69,14 +74,22 @@ impl Decode for Resolver {
     fn decode(body: &mut Body<'_>) -> Self {
         body.unsupported(&["aws_cloud_map"]);
         let mut all: Vec<Resolver> = Vec::new();
-        all.extend(body.block::<Static>("static").map(|Static(hosts)| Resolver::Static(hosts)));
+        all.extend(
+            body.block::<Static>("static")
+                .map(|Static(hosts)| Resolver::Static(hosts)),
+        );
         all.extend(body.block::<Dns>("dns").map(|Dns(resolver)| resolver));
         #[cfg(feature = "kubernetes")]
-        all.extend(body.block::<Service>("kubernetes").map(Resolver::Kubernetes));
+        all.extend(
+            body.block::<Service>("kubernetes")
+                .map(Resolver::Kubernetes),
+        );
         #[cfg(not(feature = "kubernetes"))]
         body.unsupported(&["kubernetes"]);
         if all.len() != 1 {
-            body.error("exactly one of the blocks \"static\", \"dns\" and \"kubernetes\" is necessary");
+            body.error(
+                "exactly one of the blocks \"static\", \"dns\" and \"kubernetes\" is necessary",
+            );
         }
         all.pop().unwrap_or_default()
     }
@@ -94,7 +107,11 @@ impl Trouble<'_> {
             return;
         }
         match &now {
-            Some(reason) => tracing::warn!(component_id = self.id, reason, "endpoints may be out of date"),
+            Some(reason) => tracing::warn!(
+                component_id = self.id,
+                reason,
+                "endpoints may be out of date"
+            ),
             None => tracing::info!(component_id = self.id, "endpoints are up to date again"),
         }
         self.last = now;
@@ -111,15 +128,23 @@ impl Resolver {
                 set(hosts.iter().map(|host| with_port(host)).collect());
                 std::future::pending().await
             }
-            Resolver::Dns { host, port, interval, patience } => loop {
+            Resolver::Dns {
+                host,
+                port,
+                interval,
+                patience,
+            } => loop {
                 trouble.set(
-                    match timeout(*patience, tokio::net::lookup_host((host.as_str(), *port))).await {
+                    match timeout(*patience, tokio::net::lookup_host((host.as_str(), *port))).await
+                    {
                         Ok(Ok(found)) => {
                             set(found.map(|address| address.to_string()).collect());
                             None
                         }
                         Ok(Err(error)) => Some(format!("cannot resolve {host:?}: {error}")),
-                        Err(_) => Some(format!("DNS has not answered about {host:?} within {patience:?}")),
+                        Err(_) => Some(format!(
+                            "DNS has not answered about {host:?} within {patience:?}"
+                        )),
                     },
                 );
                 tokio::time::sleep(*interval).await;
@@ -161,16 +186,23 @@ mod tests {
             assert!(error.contains(expected), "{text}: {error}");
         };
         check("", "exactly one of the blocks");
-        check("static {\nhostnames = [\"a\"]\n}\ndns {\nhostname = \"b\"\n}", "exactly one of the blocks");
+        check(
+            "static {\nhostnames = [\"a\"]\n}\ndns {\nhostname = \"b\"\n}",
+            "exactly one of the blocks",
+        );
         check("static {\nhostnames = []\n}", "at least one endpoint");
-        check("dns {\nhostname = \"b\"\nport = \"grpc\"\n}", "\"grpc\" is not a port");
+        check(
+            "dns {\nhostname = \"b\"\nport = \"grpc\"\n}",
+            "\"grpc\" is not a port",
+        );
         check("aws_cloud_map { }", "not supported here");
         assert!(decode::<Resolver>("dns {\nhostname = \"b\"\n}").is_ok());
     }
 
     #[tokio::test]
     async fn names_are_resolved_to_addresses() {
-        let resolver = decode::<Resolver>("dns {\nhostname = \"127.0.0.1\"\nport = \"99\"\n}").unwrap();
+        let resolver =
+            decode::<Resolver>("dns {\nhostname = \"127.0.0.1\"\nport = \"99\"\n}").unwrap();
         let (found, seen) = std::sync::mpsc::channel();
         let following = resolver.follow("test", |endpoints| found.send(endpoints).unwrap());
         let _ = tokio::time::timeout(Duration::from_millis(500), following).await;

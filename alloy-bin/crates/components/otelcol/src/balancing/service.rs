@@ -82,16 +82,28 @@ impl Service {
             }
             tokio::time::sleep(Duration::from_secs(5)).await;
         };
-        let namespace = self.namespace.as_deref().or(api.namespace()).unwrap_or("default").to_owned();
+        let namespace = self
+            .namespace
+            .as_deref()
+            .or(api.namespace())
+            .unwrap_or("default")
+            .to_owned();
         let labels = format!("kubernetes.io/service-name={}", self.name);
-        let selection = Selection { namespace: namespace.clone(), labels, ..Selection::default() };
+        let selection = Selection {
+            namespace: namespace.clone(),
+            labels,
+            ..Selection::default()
+        };
         let store = api.store::<EndpointSlice>(selection);
         let mut changes = api.changes();
         loop {
             trouble.set(store.trouble());
             if store.is_complete() {
                 let slices = store.all();
-                set(slices.iter().flat_map(|(_, slice)| self.endpoints(slice, &namespace)).collect());
+                set(slices
+                    .iter()
+                    .flat_map(|(_, slice)| self.endpoints(slice, &namespace))
+                    .collect());
             }
             // The channel is open as long as `api` exists.
             let _ = changes.changed().await;
@@ -100,15 +112,26 @@ impl Service {
     }
 
     fn endpoints(&self, slice: &EndpointSlice, namespace: &str) -> Vec<String> {
-        let ready = slice.endpoints.iter().filter(|endpoint| endpoint.conditions.ready != Some(false));
+        let ready = slice
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.conditions.ready != Some(false));
         let hosts = ready.filter_map(|endpoint| match &endpoint.hostname {
-            Some(name) if self.returns_hostnames => Some(format!("{name}.{}.{namespace}", self.name)),
+            Some(name) if self.returns_hostnames => {
+                Some(format!("{name}.{}.{namespace}", self.name))
+            }
             _ => {
                 let address = endpoint.addresses.first()?;
-                Some(if address.contains(':') { format!("[{address}]") } else { address.clone() })
+                Some(if address.contains(':') {
+                    format!("[{address}]")
+                } else {
+                    address.clone()
+                })
             }
         });
-        hosts.flat_map(|host| self.ports.iter().map(move |port| format!("{host}:{port}"))).collect()
+        hosts
+            .flat_map(|host| self.ports.iter().map(move |port| format!("{host}:{port}")))
+            .collect()
     }
 }
 
@@ -128,12 +151,18 @@ mod tests {
         .unwrap();
         let service = |text: &str| decode::<Service>(text).unwrap();
         let two = service("service = \"agents.monitoring.svc\"\nports = [1, 2]");
-        assert_eq!((two.name.as_str(), two.namespace.as_deref()), ("agents", Some("monitoring")));
+        assert_eq!(
+            (two.name.as_str(), two.namespace.as_deref()),
+            ("agents", Some("monitoring"))
+        );
         assert_eq!(
             two.endpoints(&slice, "monitoring"),
             ["10.0.0.1:1", "10.0.0.1:2", "[fd00::3]:1", "[fd00::3]:2"]
         );
         let named = service("service = \"agents\"\nreturn_hostnames = true");
-        assert_eq!(named.endpoints(&slice, "x"), ["a-0.agents.x:4317", "[fd00::3]:4317"]);
+        assert_eq!(
+            named.endpoints(&slice, "x"),
+            ["a-0.agents.x:4317", "[fd00::3]:4317"]
+        );
     }
 }

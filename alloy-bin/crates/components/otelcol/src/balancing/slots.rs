@@ -22,11 +22,21 @@ pub(crate) enum Routing {
 
 impl FromValue for Routing {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("traceID", Routing::TraceId), ("service", Routing::Service)])
+        ConversionError::one_of(
+            value,
+            &[("traceID", Routing::TraceId), ("service", Routing::Service)],
+        )
     }
 
     fn told(&self) -> Option<String> {
-        Some(if *self == Routing::TraceId { "\"traceID\"" } else { "\"service\"" }.to_owned())
+        Some(
+            if *self == Routing::TraceId {
+                "\"traceID\""
+            } else {
+                "\"service\""
+            }
+            .to_owned(),
+        )
     }
 }
 
@@ -42,7 +52,13 @@ impl Routing {
             Routing::TraceId => |batch| {
                 // Log records without a trace may go anywhere.
                 let other = random() % SLOTS as u64;
-                group_otlp(batch, |_, id| if id.iter().all(|byte| *byte == 0) { other } else { slot_of(id) })
+                group_otlp(batch, |_, id| {
+                    if id.iter().all(|byte| *byte == 0) {
+                        other
+                    } else {
+                        slot_of(id)
+                    }
+                })
             },
         }
     }
@@ -76,15 +92,25 @@ impl Slots {
         if state.names == names {
             return false;
         }
-        let urls: Vec<Arc<Urls>> = endpoints.into_iter().map(|(_, urls)| Arc::new(urls)).collect();
-        state.slots = assign(&names).into_iter().map(|index| urls[index].clone()).collect();
+        let urls: Vec<Arc<Urls>> = endpoints
+            .into_iter()
+            .map(|(_, urls)| Arc::new(urls))
+            .collect();
+        state.slots = assign(&names)
+            .into_iter()
+            .map(|index| urls[index].clone())
+            .collect();
         state.names = names;
         true
     }
 
     /// Returns the names of the endpoints.
     pub(crate) fn names(&self) -> Vec<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).names.clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .names
+            .clone()
     }
 
     fn url(&self, slot: u64, signal: Signal) -> Option<Uri> {
@@ -102,9 +128,12 @@ fn assign(names: &[String]) -> Vec<usize> {
     let share = SLOTS.div_ceil(names.len());
     let mut counts = vec![0; names.len()];
     let choose = |slot: usize| {
-        let draw = |index: &usize| twox_hash::XxHash64::oneshot(slot as u64, names[*index].as_bytes());
+        let draw =
+            |index: &usize| twox_hash::XxHash64::oneshot(slot as u64, names[*index].as_bytes());
         let free = (0..names.len()).filter(|index| counts[*index] < share);
-        let best = free.max_by_key(draw).expect("the shares of all endpoints are enough for all slots");
+        let best = free
+            .max_by_key(draw)
+            .expect("the shares of all endpoints are enough for all slots");
         counts[best] += 1;
         best
     };
@@ -130,7 +159,9 @@ mod tests {
     use crate::test_tools::{message, span};
 
     fn names(count: usize) -> Vec<String> {
-        (0..count).map(|index| format!("10.0.0.{index}:4317")).collect()
+        (0..count)
+            .map(|index| format!("10.0.0.{index}:4317"))
+            .collect()
     }
 
     #[test]
@@ -138,13 +169,27 @@ mod tests {
         for count in 1..=20 {
             let before = assign(&names(count));
             let slots_of = |index| before.iter().filter(|owner| **owner == index).count();
-            assert!((0..count).all(|index| slots_of(index) <= SLOTS.div_ceil(count)), "{count}");
+            assert!(
+                (0..count).all(|index| slots_of(index) <= SLOTS.div_ceil(count)),
+                "{count}"
+            );
             let after = assign(&names(count + 1));
-            let moved = before.iter().zip(&after).filter(|(before, after)| before != after).count();
-            assert!(moved <= 2 * SLOTS / (count + 1) + 8, "{moved} slots have moved from {count} endpoints");
+            let moved = before
+                .iter()
+                .zip(&after)
+                .filter(|(before, after)| before != after)
+                .count();
+            assert!(
+                moved <= 2 * SLOTS / (count + 1) + 8,
+                "{moved} slots have moved from {count} endpoints"
+            );
         }
         assert!(assign(&[]).is_empty());
-        assert!(assign(&names(SLOTS + 9)).iter().all(|index| *index < SLOTS + 9));
+        assert!(
+            assign(&names(SLOTS + 9))
+                .iter()
+                .all(|index| *index < SLOTS + 9)
+        );
     }
 
     #[test]
@@ -159,9 +204,13 @@ mod tests {
             );
             Routing::Service.split()(&message(Signal::Logs, &text))
         };
-        assert_eq!((service("a").len(), service("a")[0].0), (1, service("a")[0].0));
-        let slots: std::collections::BTreeSet<u64> =
-            (0..200).map(|index| service(&index.to_string())[0].0).collect();
+        assert_eq!(
+            (service("a").len(), service("a")[0].0),
+            (1, service("a")[0].0)
+        );
+        let slots: std::collections::BTreeSet<u64> = (0..200)
+            .map(|index| service(&index.to_string())[0].0)
+            .collect();
         assert!(slots.len() > 40, "{slots:?}");
     }
 }

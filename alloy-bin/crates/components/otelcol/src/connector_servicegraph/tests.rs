@@ -27,17 +27,29 @@ const ANSWER: &str = r#""spanId":"0b0b0b0b0b0b0b0b","parentSpanId":"0a0a0a0a0a0a
 
 /// Returns the texts and numbers of all data points of a metric.
 fn values(graph: &Graph, metric: &str) -> Vec<String> {
-    let Some(batch) = graph.metrics(9) else { return Vec::new() };
+    let Some(batch) = graph.metrics(9) else {
+        return Vec::new();
+    };
     let printed = print_otlp(&batch);
-    let of_metric = printed.split("metrics:").find(|text| text.contains(&format!("name: \"{metric}\"")));
+    let of_metric = printed
+        .split("metrics:")
+        .find(|text| text.contains(&format!("name: \"{metric}\"")));
     let points = of_metric.unwrap_or_default().split("data_points:").skip(1);
     let shown = ["string_value:", "bool_value:", "as_int:", "sum:"];
     let words = |text: &str| {
-        let lines =
-            text.lines().map(str::trim).filter(|line| shown.iter().any(|name| line.starts_with(name)));
-        let values =
-            lines.map(|line| line.split_once(": ").map_or("", |(_, value)| value).replace("\"\"", "-"));
-        values.map(|value| value.trim_matches('"').to_owned()).collect::<Vec<_>>().join(" ")
+        let lines = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| shown.iter().any(|name| line.starts_with(name)));
+        let values = lines.map(|line| {
+            line.split_once(": ")
+                .map_or("", |(_, value)| value)
+                .replace("\"\"", "-")
+        });
+        values
+            .map(|value| value.trim_matches('"').to_owned())
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let mut points: Vec<String> = points.map(words).collect();
     points.sort();
@@ -52,24 +64,48 @@ fn the_spans_of_both_sides_are_one_request() {
     graph.add(&span("stock", ANSWER));
     assert_eq!((graph.waiting(), graph.counts.edges), (0, 1));
     let pair = "shop stock - true";
-    assert_eq!(values(&graph, "traces_service_graph_request_total"), [format!("1 {pair}")]);
-    assert_eq!(values(&graph, "traces_service_graph_request_failed_total"), [format!("1 {pair}")]);
-    assert_eq!(values(&graph, "traces_service_graph_request_server"), [format!("1 {pair}")]);
-    assert_eq!(values(&graph, "traces_service_graph_request_client"), [format!("3 {pair}")]);
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_total"),
+        [format!("1 {pair}")]
+    );
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_failed_total"),
+        [format!("1 {pair}")]
+    );
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_server"),
+        [format!("1 {pair}")]
+    );
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_client"),
+        [format!("3 {pair}")]
+    );
 }
 
 #[test]
 fn databases_and_queues_are_connections_of_their_own() {
     let mut graph = graph("dimensions = [\"zone\"]");
-    let pair = |name: &str, value: &str| format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#);
+    let pair = |name: &str, value: &str| {
+        format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#)
+    };
     graph.add(&span(
         "shop",
-        &format!(r#"{CALL},"attributes":[{},{}]"#, pair("db.name", "orders"), pair("zone", "a")),
+        &format!(
+            r#"{CALL},"attributes":[{},{}]"#,
+            pair("db.name", "orders"),
+            pair("zone", "a")
+        ),
     ));
     graph.add(&span("shop", &CALL.replace("\"kind\":3", "\"kind\":4")));
     graph.add(&span("mail", &ANSWER.replace("\"kind\":2", "\"kind\":5")));
-    let expected = ["1 shop mail messaging_system true", "1 shop orders database false a"];
-    assert_eq!(values(&graph, "traces_service_graph_request_total"), expected);
+    let expected = [
+        "1 shop mail messaging_system true",
+        "1 shop orders database false a",
+    ];
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_total"),
+        expected
+    );
 }
 
 #[test]
@@ -84,8 +120,14 @@ fn services_that_send_no_spans_are_named_by_others() {
     std::thread::sleep(Duration::from_millis(2));
     graph.expire();
     assert_eq!((graph.waiting(), graph.counts.expired), (0, 3));
-    let expected = ["1 shop bank virtual_node false server", "1 user front virtual_node true client"];
-    assert_eq!(values(&graph, "traces_service_graph_request_total"), expected);
+    let expected = [
+        "1 shop bank virtual_node false server",
+        "1 user front virtual_node true client",
+    ];
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_total"),
+        expected
+    );
 }
 
 #[test]
@@ -95,5 +137,8 @@ fn requests_beyond_the_limit_are_counted() {
     graph.add(&span("shop", &CALL.replace("0a0a", "0c0c")));
     assert_eq!((graph.waiting(), graph.counts.dropped), (1, 1));
     graph.add(&span("stock", ANSWER));
-    assert_eq!(values(&graph, "traces_service_graph_request_client"), ["3 shop stock - true"]);
+    assert_eq!(
+        values(&graph, "traces_service_graph_request_client"),
+        ["3 shop stock - true"]
+    );
 }

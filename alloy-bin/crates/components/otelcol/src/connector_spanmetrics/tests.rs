@@ -17,7 +17,13 @@ const SPANS: &str = r#"{"resourceSpans":[
 fn totals(text: &str) -> Totals {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    let mut totals = Totals::new(arguments.settings, Instance { id: "me".to_owned(), is_member: false });
+    let mut totals = Totals::new(
+        arguments.settings,
+        Instance {
+            id: "me".to_owned(),
+            is_member: false,
+        },
+    );
     totals.add(&message(Signal::Traces, SPANS), 7);
     totals
 }
@@ -26,7 +32,10 @@ fn totals(text: &str) -> Totals {
 fn points(batch: &OtlpBatch, metric: &str) -> Vec<String> {
     let printed = print_otlp(batch);
     let name = format!("name: \"{metric}\"");
-    let of_metric = printed.split("metrics:").skip(1).filter(|text| text.contains(&name));
+    let of_metric = printed
+        .split("metrics:")
+        .skip(1)
+        .filter(|text| text.contains(&name));
     let points = of_metric.flat_map(|text| text.split("data_points:").skip(1));
     let words = |text: &str| {
         let lines = text.lines().map(str::trim).filter(|line| {
@@ -42,7 +51,10 @@ fn points(batch: &OtlpBatch, metric: &str) -> Vec<String> {
             ];
             names.iter().any(|name| line.starts_with(name))
         });
-        let values = lines.map(|line| line.split_once(": ").map_or("", |(_, value)| value.trim_matches('"')));
+        let values = lines.map(|line| {
+            line.split_once(": ")
+                .map_or("", |(_, value)| value.trim_matches('"'))
+        });
         values.collect::<Vec<_>>().join(" ")
     };
     let mut points: Vec<String> = points.map(words).collect();
@@ -57,22 +69,35 @@ fn spans_are_counted_and_measured_by_service_name_kind_and_status() {
     let mut totals = totals(EXPLICIT);
     let first = totals.metrics(9).unwrap();
     // A new total begins with zero, because Prometheus sees only changes.
-    let buy = "service.name shop span.name buy span.kind SPAN_KIND_SERVER status.code STATUS_CODE_UNSET";
-    let sell = "service.name shop span.name sell span.kind SPAN_KIND_CLIENT status.code STATUS_CODE_ERROR";
-    assert_eq!(points(&first, "traces.span.metrics.calls"), [format!("7 0 {buy}"), format!("7 0 {sell}")]);
+    let buy =
+        "service.name shop span.name buy span.kind SPAN_KIND_SERVER status.code STATUS_CODE_UNSET";
+    let sell =
+        "service.name shop span.name sell span.kind SPAN_KIND_CLIENT status.code STATUS_CODE_ERROR";
+    assert_eq!(
+        points(&first, "traces.span.metrics.calls"),
+        [format!("7 0 {buy}"), format!("7 0 {sell}")]
+    );
     // The sampled span stands for four.
-    let durations = [format!("7 2 3 1 1 0 {buy}"), format!("7 4 80000 0 0 4 {sell}")];
+    let durations = [
+        format!("7 2 3 1 1 0 {buy}"),
+        format!("7 4 80000 0 0 4 {sell}"),
+    ];
     assert_eq!(points(&first, "traces.span.metrics.duration"), durations);
     totals.sent(9);
     totals.add(&message(Signal::Traces, SPANS), 10);
     let second = totals.metrics(11).unwrap();
-    assert_eq!(points(&second, "traces.span.metrics.calls"), [format!("7 4 {buy}"), format!("7 8 {sell}")]);
+    assert_eq!(
+        points(&second, "traces.span.metrics.calls"),
+        [format!("7 4 {buy}"), format!("7 8 {sell}")]
+    );
     assert!(print_otlp(&second).contains("\"region\""));
 }
 
 #[test]
 fn deltas_begin_where_the_last_one_has_ended() {
-    let mut totals = totals(&format!("{EXPLICIT}aggregation_temporality = \"DELTA\"; namespace = \"\""));
+    let mut totals = totals(&format!(
+        "{EXPLICIT}aggregation_temporality = \"DELTA\"; namespace = \"\""
+    ));
     let calls = |totals: &Totals, time_ns| points(&totals.metrics(time_ns).unwrap(), "calls");
     assert!(calls(&totals, 9)[0].starts_with("7 2 "));
     totals.sent(9);
@@ -91,11 +116,22 @@ fn dimensions_events_and_exemplars_are_added() {
     let metrics = totals.metrics(9).unwrap();
     let calls = points(&metrics, "traces.span.metrics.calls");
     let id = "01010101010101010101010101010101";
-    assert_eq!(calls[0], format!("7 0 service.name shop span.name buy region eu {id}"));
+    assert_eq!(
+        calls[0],
+        format!("7 0 service.name shop span.name buy region eu {id}")
+    );
     let durations = points(&metrics, "traces.span.metrics.duration");
-    assert!(durations[0].contains("region eu only.here x"), "{durations:?}");
+    assert!(
+        durations[0].contains("region eu only.here x"),
+        "{durations:?}"
+    );
     let events = points(&metrics, "traces.span.metrics.events");
-    assert_eq!(events, [format!("7 0 service.name shop span.name buy region eu exception.type Sad {id}")]);
+    assert_eq!(
+        events,
+        [format!(
+            "7 0 service.name shop span.name buy region eu exception.type Sad {id}"
+        )]
+    );
 }
 
 #[test]
@@ -103,7 +139,11 @@ fn series_beyond_the_limit_share_one() {
     let mut totals = totals(&format!("{EXPLICIT}aggregation_cardinality_limit = 1"));
     totals.sent(8);
     let calls = points(&totals.metrics(9).unwrap(), "traces.span.metrics.calls");
-    assert_eq!((calls.len(), &*calls[1]), (2, "7 4 otel.metric.overflow"), "{calls:?}");
+    assert_eq!(
+        (calls.len(), &*calls[1]),
+        (2, "7 4 otel.metric.overflow"),
+        "{calls:?}"
+    );
 }
 
 #[test]
@@ -115,10 +155,19 @@ fn resources_beyond_the_limit_share_one() {
         )
     };
     let many: Vec<String> = (0..2000).map(resource).collect();
-    totals.add(&message(Signal::Traces, &format!(r#"{{"resourceSpans":[{}]}}"#, many.join(","))), 7);
+    totals.add(
+        &message(
+            Signal::Traces,
+            &format!(r#"{{"resourceSpans":[{}]}}"#, many.join(",")),
+        ),
+        7,
+    );
     assert!(totals.len() < 1010, "{}", totals.len());
     let printed = print_otlp(&totals.metrics(9).unwrap());
-    assert!(printed.contains("otel.metric.overflow"), "they are counted together");
+    assert!(
+        printed.contains("otel.metric.overflow"),
+        "they are counted together"
+    );
 }
 
 #[test]
@@ -129,7 +178,12 @@ fn a_sampled_span_cannot_stand_for_more_than_there_are_numbers() {
     (0..300).for_each(|_| totals.add(&message(Signal::Traces, span), 7));
     totals.sent(8);
     let calls = points(&totals.metrics(9).unwrap(), "traces.span.metrics.calls");
-    assert!(calls.iter().any(|point| point.starts_with(&format!("7 {} ", i64::MAX))), "{calls:?}");
+    assert!(
+        calls
+            .iter()
+            .any(|point| point.starts_with(&format!("7 {} ", i64::MAX))),
+        "{calls:?}"
+    );
 }
 
 #[test]
@@ -140,11 +194,26 @@ fn wrong_arguments_say_what_to_do() {
         assert!(error.contains(expected), "{text}: {error}");
     };
     check("", "missing required block \"histogram\"");
-    check("histogram { }", "either a block \"explicit\" or a block \"exponential\"");
-    check("histogram {; explicit { buckets = [\"2s\", \"1s\"] }; }", "longer than the one before");
-    check(&format!("{EXPLICIT}dimension {{; name = \"span.kind\"; }}"), "\"span.kind\" already");
-    check(&format!("{EXPLICIT}dimension {{; glob = \"span.*\"; }}"), "which is a dimension already");
-    check(&format!("{EXPLICIT}events {{ enabled = true }}"), "at least one block \"dimension\"");
+    check(
+        "histogram { }",
+        "either a block \"explicit\" or a block \"exponential\"",
+    );
+    check(
+        "histogram {; explicit { buckets = [\"2s\", \"1s\"] }; }",
+        "longer than the one before",
+    );
+    check(
+        &format!("{EXPLICIT}dimension {{; name = \"span.kind\"; }}"),
+        "\"span.kind\" already",
+    );
+    check(
+        &format!("{EXPLICIT}dimension {{; glob = \"span.*\"; }}"),
+        "which is a dimension already",
+    );
+    check(
+        &format!("{EXPLICIT}events {{ enabled = true }}"),
+        "at least one block \"dimension\"",
+    );
 }
 
 #[test]
@@ -162,7 +231,10 @@ fn series_with_long_names_have_a_limit_in_bytes() {
 fn the_last_message_has_the_totals_of_new_series() {
     let mut totals = totals(EXPLICIT);
     totals.end();
-    let calls = points(&totals.metrics(9_000_000).unwrap(), "traces.span.metrics.calls");
+    let calls = points(
+        &totals.metrics(9_000_000).unwrap(),
+        "traces.span.metrics.calls",
+    );
     let counts = calls
         .iter()
         .filter(|point| point.contains(" buy "))

@@ -32,7 +32,12 @@ pub(super) struct Collisions {
 
 impl Collisions {
     /// Returns a series of this resource that another one writes, too. A resource that replaces another is no collision.
-    pub(super) fn find(&mut self, resource: u64, samples: &SampleBatch, now: Instant) -> Option<String> {
+    pub(super) fn find(
+        &mut self,
+        resource: u64,
+        samples: &SampleBatch,
+        now: Instant,
+    ) -> Option<String> {
         if self.resources.last() == Some(&resource) {
             return None;
         }
@@ -41,20 +46,35 @@ impl Collisions {
             self.resources.remove(known.unwrap_or(0));
         }
         self.resources.push(resource);
-        if known.is_none() || self.compared.is_some_and(|compared| now < compared + INTERVAL) {
+        if known.is_none()
+            || self
+                .compared
+                .is_some_and(|compared| now < compared + INTERVAL)
+        {
             return None;
         }
         let all = samples.iter().map(|sample| sample.labels);
-        let mut series =
-            all.filter(|labels| !matches!(labels.get("__name__"), Some("target_info" | "otel_scope_info")));
+        let mut series = all.filter(|labels| {
+            !matches!(
+                labels.get("__name__"),
+                Some("target_info" | "otel_scope_info")
+            )
+        });
         match self.suspect.take().filter(|(other, _)| *other != resource) {
             Some((_, others)) => {
                 self.compared = Some(now);
-                series.find(|labels| others.contains(&labels.fingerprint())).map(|labels| labels.to_string())
+                series
+                    .find(|labels| others.contains(&labels.fingerprint()))
+                    .map(|labels| labels.to_string())
             }
             None => {
-                self.suspect =
-                    Some((resource, series.take(SERIES_MAX).map(|labels| labels.fingerprint()).collect()));
+                self.suspect = Some((
+                    resource,
+                    series
+                        .take(SERIES_MAX)
+                        .map(|labels| labels.fingerprint())
+                        .collect(),
+                ));
                 None
             }
         }
@@ -74,11 +94,19 @@ mod tests {
                 let mut samples = SampleBatch::new(0);
                 samples.push_labels(Labels::new([("__name__", name)]).as_ref());
                 samples.push_value(1, 1.0);
-                collisions.find(*resource, &samples, Instant::now()).is_some()
+                collisions
+                    .find(*resource, &samples, Instant::now())
+                    .is_some()
             })
         };
         assert!(collides(&[(1, "a"), (2, "a"), (1, "a"), (2, "a")]));
-        assert!(!collides(&[(1, "a"), (2, "b"), (1, "a"), (2, "b")]), "they have different series");
-        assert!(!collides(&[(1, "a"), (2, "a"), (2, "a"), (3, "a"), (4, "a")]), "the sender has restarted");
+        assert!(
+            !collides(&[(1, "a"), (2, "b"), (1, "a"), (2, "b")]),
+            "they have different series"
+        );
+        assert!(
+            !collides(&[(1, "a"), (2, "a"), (2, "a"), (3, "a"), (4, "a")]),
+            "the sender has restarted"
+        );
     }
 }

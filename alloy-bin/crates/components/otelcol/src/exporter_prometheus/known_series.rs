@@ -40,7 +40,12 @@ pub(super) enum Next {
 
 impl KnownSeries {
     /// Compares the metrics with those of the last message.
-    pub(super) fn look(&mut self, resource: &Resource<'_>, options: PrometheusOptions, now: Instant) -> Next {
+    pub(super) fn look(
+        &mut self,
+        resource: &Resource<'_>,
+        options: PrometheusOptions,
+        now: Instant,
+    ) -> Next {
         if self.pause > 0 {
             self.pause -= 1;
             return Next::Translate;
@@ -56,8 +61,16 @@ impl KnownSeries {
                 _ => Next::Expect(read),
             },
             (Some(_), _) if self.outline.is_none() || self.served >= WORTH => {
-                let last_pause = if self.served >= WORTH { 0 } else { self.last_pause };
-                *self = KnownSeries { outline, last_pause, ..KnownSeries::default() };
+                let last_pause = if self.served >= WORTH {
+                    0
+                } else {
+                    self.last_pause
+                };
+                *self = KnownSeries {
+                    outline,
+                    last_pause,
+                    ..KnownSeries::default()
+                };
                 Next::Translate
             }
             _ => {
@@ -69,7 +82,12 @@ impl KnownSeries {
 
     /// Declares the series of the samples to be those of the next messages with the same outline. `read` are the points
     /// of the same message.
-    pub(super) fn expect(&mut self, translated: &mut Translated, read: &ResourcePoints, now: Instant) {
+    pub(super) fn expect(
+        &mut self,
+        translated: &mut Translated,
+        read: &ResourcePoints,
+        now: Instant,
+    ) {
         if !are_same(&translated.samples, &read.points) {
             // The translation drops some points, and will do so again.
             self.give_up(PAUSE_MAX);
@@ -88,16 +106,26 @@ impl KnownSeries {
     /// Forgets the outline, and looks for none for a while: each time for twice as long, unless the last one was worth
     /// its cost.
     fn give_up(&mut self, pause_min: u32) {
-        let longer = if self.served >= WORTH { 0 } else { 2 * self.last_pause };
+        let longer = if self.served >= WORTH {
+            0
+        } else {
+            2 * self.last_pause
+        };
         let pause = longer.clamp(pause_min, PAUSE_MAX);
-        *self = KnownSeries { pause, last_pause: pause, ..KnownSeries::default() };
+        *self = KnownSeries {
+            pause,
+            last_pause: pause,
+            ..KnownSeries::default()
+        };
     }
 }
 
 /// Compares bit by bit, so the points never stand for other samples than those of the translation.
 fn are_same(samples: &SampleBatch, points: &[(i64, f64)]) -> bool {
     let bits = |(time, value): (i64, f64)| (time, value.to_bits());
-    let translated = samples.iter().map(|sample| bits((sample.timestamp_ms, sample.value)));
+    let translated = samples
+        .iter()
+        .map(|sample| bits((sample.timestamp_ms, sample.value)));
     translated.eq(points.iter().copied().map(bits))
 }
 
@@ -123,7 +151,9 @@ mod tests {
         let text = format!(
             r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{{"name":"{name}","gauge":{{"dataPoints":[{{"timeUnixNano":"{value}000000","asInt":{value}}}]}}}}]}}]}}]}}"#
         );
-        otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid").body
+        otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20)
+            .expect("valid")
+            .body
     }
 
     /// Sends a message, and returns how its samples were made: `t`ranslated, `e`xpected `a`gain, or known.
@@ -135,7 +165,11 @@ mod tests {
             Next::Expect(read) => {
                 let mut translated = resource.translate(OPTIONS, &Deltas::default(), now);
                 known_series.expect(&mut translated, &read, now);
-                if translated.samples.series_id().is_some() { 'e' } else { 'd' }
+                if translated.samples.series_id().is_some() {
+                    'e'
+                } else {
+                    'd'
+                }
             }
             Next::Again(_, points) => {
                 assert_eq!(points, [(i64::from(value), f64::from(value))]);
@@ -148,13 +182,23 @@ mod tests {
     fn the_third_message_with_the_same_series_is_not_translated_until_metadata_is_due() {
         let (mut known_series, start) = (KnownSeries::default(), Instant::now());
         let mut at = |seconds: u64, name: &str| {
-            send(&mut known_series, name, 1 + seconds as u32, start + Duration::from_secs(seconds))
+            send(
+                &mut known_series,
+                name,
+                1 + seconds as u32,
+                start + Duration::from_secs(seconds),
+            )
         };
-        let all: String =
-            [0, 60, 120, 300, 600, 659, 660, 720].map(|seconds| at(seconds, "a")).iter().collect();
+        let all: String = [0, 60, 120, 300, 600, 659, 660, 720]
+            .map(|seconds| at(seconds, "a"))
+            .iter()
+            .collect();
         assert_eq!(all, "teaaaaea");
         // The outline was worth its cost, so the next one is looked at without a pause.
-        let all: String = [730, 740, 750].map(|seconds| at(seconds, "b")).iter().collect();
+        let all: String = [730, 740, 750]
+            .map(|seconds| at(seconds, "b"))
+            .iter()
+            .collect();
         assert_eq!(all, "tea");
     }
 
@@ -202,7 +246,9 @@ mod tests {
             r#"{{"resourceMetrics":[{{"resource":{resource},"scopeMetrics":[{{"metrics":[{}]}}]}}]}}"#,
             metrics.join(",")
         );
-        otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid").body
+        otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20)
+            .expect("valid")
+            .body
     }
 
     #[test]
@@ -222,7 +268,11 @@ mod tests {
             let body = random_message(shape, random);
             let resource = Resource::all(&body).next().expect("a resource");
             let mut translated = resource.translate(options, &Deltas::default(), now);
-            let expected: Vec<_> = translated.samples.iter().map(|sample| sample.labels.to_owned()).collect();
+            let expected: Vec<_> = translated
+                .samples
+                .iter()
+                .map(|sample| sample.labels.to_owned())
+                .collect();
             let series = match known_series.look(&resource, options, now) {
                 Next::Translate => None,
                 Next::Expect(read) => {

@@ -83,13 +83,21 @@ enum Failure {
 
 impl Shared {
     pub(super) fn new(ownership: &Ownership, id: Arc<str>, bridge: Arc<Bridge>) -> Arc<Self> {
-        let writers = Writers::new(ownership.me(), bridge.destination().unwrap_or_default(), Instant::now());
+        let writers = Writers::new(
+            ownership.me(),
+            bridge.destination().unwrap_or_default(),
+            Instant::now(),
+        );
         Arc::new_cyclic(|shared: &Weak<Shared>| Shared {
             relay: ownership.relay(&id, shared.clone()),
             id,
             me: ownership.me(),
             bridge,
-            state: Mutex::new(State { writers, epoch: None, plan: None }),
+            state: Mutex::new(State {
+                writers,
+                epoch: None,
+                plan: None,
+            }),
             unnotified: Notify::new(),
             moved: Notify::new(),
             sent: AtomicU64::new(0),
@@ -121,7 +129,9 @@ impl Shared {
                 self.with(|writers, now| writers.set_destination(destination, now));
             }
             for (member, incarnation) in self.with(|writers, _| writers.poll_unnotified()) {
-                telling.spawn(alloy_component::inherit(self.clone().tell(member, incarnation)));
+                telling.spawn(alloy_component::inherit(
+                    self.clone().tell(member, incarnation),
+                ));
             }
             while telling.try_join_next().is_some() {}
             tokio::select! {
@@ -135,8 +145,13 @@ impl Shared {
     /// Sends this member's status to another one, and notes the status in the reply.
     async fn tell(self: Arc<Self>, member: String, incarnation: u64) {
         let own = self.with(|writers, _| writers.own());
-        let reply =
-            self.relay.ask(&member, &[&[STATUS], &own.encode()[..], self.me.as_bytes()].concat()).await;
+        let reply = self
+            .relay
+            .ask(
+                &member,
+                &[&[STATUS], &own.encode()[..], self.me.as_bytes()].concat(),
+            )
+            .await;
         let is_notified = matches!(reply, Ok(_) | Err(Undelivered::Unknown));
         self.with(|writers, now| {
             if !writers.handle_notified(&member, incarnation, is_notified.then_some(own.number)) {
@@ -159,9 +174,13 @@ impl Shared {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (route, now, changes) = (self.relay.route(), Instant::now(), state.writers.changes());
         if state.epoch.replace(route.epoch()) != Some(route.epoch()) {
-            let members: Vec<_> =
-                route.others().filter(|(name, _)| route.understands(name, SINCE_VERSION)).collect();
-            state.writers.set_members(&members, route.others().count(), now);
+            let members: Vec<_> = route
+                .others()
+                .filter(|(name, _)| route.understands(name, SINCE_VERSION))
+                .collect();
+            state
+                .writers
+                .set_members(&members, route.others().count(), now);
         }
         state.writers.handle_tick(now);
         let result = work(&mut state, route, now);
@@ -174,14 +193,22 @@ impl Shared {
 
     fn plan(&self) -> Arc<Plan> {
         self.with_state(|State { writers, plan, .. }, route, _| {
-            if let Some((_, plan)) = plan.as_ref().filter(|(changes, _)| *changes == writers.changes()) {
+            if let Some((_, plan)) = plan
+                .as_ref()
+                .filter(|(changes, _)| *changes == writers.changes())
+            {
                 return plan.clone();
             }
             let owners: HashSet<&str> = writers.owners().into_iter().collect();
             let has_others = owners.iter().any(|name| *name != self.me);
             let route = has_others.then(|| route.among(|name| owners.contains(name)));
-            let share = Share { destination: writers.own().destination, writer: writers.writer() };
-            plan.insert((writers.changes(), Arc::new(Plan { route, share }))).1.clone()
+            let share = Share {
+                destination: writers.own().destination,
+                writer: writers.writer(),
+            };
+            plan.insert((writers.changes(), Arc::new(Plan { route, share })))
+                .1
+                .clone()
         })
     }
 
@@ -207,10 +234,16 @@ impl Shared {
                 own.push(part);
                 continue;
             };
-            let request = [&[METRICS][..], &plan.share.destination.to_le_bytes(), &part.body].concat();
+            let request = [
+                &[METRICS][..],
+                &plan.share.destination.to_le_bytes(),
+                &part.body,
+            ]
+            .concat();
             let relay = self.relay.clone();
             requests.spawn(alloy_component::inherit(async move {
-                let reply = tokio::time::timeout_at(deadline.into(), relay.ask(&member, &request)).await;
+                let reply =
+                    tokio::time::timeout_at(deadline.into(), relay.ask(&member, &request)).await;
                 (member, part, reply.ok())
             }));
         }
@@ -245,7 +278,10 @@ impl Shared {
             Some(Err(Undelivered::Refused(reason))) => {
                 self.with(|writers, _| writers.ask_again(member));
                 self.unnotified.notify_one();
-                Err(Failure::Refused(ConsumeError::Full { by: format!("{} on {member}", self.id), reason }))
+                Err(Failure::Refused(ConsumeError::Full {
+                    by: format!("{} on {member}", self.id),
+                    reason,
+                }))
             }
             Some(Err(Undelivered::Unknown)) => {
                 self.with(|writers, now| writers.forget_status(member, now));
@@ -254,7 +290,10 @@ impl Shared {
             Some(Err(Undelivered::Gone)) => Err(Failure::Moved),
             None => {
                 let reason = format!("the member has not answered within {PATIENCE:?}");
-                Err(Failure::Silent(ConsumeError::Closed { by: format!("{} on {member}", self.id), reason }))
+                Err(Failure::Silent(ConsumeError::Closed {
+                    by: format!("{} on {member}", self.id),
+                    reason,
+                }))
             }
         }
     }
@@ -269,10 +308,15 @@ impl Shared {
             return Err("the member writes other series, or to other endpoints".to_owned());
         }
         let metrics = check_otlp(Signal::Metrics, content).map_err(|error| error.to_string())?;
-        self.write(&metrics, share).await.map_err(|error| error.to_string())?;
-        self.received.fetch_add(metrics.items.into(), Ordering::Relaxed);
+        self.write(&metrics, share)
+            .await
+            .map_err(|error| error.to_string())?;
+        self.received
+            .fetch_add(metrics.items.into(), Ordering::Relaxed);
         let (dropped, reason) = metrics.dropped.so_far();
-        Ok([&dropped.to_le_bytes()[..], reason.as_bytes()].concat().into())
+        Ok([&dropped.to_le_bytes()[..], reason.as_bytes()]
+            .concat()
+            .into())
     }
 
     /// Writes the metrics of the component.
@@ -292,7 +336,9 @@ impl Plan {
     /// Splits a message by the owners of its resources. `None` stands for this member, which also keeps a part that is
     /// too large for a request.
     fn split(&self, metrics: &OtlpBatch) -> Vec<(Option<&str>, OtlpBatch)> {
-        let Some(route) = &self.route else { return vec![(None, metrics.clone())] };
+        let Some(route) = &self.route else {
+            return vec![(None, metrics.clone())];
+        };
         let mut parts = Vec::new();
         for (owner, part) in group_otlp_metrics(metrics, |resource| route.owner(resource.lane)) {
             let owner = owner.filter(|_| HEAD_BYTES + part.body.len() <= REQUEST_BYTES_MAX);
@@ -326,7 +372,9 @@ impl Consumer<OtlpBatch> for Shared {
             if let Some(error) = refusal {
                 // Without another member, no pause can help.
                 let has_others = plan.route.is_some() || self.plan().route.is_some();
-                let Some(pause) = pauses.next().filter(|_| has_others) else { return Err(error) };
+                let Some(pause) = pauses.next().filter(|_| has_others) else {
+                    return Err(error);
+                };
                 tokio::time::sleep(pause).await;
             }
         }

@@ -14,13 +14,22 @@ struct Script {
 #[async_trait]
 impl Consumer<SampleBatch> for Script {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        if *self.refuses.lock().unwrap() && batch.iter().any(|sample| sample.labels.get("job") == Some("two"))
+        if *self.refuses.lock().unwrap()
+            && batch
+                .iter()
+                .any(|sample| sample.labels.get("job") == Some("two"))
         {
-            return Err(ConsumeError::Full { by: "script".to_owned(), reason: "full".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "script".to_owned(),
+                reason: "full".to_owned(),
+            });
         }
-        let all = batch
-            .iter()
-            .map(|sample| (sample.labels.get("job").unwrap_or_default().to_owned(), sample.value));
+        let all = batch.iter().map(|sample| {
+            (
+                sample.labels.get("job").unwrap_or_default().to_owned(),
+                sample.value,
+            )
+        });
         self.taken.lock().unwrap().extend(all);
         Ok(())
     }
@@ -35,7 +44,11 @@ fn message(second: u64) -> OtlpBatch {
             {{"name":"g","gauge":{{"dataPoints":[{{"asInt":1}}]}}}}]}}]}}"#
         )
     };
-    let text = format!(r#"{{"resourceMetrics":[{},{}]}}"#, resource("one"), resource("two"));
+    let text = format!(
+        r#"{{"resourceMetrics":[{},{}]}}"#,
+        resource("one"),
+        resource("two")
+    );
     otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid")
 }
 
@@ -50,17 +63,34 @@ async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once
         resource_labels: false,
         keep_identifying: false,
     };
-    let now = ActiveSettings { options, next: Fanout::new(vec![script.clone() as MetricsReceiver]) };
-    let bridge =
-        Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
+    let now = ActiveSettings {
+        options,
+        next: Fanout::new(vec![script.clone() as MetricsReceiver]),
+    };
+    let bridge = Bridge::new(Arguments {
+        now,
+        gc_frequency: Duration::from_secs(1),
+        sharing: Sharing::Alone,
+    });
     *script.refuses.lock().unwrap() = true;
     let first = message(1);
-    assert!(tokio::time::timeout(Duration::from_secs(10), bridge.consume(&first)).await.is_err());
-    assert_eq!(first.dropped.so_far(), (0, String::new()), "nothing is said of what was not taken");
+    assert!(
+        tokio::time::timeout(Duration::from_secs(10), bridge.consume(&first))
+            .await
+            .is_err()
+    );
+    assert_eq!(
+        first.dropped.so_far(),
+        (0, String::new()),
+        "nothing is said of what was not taken"
+    );
     *script.refuses.lock().unwrap() = false;
     let again = message(1);
     assert!(bridge.consume(&again).await.is_ok());
-    assert_eq!(again.dropped.so_far(), (2, "a point has no time".to_owned()));
+    assert_eq!(
+        again.dropped.so_far(),
+        (2, "a point has no time".to_owned())
+    );
     *script.refuses.lock().unwrap() = true;
     let making_room = async {
         tokio::time::sleep(Duration::from_secs(10)).await;
@@ -69,7 +99,13 @@ async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once
     let second = message(2);
     assert!(tokio::join!(bridge.consume(&second), making_room).0.is_ok());
     let taken: Vec<(String, f64)> = std::mem::take(&mut script.taken.lock().unwrap());
-    let expected = [("one", 1.0), ("one", 1.0), ("two", 1.0), ("one", 2.0), ("two", 2.0)];
+    let expected = [
+        ("one", 1.0),
+        ("one", 1.0),
+        ("two", 1.0),
+        ("one", 2.0),
+        ("two", 2.0),
+    ];
     assert_eq!(taken, expected.map(|(job, value)| (job.to_owned(), value)));
 
     let spans = OtlpBatch::new(Signal::Traces, bytes::Bytes::new(), 3);
@@ -89,8 +125,10 @@ impl Consumer<SampleBatch> for Points {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let is_again = batch.points().is_some();
         if self.reads_labels.load(Ordering::Relaxed) {
-            let names: Vec<_> =
-                batch.iter().map(|sample| sample.labels.get("__name__") == Some("g")).collect();
+            let names: Vec<_> = batch
+                .iter()
+                .map(|sample| sample.labels.get("__name__") == Some("g"))
+                .collect();
             assert_eq!(names, [true]);
         }
         let value = match batch.points() {
@@ -113,9 +151,15 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         resource_labels: false,
         keep_identifying: false,
     };
-    let now = ActiveSettings { options, next: Fanout::new(vec![receiver.clone() as MetricsReceiver]) };
-    let bridge =
-        Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
+    let now = ActiveSettings {
+        options,
+        next: Fanout::new(vec![receiver.clone() as MetricsReceiver]),
+    };
+    let bridge = Bridge::new(Arguments {
+        now,
+        gc_frequency: Duration::from_secs(1),
+        sharing: Sharing::Alone,
+    });
     let send = async |values: std::ops::Range<u32>| {
         for value in values {
             let text = format!(
@@ -127,9 +171,17 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         std::mem::take(&mut *receiver.taken.lock().unwrap())
     };
     let again = |number: u32, of: std::ops::Range<u32>| (f64::from(number), of.contains(&number));
-    assert_eq!(send(1..9).await, (1..9).map(|number| again(number, 3..9)).collect::<Vec<_>>());
+    assert_eq!(
+        send(1..9).await,
+        (1..9).map(|number| again(number, 3..9)).collect::<Vec<_>>()
+    );
     receiver.reads_labels.store(true, Ordering::Relaxed);
     // One message is read later than others, which costs more; so the next ones come with labels.
-    assert_eq!(send(9..13).await, (9..13).map(|number| again(number, 9..10)).collect::<Vec<_>>());
+    assert_eq!(
+        send(9..13).await,
+        (9..13)
+            .map(|number| again(number, 9..10))
+            .collect::<Vec<_>>()
+    );
     assert_eq!(bridge.samples.load(Ordering::Relaxed), 12);
 }

@@ -70,18 +70,31 @@ pub(super) struct Writers {
 
 impl Status {
     fn new(destination: u64, ability: Ability) -> Self {
-        Status { number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed), destination, ability }
+        Status {
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            destination,
+            ability,
+        }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        [&self.number.to_le_bytes()[..], &self.destination.to_le_bytes(), &[self.ability as u8]].concat()
+        [
+            &self.number.to_le_bytes()[..],
+            &self.destination.to_le_bytes(),
+            &[self.ability as u8],
+        ]
+        .concat()
     }
 
     /// Reads a status from the start of the bytes.
     pub(super) fn decode(bytes: &mut Bytes) -> Option<Self> {
         let (number, destination) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
         let abilities = [Ability::Stopped, Ability::Refusing, Ability::Writing];
-        Some(Status { number, destination, ability: *abilities.get(usize::from(bytes.try_get_u8().ok()?))? })
+        Some(Status {
+            number,
+            destination,
+            ability: *abilities.get(usize::from(bytes.try_get_u8().ok()?))?,
+        })
     }
 }
 
@@ -112,8 +125,15 @@ impl Writers {
     pub(super) fn set_members(&mut self, members: &[(&str, u64)], all: usize, now: Instant) {
         let mut before = std::mem::take(&mut self.peers);
         for (name, incarnation) in members.iter().copied() {
-            let known = before.remove(name).filter(|peer| peer.incarnation == incarnation);
-            let new = Peer { incarnation, status: None, notified: None, is_being_notified: false };
+            let known = before
+                .remove(name)
+                .filter(|peer| peer.incarnation == incarnation);
+            let new = Peer {
+                incarnation,
+                status: None,
+                notified: None,
+                is_being_notified: false,
+            };
             self.peers.insert(name.to_owned(), known.unwrap_or(new));
         }
         self.has_older_member = all > members.len();
@@ -128,7 +148,11 @@ impl Writers {
     /// Handles that the receivers of this member have refused samples.
     pub(super) fn handle_refusal(&mut self, now: Instant) {
         self.refused = Some(now);
-        self.set_own(self.own.destination, self.own.ability.min(Ability::Refusing), now);
+        self.set_own(
+            self.own.destination,
+            self.own.ability.min(Ability::Refusing),
+            now,
+        );
     }
 
     /// Handles that the component has stopped.
@@ -142,7 +166,8 @@ impl Writers {
             self.note_change(now);
         }
         self.ticked = now;
-        if self.own.ability == Ability::Refusing && self.refused.is_some_and(|since| since + REFUSING <= now)
+        if self.own.ability == Ability::Refusing
+            && self.refused.is_some_and(|since| since + REFUSING <= now)
         {
             self.set_own(self.own.destination, Ability::Writing, now);
         }
@@ -150,7 +175,9 @@ impl Writers {
 
     /// Handles the status of another member. One that is not in the view yet is asked when it gets there.
     pub(super) fn handle_status(&mut self, name: &str, status: Status, now: Instant) {
-        let Some(peer) = self.peers.get_mut(name) else { return };
+        let Some(peer) = self.peers.get_mut(name) else {
+            return;
+        };
         if peer.status.is_none_or(|known| known.number < status.number) {
             peer.status = Some(status);
             self.note_change(now);
@@ -166,7 +193,12 @@ impl Writers {
 
     /// Handles that a member does not have the component. It tells its status when it gets one.
     pub(super) fn forget_status(&mut self, name: &str, now: Instant) {
-        if self.peers.get_mut(name).and_then(|peer| peer.status.take()).is_some() {
+        if self
+            .peers
+            .get_mut(name)
+            .and_then(|peer| peer.status.take())
+            .is_some()
+        {
             self.ask_again(name);
             self.note_change(now);
         }
@@ -187,8 +219,17 @@ impl Writers {
 
     /// Ends an attempt to tell a member the status with this number; `None` means that it has failed. Returns false if
     /// the member has restarted or left in the meantime.
-    pub(super) fn handle_notified(&mut self, name: &str, incarnation: u64, number: Option<u64>) -> bool {
-        let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.incarnation == incarnation) else {
+    pub(super) fn handle_notified(
+        &mut self,
+        name: &str,
+        incarnation: u64,
+        number: Option<u64>,
+    ) -> bool {
+        let Some(peer) = self
+            .peers
+            .get_mut(name)
+            .filter(|peer| peer.incarnation == incarnation)
+        else {
             return false;
         };
         (peer.notified, peer.is_being_notified) = (number, false);
@@ -197,17 +238,28 @@ impl Writers {
 
     /// Returns the members that share the resources: those with this member's destination and the best ability.
     pub(super) fn owners(&self) -> Vec<&str> {
-        let peers = self.peers.iter().filter_map(|(name, peer)| Some((name.as_str(), peer.status?)));
+        let peers = self
+            .peers
+            .iter()
+            .filter_map(|(name, peer)| Some((name.as_str(), peer.status?)));
         let all = peers.chain([(self.me.as_str(), self.own)]);
-        let alike: Vec<_> = all.filter(|(_, status)| status.destination == self.own.destination).collect();
+        let alike: Vec<_> = all
+            .filter(|(_, status)| status.destination == self.own.destination)
+            .collect();
         let best = alike.iter().map(|(_, status)| status.ability).max();
-        alike.into_iter().filter(|(_, status)| Some(status.ability) == best).map(|(name, _)| name).collect()
+        alike
+            .into_iter()
+            .filter(|(_, status)| Some(status.ability) == best)
+            .map(|(name, _)| name)
+            .collect()
     }
 
     /// Returns the number of members with another destination.
     pub(super) fn different(&self) -> usize {
         let statuses = self.peers.values().filter_map(|peer| peer.status);
-        statuses.filter(|status| status.destination != self.own.destination).count()
+        statuses
+            .filter(|status| status.destination != self.own.destination)
+            .count()
     }
 
     /// Tells whether other members may write the series that this one writes. Two destinations may lead to the same
@@ -266,7 +318,13 @@ mod tests {
         let now = Instant::now();
         let mut writers = Writers::new("me".to_owned(), 7, now);
         writers.set_members(&[("other", 1)], 1, now);
-        assert_eq!((writers.poll_unnotified().len(), writers.poll_unnotified().len()), (1, 0));
+        assert_eq!(
+            (
+                writers.poll_unnotified().len(),
+                writers.poll_unnotified().len()
+            ),
+            (1, 0)
+        );
         assert!(writers.handle_notified("other", 1, Some(writers.own().number)));
         assert_eq!(writers.poll_unnotified(), []);
         writers.set_destination(8, now);

@@ -7,7 +7,9 @@ use std::time::Duration;
 use alloy_component::{SharedTarget, Target};
 use alloy_config::{Body, ByteSize, Decode, Value, ignore_with_warning};
 use alloy_go_compat::regex::go_regex;
-use alloy_tailing::followed_files::{self, Decompression, FileMatch, FileWatch, OnPositionsFileError};
+use alloy_tailing::followed_files::{
+    self, Decompression, FileMatch, FileWatch, OnPositionsFileError,
+};
 use alloy_tailing::{Encoding, Format, Limits};
 
 use super::evaluate::Template;
@@ -53,7 +55,13 @@ impl Decode for Arguments {
         };
         let mut source = source(body);
         source.limits = source.limits.with_line_end_wait(settings.flush_period);
-        Arguments { source, reader: Arc::new(Reader { settings: Arc::new(settings), output }) }
+        Arguments {
+            source,
+            reader: Arc::new(Reader {
+                settings: Arc::new(settings),
+                output,
+            }),
+        }
     }
 }
 
@@ -65,16 +73,25 @@ fn read_refused(body: &mut Body<'_>) {
         &[
             ("acquire_fs_lock", "files are read without locks"),
             ("file_cache_advise", "files are read in blocks"),
-            ("fingerprint_size", "a file is known by its inode and parts of its content"),
+            (
+                "fingerprint_size",
+                "a file is known by its inode and parts of its content",
+            ),
             ("max_batches", READERS),
             ("max_concurrent_files", READERS),
         ],
     );
     for (name, why) in [
         ("delete_after_read", "files are never deleted"),
-        ("include_file_owner_group_name", "the owner of a file is not read"),
+        (
+            "include_file_owner_group_name",
+            "the owner of a file is not read",
+        ),
         ("include_file_owner_name", "the owner of a file is not read"),
-        ("include_file_permissions", "the permissions of a file are not read"),
+        (
+            "include_file_permissions",
+            "the permissions of a file are not read",
+        ),
         ("include_file_record_number", "lines are not numbered"),
     ] {
         alloy_config::only(body, name, false, why);
@@ -94,8 +111,16 @@ fn source(body: &mut Body<'_>) -> followed_files::Arguments {
         several => format!("{{{}}}", several.join(",")),
     };
     let targets = include.into_iter().map(|path| {
-        let labels = [("__path__".to_owned(), path), ("__path_exclude__".to_owned(), exclude.clone())];
-        SharedTarget::from(Target(labels.into_iter().filter(|(_, value)| !value.is_empty()).collect()))
+        let labels = [
+            ("__path__".to_owned(), path),
+            ("__path_exclude__".to_owned(), exclude.clone()),
+        ];
+        SharedTarget::from(Target(
+            labels
+                .into_iter()
+                .filter(|(_, value)| !value.is_empty())
+                .collect(),
+        ))
     });
     let start_at = body.optional("start_at", "end".to_owned());
     if !matches!(start_at.as_str(), "end" | "beginning") {
@@ -112,7 +137,10 @@ fn source(body: &mut Body<'_>) -> followed_files::Arguments {
     let compression: String = body.optional("compression", String::new());
     let decompression = match compression.as_str() {
         "" => None,
-        "gzip" => Some(Decompression { format: Format::Gzip, initial_delay: Duration::ZERO }),
+        "gzip" => Some(Decompression {
+            format: Format::Gzip,
+            initial_delay: Duration::ZERO,
+        }),
         _ => {
             body.error_at("compression", "only \"\" and \"gzip\" are supported");
             None
@@ -139,7 +167,10 @@ fn source(body: &mut Body<'_>) -> followed_files::Arguments {
             sync_period: poll_min.max(LOOK_EVERY_MIN),
             ignore_older_than: body.optional("exclude_older_than", Duration::ZERO),
         }),
-        file_watch: FileWatch { poll_min, poll_max: poll_min.max(FileWatch::default().poll_max) },
+        file_watch: FileWatch {
+            poll_min,
+            poll_max: poll_min.max(FileWatch::default().poll_max),
+        },
         sharing: Default::default(),
         limits: Limits::new(line_bytes as usize, 256 << 10),
         new_files: followed_files::NewFiles::FromBeginning,
@@ -159,13 +190,17 @@ fn pipeline(body: &mut Body<'_>) -> Pipeline {
             Ok(operator) => operators.push(operator),
             Err(errors) => {
                 is_complete = false;
-                errors
-                    .iter()
-                    .for_each(|error| body.error_at("operators", format!("operators[{at}]: {error}")));
+                errors.iter().for_each(|error| {
+                    body.error_at("operators", format!("operators[{at}]: {error}"))
+                });
             }
         }
     }
-    let pipeline = if is_complete { Pipeline::new(operators) } else { Ok(Pipeline::default()) };
+    let pipeline = if is_complete {
+        Pipeline::new(operators)
+    } else {
+        Ok(Pipeline::default())
+    };
     pipeline.unwrap_or_else(|error| {
         body.error_at("operators", format!("operators: {error}"));
         Pipeline::default()
@@ -188,9 +223,11 @@ impl Decode for MultilineBlock {
             }
         };
         match go_regex(&text) {
-            Ok(pattern) => {
-                MultilineBlock(Some(Multiline { pattern, is_end: name == "line_end_pattern", omits_pattern }))
-            }
+            Ok(pattern) => MultilineBlock(Some(Multiline {
+                pattern,
+                is_end: name == "line_end_pattern",
+                omits_pattern,
+            })),
             Err(error) => {
                 body.error_at(name, error);
                 MultilineBlock(None)
@@ -208,7 +245,11 @@ impl Decode for Retry {
         const WAIT: &str = "lines stay in the file until they are taken";
         ignore_with_warning(
             body,
-            &[("initial_interval", WAIT), ("max_elapsed_time", WAIT), ("max_interval", WAIT)],
+            &[
+                ("initial_interval", WAIT),
+                ("max_elapsed_time", WAIT),
+                ("max_interval", WAIT),
+            ],
         );
         Retry
     }

@@ -31,14 +31,25 @@ pub(super) struct Container {
 impl Container {
     /// Parses the line. Returns true if the next line of the stream continues this one.
     pub(super) fn parse(&self, entry: &mut Entry) -> Result<bool, String> {
-        let text = self.from.get(entry).and_then(|value| value.as_str().map(str::to_owned));
+        let text = self
+            .from
+            .get(entry)
+            .and_then(|value| value.as_str().map(str::to_owned));
         let text = text.ok_or_else(|| format!("{} is no text of a container", self.from))?;
-        let format = self.format.unwrap_or(if text.starts_with('{') { Format::Docker } else { Format::Cri });
+        let format = self.format.unwrap_or(if text.starts_with('{') {
+            Format::Docker
+        } else {
+            Format::Cri
+        });
         let (time, is_partial) = match format {
             Format::Docker => (docker(&text, entry)?, false),
             Format::Cri => cri(&text, entry)?,
         };
-        entry.time_ns = Some(self.time.parse(&time, 0).ok_or_else(|| format!("{time:?} is not a time"))?);
+        entry.time_ns = Some(
+            self.time
+                .parse(&time, 0)
+                .ok_or_else(|| format!("{time:?} is not a time"))?,
+        );
         if self.adds_metadata {
             let path = entry.attributes.get(PATH).and_then(Json::as_str);
             let path = path.ok_or("add_metadata_from_filepath needs include_file_path = true")?;
@@ -55,12 +66,18 @@ fn docker(text: &str, entry: &mut Entry) -> Result<String, String> {
     let fields: Map<String, Json> = alloy_formats::lenient_json(text)
         .map_err(|error| format!("the line is not Docker's JSON: {error}"))?;
     entry.attributes.extend(fields);
-    let mut take =
-        |name: &str| entry.attributes.remove(name).ok_or_else(|| format!("the line has no field {name:?}"));
+    let mut take = |name: &str| {
+        entry
+            .attributes
+            .remove(name)
+            .ok_or_else(|| format!("the line has no field {name:?}"))
+    };
     let (time, log, stream) = (take("time")?, take("log")?, take("stream")?);
     entry.body = log;
     entry.attributes.insert("log.iostream".to_owned(), stream);
-    time.as_str().map(str::to_owned).ok_or_else(|| format!("{time} is not a time"))
+    time.as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| format!("{time} is not a time"))
 }
 
 fn cri(text: &str, entry: &mut Entry) -> Result<(String, bool), String> {
@@ -72,7 +89,9 @@ fn cri(text: &str, entry: &mut Entry) -> Result<(String, bool), String> {
     }
     let (tag, log) = rest.split_once(' ').unwrap_or((rest, ""));
     entry.body = log.into();
-    entry.attributes.insert("log.iostream".to_owned(), stream.into());
+    entry
+        .attributes
+        .insert("log.iostream".to_owned(), stream.into());
     entry.attributes.insert("logtag".to_owned(), tag.into());
     Ok((time.to_owned(), tag.starts_with('P')))
 }
@@ -82,8 +101,9 @@ fn metadata(path: &str) -> Option<[(&'static str, &str); 5]> {
     let (path, rotation) = path.rsplit_once(".log")?;
     let is_rotation = |text: &str| {
         let digits = text.strip_prefix('.').and_then(|time| time.split_once('-'));
-        digits
-            .is_some_and(|(day, time)| day.len() == 8 && time.len() == 6 && is_number(day) && is_number(time))
+        digits.is_some_and(|(day, time)| {
+            day.len() == 8 && time.len() == 6 && is_number(day) && is_number(time)
+        })
     };
     if !rotation.is_empty() && !is_rotation(rotation) {
         return None;
@@ -92,7 +112,10 @@ fn metadata(path: &str) -> Option<[(&'static str, &str); 5]> {
     let (restarts, container, pod) = (parts.next()?, parts.next()?, parts.next()?);
     let (rest, uid) = pod.rsplit_once('_')?;
     let (namespace, pod) = rest.rsplit_once('_')?;
-    let is_uid = !uid.is_empty() && uid.bytes().all(|byte| matches!(byte, b'a'..=b'f' | b'0'..=b'9' | b'-'));
+    let is_uid = !uid.is_empty()
+        && uid
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'f' | b'0'..=b'9' | b'-'));
     let is_valid = is_number(restarts)
         && is_uid
         && !container.is_empty()

@@ -36,9 +36,14 @@ impl Details {
     /// Sets everything that can be read. Returns the first error.
     pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
         let time = self.time.iter().try_for_each(|time| time.set(entry));
-        let severity = self.severity.iter().try_for_each(|severity| severity.set(entry));
+        let severity = self
+            .severity
+            .iter()
+            .try_for_each(|severity| severity.set(entry));
         let trace = self.trace.iter().try_for_each(|trace| trace.set(entry));
-        time.and(severity).and(trace).and(self.scope.iter().try_for_each(|scope| scope.set(entry)))
+        time.and(severity)
+            .and(trace)
+            .and(self.scope.iter().try_for_each(|scope| scope.set(entry)))
     }
 }
 
@@ -70,8 +75,9 @@ impl Decode for Time {
         body.unsupported(&["time_zone_locations"]);
         let kind = body.optional("layout_type", "strptime".to_owned());
         let text: String = body.required("layout");
-        let location: Option<String> =
-            body.optional("location", None).filter(|name: &String| !name.is_empty());
+        let location: Option<String> = body
+            .optional("location", None)
+            .filter(|name: &String| !name.is_empty());
         let epoch = match text.as_str() {
             "s" | "s.ms" | "s.us" | "s.ns" => Ok(1_000_000_000),
             "ms" => Ok(1_000_000),
@@ -83,8 +89,11 @@ impl Decode for Time {
         let layout = match kind.as_str() {
             "strptime" | "" => TimeFormat::new(&text, location.as_deref()).map(Layout::Directives),
             "gotime" => {
-                let location =
-                    if is_utc { Some("UTC") } else { Some(location.as_deref().unwrap_or("Local")) };
+                let location = if is_utc {
+                    Some("UTC")
+                } else {
+                    Some(location.as_deref().unwrap_or("Local"))
+                };
                 GoFormat::new(&text, location).map(Layout::Go)
             }
             "epoch" => epoch.map(Layout::Epoch),
@@ -96,7 +105,10 @@ impl Decode for Time {
             }
             Layout::Epoch(1)
         });
-        Time { from: from.unwrap_or_else(Field::body), layout }
+        Time {
+            from: from.unwrap_or_else(Field::body),
+            layout,
+        }
     }
 }
 
@@ -108,10 +120,14 @@ impl Time {
             Layout::Directives(format) => format.read(value.as_str().ok_or_else(invalid)?)?,
             Layout::Go(format) => {
                 let now = jiff::Timestamp::now().as_nanosecond() as i64;
-                format.parse(value.as_str().ok_or_else(invalid)?, now).ok_or_else(invalid)?
+                format
+                    .parse(value.as_str().ok_or_else(invalid)?, now)
+                    .ok_or_else(invalid)?
             }
             Layout::Epoch(unit) => {
-                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                let text = value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned);
                 epoch(text.trim(), *unit).ok_or_else(invalid)?
             }
         };
@@ -127,9 +143,17 @@ fn epoch(text: &str, unit_ns: i64) -> Option<i64> {
     if unit_ns != Duration::from_secs(1).as_nanos() as i64 || fraction.is_empty() {
         return Some(whole);
     }
-    let digits: String = fraction.chars().chain(std::iter::repeat('0')).take(9).collect();
+    let digits: String = fraction
+        .chars()
+        .chain(std::iter::repeat('0'))
+        .take(9)
+        .collect();
     let fraction: i64 = digits.parse().ok()?;
-    whole.checked_add(if text.starts_with('-') { -fraction } else { fraction })
+    whole.checked_add(if text.starts_with('-') {
+        -fraction
+    } else {
+        fraction
+    })
 }
 
 /// A `severity` block, or the operator `severity_parser`.
@@ -152,20 +176,33 @@ impl Decode for Severity {
         let own: BTreeMap<String, Value> = body.optional("mapping", BTreeMap::new());
         for (name, values) in own {
             let Some(severity) = preset_mapping("otel").get(&name.to_lowercase()).copied() else {
-                body.error_at("mapping", format!("{name:?} is no severity such as \"error\" or \"info2\""));
+                body.error_at(
+                    "mapping",
+                    format!("{name:?} is no severity such as \"error\" or \"info2\""),
+                );
                 continue;
             };
             let values = serde_json::to_value(&values).unwrap_or_default();
-            let values = if let Json::Array(values) = values { values } else { vec![values] };
+            let values = if let Json::Array(values) = values {
+                values
+            } else {
+                vec![values]
+            };
             for value in values {
                 match texts(&value) {
                     Some(texts) => mapping.extend(texts.into_iter().map(|text| (text, severity))),
-                    None => body.error_at("mapping", format!("{value} cannot stand for a severity")),
+                    None => {
+                        body.error_at("mapping", format!("{value} cannot stand for a severity"))
+                    }
                 }
             }
         }
         let overwrites_text = body.optional("overwrite_text", false);
-        Severity { from: from.unwrap_or_else(Field::body), mapping, overwrites_text }
+        Severity {
+            from: from.unwrap_or_else(Field::body),
+            mapping,
+            overwrites_text,
+        }
     }
 }
 
@@ -177,7 +214,11 @@ fn preset_mapping(preset: &str) -> BTreeMap<String, u8> {
     for (first, name) in (1..).step_by(4).zip(SEVERITIES) {
         for step in 0..4 {
             let severity = first + step;
-            let suffix = if step == 0 { String::new() } else { (step + 1).to_string() };
+            let suffix = if step == 0 {
+                String::new()
+            } else {
+                (step + 1).to_string()
+            };
             mapping.insert(severity.to_string(), severity);
             mapping.insert(format!("{name}{suffix}"), severity);
             let alias = match name {
@@ -195,10 +236,14 @@ fn preset_mapping(preset: &str) -> BTreeMap<String, u8> {
 
 /// Returns the texts that a value of a mapping means: itself, a range of numbers, or a class such as `5xx`.
 fn texts(value: &Json) -> Option<Vec<String>> {
-    let range =
-        |min: i64, max: i64| (max - min < 100_000).then(|| (min..=max).map(|n| n.to_string()).collect());
+    let range = |min: i64, max: i64| {
+        (max - min < 100_000).then(|| (min..=max).map(|n| n.to_string()).collect())
+    };
     match value {
-        Json::String(text) => match text.strip_suffix("xx").and_then(|class| class.parse::<i64>().ok()) {
+        Json::String(text) => match text
+            .strip_suffix("xx")
+            .and_then(|class| class.parse::<i64>().ok())
+        {
             Some(class @ 2..=5) => range(class * 100, class * 100 + 99),
             _ => Some(vec![text.to_lowercase()]),
         },
@@ -234,8 +279,19 @@ impl Severity {
 
 /// Returns the name of a severity: `ERROR`, `INFO2`.
 pub(super) fn severity_name(severity: u8) -> String {
-    let (name, step) = (SEVERITIES[usize::from((severity - 1) / 4).min(5)], (severity - 1) % 4);
-    format!("{}{}", name.to_uppercase(), if step == 0 { String::new() } else { (step + 1).to_string() })
+    let (name, step) = (
+        SEVERITIES[usize::from((severity - 1) / 4).min(5)],
+        (severity - 1) % 4,
+    );
+    format!(
+        "{}{}",
+        name.to_uppercase(),
+        if step == 0 {
+            String::new()
+        } else {
+            (step + 1).to_string()
+        }
+    )
 }
 
 /// A `trace` block, or the operator `trace_parser`.
@@ -252,7 +308,10 @@ impl Decode for Trace {
         }
         Trace(["trace_id", "span_id", "trace_flags"].map(|name| {
             let source: Option<Source> = body.block(name);
-            let default = || Field { keys: vec![name.to_owned()], ..Field::body() };
+            let default = || Field {
+                keys: vec![name.to_owned()],
+                ..Field::body()
+            };
             source.and_then(|source| source.0).unwrap_or_else(default)
         }))
     }
@@ -264,7 +323,10 @@ impl Trace {
         let read = |field: &Field, length: usize| match field.get(entry) {
             None => Ok(Vec::new()),
             Some(value) => {
-                let bytes = value.as_str().and_then(unhex).filter(|bytes| bytes.len() == length);
+                let bytes = value
+                    .as_str()
+                    .and_then(unhex)
+                    .filter(|bytes| bytes.len() == length);
                 bytes.ok_or_else(|| {
                     format!("{field} is {value}, and not {length} bytes in hexadecimal digits")
                 })
@@ -290,7 +352,10 @@ impl Decode for Scope {
 impl Scope {
     pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
         let value = self.0.get(entry).ok_or_else(|| missing(&self.0))?;
-        let name = value.as_str().ok_or_else(|| format!("{value} is not a text"))?.to_owned();
+        let name = value
+            .as_str()
+            .ok_or_else(|| format!("{value} is not a text"))?
+            .to_owned();
         drop(value);
         entry.scope = name;
         Ok(())

@@ -40,11 +40,17 @@ pub(super) struct Field {
 
 impl Field {
     pub(super) fn body() -> Self {
-        Field { root: Root::Body, keys: Vec::new() }
+        Field {
+            root: Root::Body,
+            keys: Vec::new(),
+        }
     }
 
     pub(super) fn attribute(name: &str) -> Self {
-        Field { root: Root::Attributes, keys: vec![name.to_owned()] }
+        Field {
+            root: Root::Attributes,
+            keys: vec![name.to_owned()],
+        }
     }
 
     /// Returns true if this is all attributes, or the whole resource.
@@ -67,7 +73,9 @@ impl Field {
         let Some((first, rest)) = self.keys.split_first() else {
             return Some(Cow::Owned(Json::Object(map.clone())));
         };
-        rest.iter().try_fold(map.get(first)?, |value, key| value.get(key)).map(Cow::Borrowed)
+        rest.iter()
+            .try_fold(map.get(first)?, |value, key| value.get(key))
+            .map(Cow::Borrowed)
     }
 
     /// Sets the field. The members of an object are added to those that the field has.
@@ -87,7 +95,9 @@ impl Field {
             entry.body = value;
             return Ok(());
         };
-        let map = path.iter().fold(self.map(entry), |map, key| below(map, key));
+        let map = path
+            .iter()
+            .fold(self.map(entry), |map, key| below(map, key));
         map.insert(last.clone(), value);
         Ok(())
     }
@@ -106,7 +116,9 @@ impl Field {
             Root::Attributes => &mut entry.attributes,
             Root::Resource => &mut entry.resource,
         };
-        let map = path.iter().try_fold(map, |map, key| map.get_mut(key)?.as_object_mut())?;
+        let map = path
+            .iter()
+            .try_fold(map, |map, key| map.get_mut(key)?.as_object_mut())?;
         map.remove(last)
     }
 
@@ -121,16 +133,24 @@ impl Field {
 
     /// Parses a field such as `attributes.a["b.c"]`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let keys = split(text)
-            .ok_or_else(|| format!("{text:?} is not a field such as attributes[\"log.file.name\"]"))?;
+        let keys = split(text).ok_or_else(|| {
+            format!("{text:?} is not a field such as attributes[\"log.file.name\"]")
+        })?;
         let (root, keys) = keys.split_first().ok_or("a field has a name")?;
         let root = match root.as_str() {
             "body" | "$" => Root::Body,
             "attributes" => Root::Attributes,
             "resource" => Root::Resource,
-            _ => return Err(format!("the field {text:?} must begin with body, attributes or resource")),
+            _ => {
+                return Err(format!(
+                    "the field {text:?} must begin with body, attributes or resource"
+                ));
+            }
         };
-        Ok(Field { root, keys: keys.to_vec() })
+        Ok(Field {
+            root,
+            keys: keys.to_vec(),
+        })
     }
 }
 
@@ -153,7 +173,10 @@ fn split(text: &str) -> Option<Vec<String>> {
     let (mut keys, mut rest) = (Vec::new(), text.trim());
     while !rest.is_empty() {
         if let Some(quoted) = rest.strip_prefix('[') {
-            let quote = quoted.chars().next().filter(|quote| matches!(quote, '"' | '\''))?;
+            let quote = quoted
+                .chars()
+                .next()
+                .filter(|quote| matches!(quote, '"' | '\''))?;
             let (key, after) = quoted[1..].split_once(quote)?;
             keys.push(key.to_owned());
             rest = after.strip_prefix(']')?;

@@ -21,7 +21,9 @@ impl Expression {
 }
 
 fn truth(value: &Json) -> Result<bool, String> {
-    value.as_bool().ok_or_else(|| format!("{value} is neither true nor false"))
+    value
+        .as_bool()
+        .ok_or_else(|| format!("{value} is neither true nor false"))
 }
 
 impl Node {
@@ -30,7 +32,9 @@ impl Node {
         match self {
             Node::Constant(value) => Ok(Cow::Borrowed(value)),
             Node::List(members) => {
-                let members = members.iter().map(|member| member.evaluate(entry).map(Cow::into_owned));
+                let members = members
+                    .iter()
+                    .map(|member| member.evaluate(entry).map(Cow::into_owned));
                 made(Json::Array(members.collect::<Result<_, _>>()?))
             }
             Node::Part(root) => Ok(whole(*root, entry)),
@@ -40,7 +44,11 @@ impl Node {
                 if let (Node::Part(root @ (Root::Attributes | Root::Resource)), Some(key)) =
                     (&**of, key.as_str())
                 {
-                    let map = if *root == Root::Attributes { &entry.attributes } else { &entry.resource };
+                    let map = if *root == Root::Attributes {
+                        &entry.attributes
+                    } else {
+                        &entry.resource
+                    };
                     return Ok(map.get(key).map_or(Cow::Owned(Json::Null), Cow::Borrowed));
                 }
                 member(of.evaluate(entry)?, &key)
@@ -56,7 +64,9 @@ impl Node {
             }
             Node::Matches(value, regex) => {
                 let value = value.evaluate(entry)?;
-                let is_match = texts(&value, &Json::String(String::new()), |text, _| regex.is_match(text));
+                let is_match = texts(&value, &Json::String(String::new()), |text, _| {
+                    regex.is_match(text)
+                });
                 made(is_match?.into())
             }
             Node::Binary(Operator::Or, left, right) => {
@@ -67,18 +77,29 @@ impl Node {
             }
             Node::Binary(Operator::OrElse, left, right) => {
                 let left = left.evaluate(entry)?;
-                if left.is_null() { right.evaluate(entry) } else { Ok(left) }
+                if left.is_null() {
+                    right.evaluate(entry)
+                } else {
+                    Ok(left)
+                }
             }
-            Node::Binary(operator, left, right) => {
-                made(binary(*operator, &*left.evaluate(entry)?, &*right.evaluate(entry)?)?)
-            }
+            Node::Binary(operator, left, right) => made(binary(
+                *operator,
+                &*left.evaluate(entry)?,
+                &*right.evaluate(entry)?,
+            )?),
             Node::Call(function, argument) => made(call(*function, &*argument.evaluate(entry)?)?),
         }
     }
 }
 
 fn whole(root: Root, entry: &Entry) -> Cow<'_, Json> {
-    Field { root, keys: Vec::new() }.get(entry).unwrap_or(Cow::Owned(Json::Null))
+    Field {
+        root,
+        keys: Vec::new(),
+    }
+    .get(entry)
+    .unwrap_or(Cow::Owned(Json::Null))
 }
 
 fn member<'e>(of: Cow<'e, Json>, key: &Json) -> Result<Cow<'e, Json>, String> {
@@ -110,7 +131,10 @@ fn binary(operator: Operator, left: &Json, right: &Json) -> Result<Json, String>
     let ordered = |wanted: &[Ordering]| {
         let order = match (left, right) {
             (Json::String(left), Json::String(right)) => Some(left.cmp(right)),
-            _ => left.as_f64().zip(right.as_f64()).and_then(|(left, right)| left.partial_cmp(&right)),
+            _ => left
+                .as_f64()
+                .zip(right.as_f64())
+                .and_then(|(left, right)| left.partial_cmp(&right)),
         };
         let order = order.ok_or_else(|| format!("{left} and {right} cannot be compared"))?;
         Ok(Json::Bool(wanted.contains(&order)))
@@ -136,16 +160,24 @@ fn binary(operator: Operator, left: &Json, right: &Json) -> Result<Json, String>
             Json::Null => false,
             other => return Err(format!("{other} has no members")),
         })),
-        Operator::Contains => texts(left, right, |left, right| left.contains(right)).map(Json::from),
-        Operator::StartsWith => texts(left, right, |left, right| left.starts_with(right)).map(Json::from),
-        Operator::EndsWith => texts(left, right, |left, right| left.ends_with(right)).map(Json::from),
+        Operator::Contains => {
+            texts(left, right, |left, right| left.contains(right)).map(Json::from)
+        }
+        Operator::StartsWith => {
+            texts(left, right, |left, right| left.starts_with(right)).map(Json::from)
+        }
+        Operator::EndsWith => {
+            texts(left, right, |left, right| left.ends_with(right)).map(Json::from)
+        }
         Operator::Plus => match (left, right) {
             (Json::String(left), Json::String(right)) => Ok(format!("{left}{right}").into()),
             _ => calculated(i64::wrapping_add, |left, right| left + right),
         },
         Operator::Minus => calculated(i64::wrapping_sub, |left, right| left - right),
         Operator::Times => calculated(i64::wrapping_mul, |left, right| left * right),
-        Operator::And | Operator::Or | Operator::OrElse => unreachable!("the caller evaluates these"),
+        Operator::And | Operator::Or | Operator::OrElse => {
+            unreachable!("the caller evaluates these")
+        }
     }
 }
 
@@ -158,7 +190,11 @@ fn is_equal(left: &Json, right: &Json) -> bool {
 }
 
 fn call(function: Function, argument: &Json) -> Result<Json, String> {
-    let text = || argument.as_str().ok_or_else(|| format!("{argument} is not a text"));
+    let text = || {
+        argument
+            .as_str()
+            .ok_or_else(|| format!("{argument} is not a text"))
+    };
     Ok(match function {
         Function::Env => std::env::var(text()?).unwrap_or_default().into(),
         Function::Len => match argument {
@@ -207,7 +243,9 @@ impl Template {
         while let Some((before, behind)) = rest.split_once(START) {
             // The expression may contain parentheses: it ends with the last one before the next one begins.
             let end = behind.find(START).unwrap_or(behind.len());
-            let Some(end) = behind[..end].rfind(')') else { break };
+            let Some(end) = behind[..end].rfind(')') else {
+                break;
+            };
             parts.push((before.to_owned(), Some(Expression::parse(&behind[..end])?)));
             rest = &behind[end + 1..];
         }
@@ -230,7 +268,11 @@ impl Template {
                     text.push_str(before);
                     if let Some(expression) = expression {
                         let value = expression.value(entry)?;
-                        text.push_str(value.as_str().ok_or_else(|| format!("{value} is not a text"))?);
+                        text.push_str(
+                            value
+                                .as_str()
+                                .ok_or_else(|| format!("{value} is not a text"))?,
+                        );
                     }
                 }
                 Ok(text.into())

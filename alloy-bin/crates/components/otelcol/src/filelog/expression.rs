@@ -98,11 +98,19 @@ const NEGATIVE: u8 = 90;
 impl Expression {
     /// Parses an expression. The error is human-readable.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0 };
-        let node = parser.expression(0).map_err(|error| format!("{error} in the expression {text:?}"))?;
+        let mut parser = Parser {
+            tokens: tokens(text)?,
+            at: 0,
+            depth: 0,
+        };
+        let node = parser
+            .expression(0)
+            .map_err(|error| format!("{error} in the expression {text:?}"))?;
         match parser.tokens.get(parser.at) {
             None => Ok(Expression(node)),
-            Some(token) => Err(format!("{token} is not expected in the expression {text:?}")),
+            Some(token) => Err(format!(
+                "{token} is not expected in the expression {text:?}"
+            )),
         }
     }
 }
@@ -141,7 +149,9 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 length
             }
             '0'..='9' => {
-                let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '.').unwrap_or(rest.len());
+                let end = rest
+                    .find(|c: char| !c.is_ascii_alphanumeric() && c != '.')
+                    .unwrap_or(rest.len());
                 let number = serde_json::from_str(&rest[..end])
                     .map_err(|_| format!("{:?} is not a number", &rest[..end]))?;
                 tokens.push(Token::Number(number));
@@ -152,7 +162,9 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 1
             }
             c if c.is_alphabetic() || c == '_' => {
-                let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+                let end = rest
+                    .find(|c: char| !c.is_alphanumeric() && c != '_')
+                    .unwrap_or(rest.len());
                 tokens.push(Token::Word(rest[..end].to_owned()));
                 end
             }
@@ -209,7 +221,11 @@ impl Parser {
     }
 
     fn expect(&mut self, word: &str) -> Result<(), String> {
-        if self.take(word) { Ok(()) } else { Err(format!("{word:?} is missing")) }
+        if self.take(word) {
+            Ok(())
+        } else {
+            Err(format!("{word:?} is missing"))
+        }
     }
 
     /// Parses operators whose precedence is at least `least`.
@@ -221,9 +237,15 @@ impl Parser {
         let mut left = self.operand()?;
         loop {
             let is_negated = self.word(0) == Some("not");
-            let Some(word) = self.word(usize::from(is_negated)) else { break };
+            let Some(word) = self.word(usize::from(is_negated)) else {
+                break;
+            };
             let known = OPERATORS.iter().find(|(name, ..)| *name == word);
-            let precedence = if word == "matches" { MATCHES } else { known.map_or(0, |known| known.1) };
+            let precedence = if word == "matches" {
+                MATCHES
+            } else {
+                known.map_or(0, |known| known.1)
+            };
             if precedence == 0 || precedence < least {
                 break;
             }
@@ -245,7 +267,11 @@ impl Parser {
     }
 
     fn operand(&mut self) -> Result<Node, String> {
-        let token = self.tokens.get(self.at).cloned().ok_or("a value is missing")?;
+        let token = self
+            .tokens
+            .get(self.at)
+            .cloned()
+            .ok_or("a value is missing")?;
         self.at += 1;
         let node = match token {
             Token::Text(text) => Node::Constant(text.into()),
@@ -276,8 +302,9 @@ impl Parser {
                     Node::List(members)
                 }
                 name => {
-                    let function =
-                        FUNCTIONS.iter().find(|(known, _)| *known == name && self.word(0) == Some("("));
+                    let function = FUNCTIONS
+                        .iter()
+                        .find(|(known, _)| *known == name && self.word(0) == Some("("));
                     let (_, function) = function.ok_or_else(|| {
                         let names = FUNCTIONS.map(|(name, _)| name).join(", ");
                         format!("{name:?} is neither body, attributes nor resource, nor one of the functions {names},")
@@ -299,7 +326,10 @@ impl Parser {
                 if self.take("[") {
                     self.key()?
                 } else {
-                    let name = self.word(0).ok_or("a name is missing behind the dot")?.to_owned();
+                    let name = self
+                        .word(0)
+                        .ok_or("a name is missing behind the dot")?
+                        .to_owned();
                     self.at += 1;
                     Node::Constant(name.into())
                 }

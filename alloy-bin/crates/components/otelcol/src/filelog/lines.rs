@@ -61,14 +61,25 @@ impl FileAttributes {
         let resolved = (self.resolved_name || self.resolved_path).then(|| {
             // A file that is gone keeps the path at which it was found.
             let resolved = std::fs::canonicalize(Path::new(path));
-            resolved.map_or_else(|_| path.to_owned(), |path| path.to_string_lossy().into_owned())
+            resolved.map_or_else(
+                |_| path.to_owned(),
+                |path| path.to_string_lossy().into_owned(),
+            )
         });
         let resolved = resolved.unwrap_or_default();
         let all = [
             (self.name, "log.file.name", name(path)),
             (self.path, "log.file.path", path.to_owned()),
-            (self.resolved_name, "log.file.name_resolved", name(&resolved)),
-            (self.resolved_path, "log.file.path_resolved", resolved.clone()),
+            (
+                self.resolved_name,
+                "log.file.name_resolved",
+                name(&resolved),
+            ),
+            (
+                self.resolved_path,
+                "log.file.path_resolved",
+                resolved.clone(),
+            ),
         ];
         all.into_iter()
             .filter(|(is_set, ..)| *is_set)
@@ -82,8 +93,14 @@ impl Settings {
     fn entries(&self, batch: &LogBatch) -> (Vec<Entry>, Option<Unfinished>) {
         let (mut entries, mut unfinished, mut index) = (Vec::new(), None, 0);
         for stream in &batch.streams {
-            let file = self.file.of(stream.labels.get("filename").unwrap_or_default());
-            let lines = stream.entries.iter().map(|entry| String::from_utf8_lossy(&entry.line)).enumerate();
+            let file = self
+                .file
+                .of(stream.labels.get("filename").unwrap_or_default());
+            let lines = stream
+                .entries
+                .iter()
+                .map(|entry| String::from_utf8_lossy(&entry.line))
+                .enumerate();
             let mut open: Option<(usize, String)> = None;
             for (at, line) in lines {
                 let Some(multiline) = &self.multiline else {
@@ -117,7 +134,13 @@ impl Settings {
                 }
             }
             if let Some((from, text)) = open {
-                unfinished = Unfinished::both(unfinished, Some(Unfinished { from, wait: self.flush_period }));
+                unfinished = Unfinished::both(
+                    unfinished,
+                    Some(Unfinished {
+                        from,
+                        wait: self.flush_period,
+                    }),
+                );
                 entries.extend(self.entry(from, &text, &file));
             }
             index += stream.entries.len();
@@ -128,7 +151,11 @@ impl Settings {
     /// Returns the entry of a text, unless it is empty.
     fn entry(&self, from: usize, text: &str, file: &Map<String, Json>) -> Option<Entry> {
         const SPACES: [char; 4] = ['\r', '\n', '\t', ' '];
-        let text = if self.keeps_leading_spaces { text } else { text.trim_start_matches(SPACES) };
+        let text = if self.keeps_leading_spaces {
+            text
+        } else {
+            text.trim_start_matches(SPACES)
+        };
         // The end of a part is the middle of a line.
         let text = if self.keeps_trailing_spaces || is_cri_part(text.as_bytes()) {
             text
@@ -138,7 +165,12 @@ impl Settings {
         if text.is_empty() {
             return None;
         }
-        let mut entry = Entry { body: text.into(), attributes: file.clone(), from, ..Entry::default() };
+        let mut entry = Entry {
+            body: text.into(),
+            attributes: file.clone(),
+            from,
+            ..Entry::default()
+        };
         for (name, value) in &self.attributes {
             // An expression that cannot be evaluated gives no attribute.
             let value = value.value(&entry).unwrap_or_default();

@@ -14,24 +14,30 @@ const DEPTH_MAX: usize = 16;
 pub(super) fn message(entries: &[Entry], observed_ns: i64) -> OtlpBatch {
     let names: Vec<String> = entries
         .iter()
-        .map(|entry| match (entry.severity_text.as_str(), entry.severity) {
-            ("", 1..) => severity_name(entry.severity),
-            (text, _) => text.to_owned(),
-        })
+        .map(
+            |entry| match (entry.severity_text.as_str(), entry.severity) {
+                ("", 1..) => severity_name(entry.severity),
+                (text, _) => text.to_owned(),
+            },
+        )
         .collect();
     // A batch is from one file, so it has few resources.
     let mut groups: Vec<(&Entry, RecordGroup<'_>)> = Vec::new();
     for (entry, severity_text) in entries.iter().zip(&names) {
-        let is_same = |other: &Entry| other.resource == entry.resource && other.scope == entry.scope;
-        let at = groups.iter().position(|(first, _)| is_same(first)).unwrap_or_else(|| {
-            let group = RecordGroup {
-                resource: attributes(&entry.resource),
-                scope: &entry.scope,
-                records: Vec::new(),
-            };
-            groups.push((entry, group));
-            groups.len() - 1
-        });
+        let is_same =
+            |other: &Entry| other.resource == entry.resource && other.scope == entry.scope;
+        let at = groups
+            .iter()
+            .position(|(first, _)| is_same(first))
+            .unwrap_or_else(|| {
+                let group = RecordGroup {
+                    resource: attributes(&entry.resource),
+                    scope: &entry.scope,
+                    records: Vec::new(),
+                };
+                groups.push((entry, group));
+                groups.len() - 1
+            });
         groups[at].1.records.push(FullRecord {
             time_ns: entry.time_ns.map_or(0, |time| time.max(0) as u64),
             // Loki keeps only one of several equal lines with the same time.
@@ -50,7 +56,9 @@ pub(super) fn message(entries: &[Entry], observed_ns: i64) -> OtlpBatch {
 }
 
 fn attributes(map: &Map<String, Json>) -> NewAttributes<'_> {
-    map.iter().map(|(name, member)| (name.as_str(), value(member, 0))).collect()
+    map.iter()
+        .map(|(name, member)| (name.as_str(), value(member, 0)))
+        .collect()
 }
 
 fn value(json: &Json, depth: usize) -> AnyValue<'static> {
@@ -63,9 +71,13 @@ fn value(json: &Json, depth: usize) -> AnyValue<'static> {
         },
         Json::String(text) => AnyValue::text(text),
         nested if depth == DEPTH_MAX => AnyValue::text(&nested.to_string()),
-        Json::Array(members) => AnyValue::list(members.iter().map(|member| value(member, depth + 1))),
-        Json::Object(members) => {
-            AnyValue::object(members.iter().map(|(name, member)| (name.as_str(), value(member, depth + 1))))
+        Json::Array(members) => {
+            AnyValue::list(members.iter().map(|member| value(member, depth + 1)))
         }
+        Json::Object(members) => AnyValue::object(
+            members
+                .iter()
+                .map(|(name, member)| (name.as_str(), value(member, depth + 1))),
+        ),
     }
 }

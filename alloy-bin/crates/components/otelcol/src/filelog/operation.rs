@@ -97,8 +97,11 @@ impl Operation {
             Operation::Container(container, recombine) => {
                 let is_partial = container.parse(entry)?;
                 if entry.attributes.contains_key("logtag") {
-                    let stream =
-                        entry.attributes.get("log.iostream").and_then(Json::as_str).unwrap_or_default();
+                    let stream = entry
+                        .attributes
+                        .get("log.iostream")
+                        .and_then(Json::as_str)
+                        .unwrap_or_default();
                     return Ok(Next::Join(recombine, stream.to_owned(), !is_partial));
                 }
             }
@@ -113,7 +116,10 @@ impl Operation {
 
 /// Removes everything from the parts that the fields name, but the fields.
 fn retain(fields: &[Field], entry: &mut Entry) -> Result<(), String> {
-    let kept: Vec<_> = fields.iter().map(|field| field.get(entry).map(|value| value.into_owned())).collect();
+    let kept: Vec<_> = fields
+        .iter()
+        .map(|field| field.get(entry).map(|value| value.into_owned()))
+        .collect();
     for field in fields {
         match field.root {
             Root::Body => entry.body = Json::Null,
@@ -121,8 +127,12 @@ fn retain(fields: &[Field], entry: &mut Entry) -> Result<(), String> {
             Root::Resource => entry.resource = Map::new(),
         }
     }
-    let kept = fields.iter().zip(kept).filter_map(|(field, value)| Some((field, value?)));
-    kept.into_iter().try_for_each(|(field, value)| field.set(entry, value))
+    let kept = fields
+        .iter()
+        .zip(kept)
+        .filter_map(|(field, value)| Some((field, value?)));
+    kept.into_iter()
+        .try_for_each(|(field, value)| field.set(entry, value))
 }
 
 /// Moves the members of an object one level up.
@@ -133,7 +143,11 @@ fn flatten(field: &Field, entry: &mut Entry) -> Result<(), String> {
     let members = field.remove(entry).unwrap_or_default();
     let parent = Field {
         root: field.root,
-        keys: field.keys.split_last().map(|(_, path)| path.to_vec()).unwrap_or_default(),
+        keys: field
+            .keys
+            .split_last()
+            .map(|(_, path)| path.to_vec())
+            .unwrap_or_default(),
     };
     parent.set(entry, members)
 }

@@ -59,7 +59,11 @@ impl Operator {
     }
 
     pub(super) fn routes(&self) -> &[Route] {
-        if let Operation::Router(routes) = &self.operation { routes } else { &[] }
+        if let Operation::Router(routes) = &self.operation {
+            routes
+        } else {
+            &[]
+        }
     }
 }
 
@@ -137,16 +141,19 @@ fn operation(kind: &str, body: &mut Body<'_>) -> Option<Operation> {
             }
             Format::Regex(regex)
         }),
-        "json_parser" => {
-            parser(body, |body| Format::Json { parses_ints: body.optional("parse_ints", false) })
-        }
+        "json_parser" => parser(body, |body| Format::Json {
+            parses_ints: body.optional("parse_ints", false),
+        }),
         "key_value_parser" => parser(body, |body| {
             let delimiter = body.optional("delimiter", "=".to_owned());
             let pair_delimiter = body.optional("pair_delimiter", " ".to_owned());
             if delimiter.is_empty() || pair_delimiter.is_empty() || delimiter == pair_delimiter {
                 body.error("delimiter and pair_delimiter must be different texts");
             }
-            Format::KeyValue { delimiter, pair_delimiter }
+            Format::KeyValue {
+                delimiter,
+                pair_delimiter,
+            }
         }),
         "time_parser" => Operation::Time(Decode::decode(body)),
         "severity_parser" => Operation::Severity(Decode::decode(body)),
@@ -157,7 +164,10 @@ fn operation(kind: &str, body: &mut Body<'_>) -> Option<Operation> {
             if value.is_none() {
                 body.error("missing required attribute \"value\"");
             }
-            Operation::Add(field(body, "field"), value.unwrap_or(Template::Constant("".into())))
+            Operation::Add(
+                field(body, "field"),
+                value.unwrap_or(Template::Constant("".into())),
+            )
         }
         "copy" => Operation::Copy(field(body, "from"), field(body, "to")),
         "move" => Operation::Move(field(body, "from"), field(body, "to")),
@@ -184,7 +194,11 @@ fn operation(kind: &str, body: &mut Body<'_>) -> Option<Operation> {
             let default = names(body, "default");
             if !default.is_empty() {
                 let condition = Expression::parse("true").expect("it is an expression");
-                routes.push(Route { condition, attributes: Vec::new(), output: default });
+                routes.push(Route {
+                    condition,
+                    attributes: Vec::new(),
+                    output: default,
+                });
             }
             if routes.is_empty() {
                 body.error("missing required attribute \"routes\"");
@@ -255,13 +269,19 @@ fn recombine(body: &mut Body<'_>) -> Recombine {
     }
     alloy_config::ignore_with_warning(
         body,
-        &[("max_sources", "a source is a file, and each is read by itself")],
+        &[(
+            "max_sources",
+            "a source is a file, and each is read by itself",
+        )],
     );
     Recombine {
         boundary,
         field: field_with(body, "combine_field", true),
         separator: body.optional("combine_with", "\n".to_owned()),
-        source: body.optional("source_identifier", Field::attribute(super::container::PATH)),
+        source: body.optional(
+            "source_identifier",
+            Field::attribute(super::container::PATH),
+        ),
         keeps_newest: newest == "newest",
         max_entries: body.optional("max_batch_size", 1000),
         max_unmatched_entries: body.optional("max_unmatched_batch_size", 100),
@@ -277,7 +297,11 @@ impl Decode for Route {
         if output.is_empty() {
             body.error("missing required attribute \"output\"");
         }
-        Route { condition: condition(body, "expr"), attributes: attributes.into_iter().collect(), output }
+        Route {
+            condition: condition(body, "expr"),
+            attributes: attributes.into_iter().collect(),
+            output,
+        }
     }
 }
 
@@ -321,7 +345,10 @@ fn field_with(body: &mut Body<'_>, name: &str, is_one_value: bool) -> Field {
     }
     let field = field.unwrap_or_else(Field::body);
     if is_one_value && field.is_whole_map() {
-        body.error_at(name, format!("{field} needs a name behind it, such as {field}.name"));
+        body.error_at(
+            name,
+            format!("{field} needs a name behind it, such as {field}.name"),
+        );
     }
     field
 }

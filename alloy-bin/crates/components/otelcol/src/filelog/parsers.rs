@@ -32,8 +32,13 @@ pub(super) enum Format {
 
 impl Parser {
     pub(super) fn parse(&self, entry: &mut Entry) -> Result<(), String> {
-        let text = self.from.get(entry).ok_or_else(|| format!("the entry has no {}", self.from))?;
-        let text = text.as_str().ok_or_else(|| format!("{} is not a text", self.from))?;
+        let text = self
+            .from
+            .get(entry)
+            .ok_or_else(|| format!("the entry has no {}", self.from))?;
+        let text = text
+            .as_str()
+            .ok_or_else(|| format!("{} is not a text", self.from))?;
         let fields = self.format.fields(text)?;
         self.to.set(entry, Json::Object(fields))?;
         if let Some(body) = self.body.as_ref().and_then(|field| field.get(entry)) {
@@ -48,10 +53,14 @@ impl Format {
     fn fields(&self, text: &str) -> Result<Map<String, Json>, String> {
         match self {
             Format::Regex(regex) => {
-                let found = regex.captures(text).ok_or("the regular expression does not match")?;
+                let found = regex
+                    .captures(text)
+                    .ok_or("the regular expression does not match")?;
                 let names = regex.capture_names().flatten();
                 let value = |name| found.name(name).map_or("", |group| group.as_str());
-                Ok(names.map(|name| (name.to_owned(), value(name).into())).collect())
+                Ok(names
+                    .map(|name| (name.to_owned(), value(name).into()))
+                    .collect())
             }
             Format::Json { parses_ints } => {
                 let mut fields: Map<String, Json> = alloy_formats::lenient_json(text)
@@ -61,7 +70,10 @@ impl Format {
                 }
                 Ok(fields)
             }
-            Format::KeyValue { delimiter, pair_delimiter } => {
+            Format::KeyValue {
+                delimiter,
+                pair_delimiter,
+            } => {
                 if text.is_empty() {
                     return Err("the text is empty".to_owned());
                 }

@@ -35,27 +35,44 @@ impl Pipeline {
             }
         }
         let failures = operators.iter().map(|_| AtomicU64::new(0)).collect();
-        Ok(Pipeline { operators, outputs, failures })
+        Ok(Pipeline {
+            operators,
+            outputs,
+            failures,
+        })
     }
 
     /// Returns true if an operator joins entries.
     pub(super) fn joins(&self) -> bool {
         let joins = |operator: &Operator| {
-            matches!(operator.operation, Operation::Container(..) | Operation::Recombine(_))
+            matches!(
+                operator.operation,
+                Operation::Container(..) | Operation::Recombine(_)
+            )
         };
         self.operators.iter().any(joins)
     }
 
     /// Returns the entries behind the last operator.
     pub(super) fn run(&self, entries: Vec<Entry>) -> Vec<Entry> {
-        let mut run = Run { pipeline: self, groups: BTreeMap::new(), done: Vec::new(), is_trial: false };
+        let mut run = Run {
+            pipeline: self,
+            groups: BTreeMap::new(),
+            done: Vec::new(),
+            is_trial: false,
+        };
         entries.into_iter().for_each(|entry| run.push(0, entry));
         run.finish()
     }
 
     /// Returns the first line that later lines may continue.
     pub(super) fn unfinished(&self, entries: Vec<Entry>) -> Option<Unfinished> {
-        let mut run = Run { pipeline: self, groups: BTreeMap::new(), done: Vec::new(), is_trial: true };
+        let mut run = Run {
+            pipeline: self,
+            groups: BTreeMap::new(),
+            done: Vec::new(),
+            is_trial: true,
+        };
         entries.into_iter().for_each(|entry| run.push(0, entry));
         let open = run
             .groups
@@ -71,16 +88,26 @@ impl Pipeline {
     /// Returns the number of entries that each operator could not handle.
     pub(super) fn failures(&self) -> impl Iterator<Item = (&str, u64)> {
         let counts = self.failures.iter().map(|count| count.load(Relaxed));
-        self.operators.iter().map(|operator| operator.id.as_str()).zip(counts)
+        self.operators
+            .iter()
+            .map(|operator| operator.id.as_str())
+            .zip(counts)
     }
 }
 
 /// Gives operators without an ID that of their type, with a number from the second on.
 fn name(operators: &mut [Operator]) {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-    for operator in operators.iter_mut().filter(|operator| operator.id.is_empty()) {
+    for operator in operators
+        .iter_mut()
+        .filter(|operator| operator.id.is_empty())
+    {
         let count = seen.entry(operator.kind.clone()).or_default();
-        operator.id = if *count == 0 { operator.kind.clone() } else { format!("{}{count}", operator.kind) };
+        operator.id = if *count == 0 {
+            operator.kind.clone()
+        } else {
+            format!("{}{count}", operator.kind)
+        };
         *count += 1;
     }
 }
@@ -93,9 +120,10 @@ fn indices(operators: &[Operator], at: usize, ids: &[String]) -> Result<Vec<usiz
             "the operator {id:?} must stand behind {:?}, which has it as an output",
             operators[at].id
         )),
-        None => {
-            Err(format!("the operator {id:?} does not exist; {:?} has it as an output", operators[at].id))
-        }
+        None => Err(format!(
+            "the operator {id:?} does not exist; {:?} has it as an output",
+            operators[at].id
+        )),
     };
     ids.iter().map(index).collect()
 }
@@ -113,8 +141,14 @@ impl<'p> Run<'p> {
     /// Passes an entry to the operator `at`.
     fn push(&mut self, at: usize, mut entry: Entry) {
         let pipeline = self.pipeline;
-        let Some(operator) = pipeline.operators.get(at) else { return self.done.push(entry) };
-        let applied = match operator.condition.as_ref().map(|condition| condition.holds(&entry)) {
+        let Some(operator) = pipeline.operators.get(at) else {
+            return self.done.push(entry);
+        };
+        let applied = match operator
+            .condition
+            .as_ref()
+            .map(|condition| condition.holds(&entry))
+        {
             Some(Ok(false)) => Ok(Next::On),
             Some(Err(error)) => Err(error),
             Some(Ok(true)) | None => operator.operation.apply(&mut entry),
@@ -127,7 +161,10 @@ impl<'p> Run<'p> {
                 self.send(&outputs, entry);
             }
             Ok(Next::Join(recombine, source, is_match)) => {
-                let (_, groups) = self.groups.entry(at).or_insert_with(|| (recombine, Vec::new()));
+                let (_, groups) = self
+                    .groups
+                    .entry(at)
+                    .or_insert_with(|| (recombine, Vec::new()));
                 for complete in recombine.push(groups, source, is_match, entry) {
                     self.send(&pipeline.outputs[at], complete);
                 }
@@ -142,8 +179,12 @@ impl<'p> Run<'p> {
     }
 
     fn send(&mut self, outputs: &[usize], entry: Entry) {
-        let Some((last, others)) = outputs.split_last() else { return };
-        others.iter().for_each(|next| self.push(*next, entry.clone()));
+        let Some((last, others)) = outputs.split_last() else {
+            return;
+        };
+        others
+            .iter()
+            .for_each(|next| self.push(*next, entry.clone()));
         self.push(*last, entry);
     }
 

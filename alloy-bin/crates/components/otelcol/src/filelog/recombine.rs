@@ -46,7 +46,10 @@ pub(super) struct Group {
 impl Recombine {
     /// Returns the source of an entry, and whether the condition holds.
     pub(super) fn place(&self, entry: &Entry) -> Result<(String, bool), String> {
-        let source = self.source.get(entry).and_then(|value| value.as_str().map(str::to_owned));
+        let source = self
+            .source
+            .get(entry)
+            .and_then(|value| value.as_str().map(str::to_owned));
         let is_match = match &self.boundary {
             Boundary::First(condition) | Boundary::Last(condition) => condition.holds(entry)?,
             Boundary::Known => false,
@@ -89,7 +92,13 @@ impl Recombine {
                 at
             }
             None => {
-                groups.push(Group { source, entry, text, count: 1, has_match: is_match });
+                groups.push(Group {
+                    source,
+                    entry,
+                    text,
+                    count: 1,
+                    has_match: is_match,
+                });
                 groups.len() - 1
             }
         };

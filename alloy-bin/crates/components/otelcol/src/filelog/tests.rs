@@ -14,9 +14,14 @@ use alloy_otlp_core::otlp_to_json;
 /// Writes a value in the configuration language.
 fn written(value: &Json) -> String {
     match value {
-        Json::Array(members) => format!("[{}]", members.iter().map(written).collect::<Vec<_>>().join(", ")),
+        Json::Array(members) => format!(
+            "[{}]",
+            members.iter().map(written).collect::<Vec<_>>().join(", ")
+        ),
         Json::Object(members) => {
-            let members = members.iter().map(|(name, value)| format!("{name:?} = {}", written(value)));
+            let members = members
+                .iter()
+                .map(|(name, value)| format!("{name:?} = {}", written(value)));
             format!("{{{}}}", members.collect::<Vec<_>>().join(", "))
         }
         plain => plain.to_string(),
@@ -28,7 +33,9 @@ fn arguments(fields: &Json) -> Result<Arguments, String> {
     for (name, value) in fields.as_object().expect("arguments") {
         text += &match value {
             Json::Object(members) if name == "multiline" => {
-                let members = members.iter().map(|(name, value)| format!("{name} = {}\n", written(value)));
+                let members = members
+                    .iter()
+                    .map(|(name, value)| format!("{name} = {}\n", written(value)));
                 format!("{name} {{\n{}}}\n", members.collect::<String>())
             }
             value => format!("{name} = {}\n", written(value)),
@@ -38,29 +45,48 @@ fn arguments(fields: &Json) -> Result<Arguments, String> {
 }
 
 fn batch(path: &str, lines: &[&str]) -> LogBatch {
-    let entries =
-        (1..).zip(lines).map(|(time, line)| LogEntry::new(time, Bytes::from((*line).to_owned()))).collect();
-    let streams = vec![LogStream { labels: Labels::new([("filename", path)]), entries }];
-    LogBatch { streams, taken_ns: 7, ..LogBatch::default() }
+    let entries = (1..)
+        .zip(lines)
+        .map(|(time, line)| LogEntry::new(time, Bytes::from((*line).to_owned())))
+        .collect();
+    let streams = vec![LogStream {
+        labels: Labels::new([("filename", path)]),
+        entries,
+    }];
+    LogBatch {
+        streams,
+        taken_ns: 7,
+        ..LogBatch::default()
+    }
 }
 
 /// Returns the records in the form of the table.
 fn records(arguments: &Arguments, batch: &LogBatch) -> Json {
-    let message: Json = serde_json::from_str(&otlp_to_json(&arguments.reader.message(batch))).expect("JSON");
+    let message: Json =
+        serde_json::from_str(&otlp_to_json(&arguments.reader.message(batch))).expect("JSON");
     let mut records = Vec::new();
     for resource in message["resourceLogs"].as_array().into_iter().flatten() {
         for scope in resource["scopeLogs"].as_array().into_iter().flatten() {
             for record in scope["logRecords"].as_array().into_iter().flatten() {
                 let mut record = record.as_object().expect("a record").clone();
-                let observed = record.remove("observedTimeUnixNano").expect("the time of reading");
-                let observed: usize = observed.as_str().expect("a text").parse().expect("a number");
+                let observed = record
+                    .remove("observedTimeUnixNano")
+                    .expect("the time of reading");
+                let observed: usize = observed
+                    .as_str()
+                    .expect("a text")
+                    .parse()
+                    .expect("a number");
                 assert!((7..7 + batch.len()).contains(&observed), "{observed}");
                 if let Some(body) = record.remove("body") {
                     record.insert("body".to_owned(), value(&body));
                 }
                 let own = record.remove("attributes").unwrap_or_default();
                 record.insert("attributes".to_owned(), attributes(&own));
-                record.insert("resource".to_owned(), attributes(&resource["resource"]["attributes"]));
+                record.insert(
+                    "resource".to_owned(),
+                    attributes(&resource["resource"]["attributes"]),
+                );
                 if let Some(name) = scope["scope"].get("name") {
                     record.insert("scope".to_owned(), name.clone());
                 }
@@ -72,11 +98,21 @@ fn records(arguments: &Arguments, batch: &LogBatch) -> Json {
 }
 
 fn value(any: &Json) -> Json {
-    let Some((kind, content)) = any.as_object().and_then(|any| any.iter().next()) else { return Json::Null };
+    let Some((kind, content)) = any.as_object().and_then(|any| any.iter().next()) else {
+        return Json::Null;
+    };
     match kind.as_str() {
-        "intValue" => content.as_str().and_then(|text| text.parse::<i64>().ok()).into(),
+        "intValue" => content
+            .as_str()
+            .and_then(|text| text.parse::<i64>().ok())
+            .into(),
         "doubleValue" => json!({"double": content.as_f64()}),
-        "arrayValue" => content["values"].as_array().into_iter().flatten().map(value).collect(),
+        "arrayValue" => content["values"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(value)
+            .collect(),
         "kvlistValue" => attributes(&content["values"]),
         _ => content.clone(),
     }
@@ -86,30 +122,51 @@ fn attributes(pairs: &Json) -> Json {
     let pairs = pairs.as_array().into_iter().flatten();
     Json::Object(
         pairs
-            .map(|pair| (pair["key"].as_str().expect("a key").to_owned(), value(&pair["value"])))
+            .map(|pair| {
+                (
+                    pair["key"].as_str().expect("a key").to_owned(),
+                    value(&pair["value"]),
+                )
+            })
             .collect::<Map<_, _>>(),
     )
 }
 
 #[test]
 fn lines_become_the_records_that_the_collector_makes() {
-    let table: Vec<Json> = serde_json::from_str(include_str!("table.json")).expect("the table is JSON");
+    let table: Vec<Json> =
+        serde_json::from_str(include_str!("table.json")).expect("the table is JSON");
     let mut differences = Vec::new();
     for row in &table {
         let arguments =
             arguments(&row["arguments"]).unwrap_or_else(|error| panic!("{}: {error}", row["name"]));
-        let lines: Vec<&str> = row["lines"].as_array().unwrap().iter().filter_map(Json::as_str).collect();
+        let lines: Vec<&str> = row["lines"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(Json::as_str)
+            .collect();
         let path = format!("FOLDER/{}", row["path"].as_str().unwrap_or("app.log"));
         // The Collector sends entries in the order in which they are complete.
         let sorted = |records: &Json| {
-            let mut records: Vec<String> = records.as_array().unwrap().iter().map(Json::to_string).collect();
+            let mut records: Vec<String> = records
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(Json::to_string)
+                .collect();
             records.sort_unstable();
             records
         };
-        let (seen, expected) =
-            (sorted(&records(&arguments, &batch(&path, &lines))), sorted(&row["expected"]));
+        let (seen, expected) = (
+            sorted(&records(&arguments, &batch(&path, &lines))),
+            sorted(&row["expected"]),
+        );
         if seen != expected {
-            differences.push(format!("{}\n seen {seen:#?}\n expected {expected:#?}", row["name"]));
+            differences.push(format!(
+                "{}\n seen {seen:#?}\n expected {expected:#?}",
+                row["name"]
+            ));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -122,12 +179,18 @@ fn what_may_continue_stays_in_the_file() {
         let arguments = arguments(&arguments_json).unwrap();
         assert!(arguments.reader.joins());
         let unfinished = arguments.reader.unfinished(&batch("/x", lines));
-        let expected =
-            expected.map(|(from, wait)| Unfinished { from, wait: std::time::Duration::from_millis(wait) });
+        let expected = expected.map(|(from, wait)| Unfinished {
+            from,
+            wait: std::time::Duration::from_millis(wait),
+        });
         assert_eq!(unfinished, expected, "{arguments_json} {lines:?}");
     };
-    let container = json!({"operators": [{"type": "container", "add_metadata_from_filepath": false}]});
-    let (partial, whole) = ("2024-05-06T07:08:09Z stdout P a", "2024-05-06T07:08:09Z stdout F a");
+    let container =
+        json!({"operators": [{"type": "container", "add_metadata_from_filepath": false}]});
+    let (partial, whole) = (
+        "2024-05-06T07:08:09Z stdout P a",
+        "2024-05-06T07:08:09Z stdout F a",
+    );
     check(container.clone(), &[whole, partial], Some((1, 5000)));
     check(container, &[partial, whole], None);
     let first = json!({"operators": [{"type": "recombine", "combine_field": "body",
@@ -135,8 +198,17 @@ fn what_may_continue_stays_in_the_file() {
     check(first, &["A", "b", "A", "b"], Some((2, 1000)));
     let multiline = json!({"multiline": {"line_start_pattern": "^A"}});
     check(multiline, &["A", "b", "A"], Some((2, 500)));
-    check(json!({"multiline": {"line_end_pattern": "Z$"}}), &["A", "Z"], None);
-    assert!(!arguments(&json!({"operators": [{"type": "json_parser"}]})).unwrap().reader.joins());
+    check(
+        json!({"multiline": {"line_end_pattern": "Z$"}}),
+        &["A", "Z"],
+        None,
+    );
+    assert!(
+        !arguments(&json!({"operators": [{"type": "json_parser"}]}))
+            .unwrap()
+            .reader
+            .joins()
+    );
 }
 
 #[test]
@@ -150,12 +222,18 @@ fn wrong_operators_are_named_with_their_place() {
         operators(json!([{"type": "noop"}, {"type": "uri_parser"}])),
         "operators[1]: type: the operator \"uri_parser\" is not supported here",
     );
-    check(operators(json!([{"type": "regex_parser", "regex": "a"}])), "needs a named group");
+    check(
+        operators(json!([{"type": "regex_parser", "regex": "a"}])),
+        "needs a named group",
+    );
     check(
         operators(json!([{"type": "regex_parser", "regex": "(?P<a>.)", "regx": 1}])),
         "unrecognized attribute name \"regx\"",
     );
-    check(operators(json!([{"type": "move", "from": "a"}])), "must begin with body, attributes or resource");
+    check(
+        operators(json!([{"type": "move", "from": "a"}])),
+        "must begin with body, attributes or resource",
+    );
     check(
         operators(json!([{"type": "router", "routes": [{"expr": "true", "output": "x"}]}])),
         "the operator \"x\" does not exist",
@@ -169,10 +247,19 @@ fn wrong_operators_are_named_with_their_place() {
         "a value is missing in the expression",
     );
     check(operators(json!(["noop"])), "expected an object such as");
-    check(json!({"start_at": "middle"}), "must be \"end\" or \"beginning\"");
-    check(json!({"delete_after_read": true}), "files are never deleted");
+    check(
+        json!({"start_at": "middle"}),
+        "must be \"end\" or \"beginning\"",
+    );
+    check(
+        json!({"delete_after_read": true}),
+        "files are never deleted",
+    );
     check(json!({"max_log_size": "1GiB"}), "must be from 64B to 16MiB");
-    check(json!({"multiline": {}}), "exactly one of line_start_pattern and line_end_pattern");
+    check(
+        json!({"multiline": {}}),
+        "exactly one of line_start_pattern and line_end_pattern",
+    );
 }
 
 #[test]
@@ -187,7 +274,10 @@ fn expressions_have_the_meaning_of_expr() {
         match expected {
             Ok(expected) => assert_eq!(found, Ok(expected), "{text}"),
             Err(part) => {
-                assert!(found.as_ref().is_err_and(|error| error.contains(part)), "{text}: {found:?}")
+                assert!(
+                    found.as_ref().is_err_and(|error| error.contains(part)),
+                    "{text}: {found:?}"
+                )
             }
         }
     };
@@ -214,7 +304,10 @@ fn expressions_have_the_meaning_of_expr() {
     check("body.n", Err("5 is neither true nor false"));
     check("body.n matches 'a'", Err("5 is not a text"));
     check("body.level < 3", Err("cannot be compared"));
-    check("level == 1", Err("\"level\" is neither body, attributes nor resource"));
+    check(
+        "level == 1",
+        Err("\"level\" is neither body, attributes nor resource"),
+    );
     check("body.level = 1", Err("\"=\" is not expected"));
     check("body.level == 'a", Err("a quote is not closed"));
     check(&"(".repeat(100_000), Err("more than 50 levels"));

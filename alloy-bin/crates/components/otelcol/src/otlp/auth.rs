@@ -35,17 +35,29 @@ impl Handler {
     /// Creates a handler for a header that identifies a client.
     pub fn known_by(name: HeaderName, value: &str) -> Result<Self, String> {
         let headers = HeaderMap::from_iter([(name, sensitive(value)?)]);
-        Ok(Handler { headers, identifies: true, credentials: None })
+        Ok(Handler {
+            headers,
+            identifies: true,
+            credentials: None,
+        })
     }
 
     /// Creates a handler for other headers, which do not identify a client.
     pub fn headers_of(headers: HeaderMap) -> Self {
-        Handler { headers, identifies: false, credentials: None }
+        Handler {
+            headers,
+            identifies: false,
+            credentials: None,
+        }
     }
 
     /// Creates a handler for credentials that the client fetches from another server.
     pub fn fetching(credentials: Credentials) -> Self {
-        Handler { headers: HeaderMap::new(), identifies: false, credentials: Some(credentials) }
+        Handler {
+            headers: HeaderMap::new(),
+            identifies: false,
+            credentials: Some(credentials),
+        }
     }
 
     /// Returns the credentials that the client has to fetch.
@@ -67,11 +79,17 @@ impl Handler {
     /// time wherever the first difference is.
     pub(super) fn allows(&self, headers: &HeaderMap) -> bool {
         self.headers.iter().all(|(name, wanted)| {
-            let given = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+            let given = headers
+                .get(name)
+                .map(HeaderValue::as_bytes)
+                .unwrap_or_default();
             // The name of the scheme is not case-sensitive (RFC 9110, section 11.1).
             let split = |value: &[u8]| -> (Vec<u8>, Vec<u8>) {
                 let at = value.iter().position(|byte| *byte == b' ').unwrap_or(0);
-                (value[..at].to_ascii_lowercase(), value[at..].trim_ascii().to_vec())
+                (
+                    value[..at].to_ascii_lowercase(),
+                    value[at..].trim_ascii().to_vec(),
+                )
             };
             let (given, wanted) = (split(given), split(wanted.as_bytes()));
             given.0 == wanted.0 && bool::from(given.1.ct_eq(&wanted.1))
@@ -80,15 +98,19 @@ impl Handler {
 
     /// Returns a placeholder for configurations that are only checked.
     pub fn placeholder() -> Value {
-        let handler = Handler { headers: HeaderMap::new(), identifies: true, credentials: None };
+        let handler = Handler {
+            headers: HeaderMap::new(),
+            identifies: true,
+            credentials: None,
+        };
         Capsule::new(std::sync::Arc::new(handler)).into()
     }
 }
 
 /// Creates a header value that debug output does not show.
 pub fn sensitive(text: &str) -> Result<HeaderValue, String> {
-    let mut value =
-        HeaderValue::from_str(text).map_err(|_| "has characters that a header may not have".to_owned())?;
+    let mut value = HeaderValue::from_str(text)
+        .map_err(|_| "has characters that a header may not have".to_owned())?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -101,7 +123,8 @@ mod tests {
     fn only_who_brings_the_same_credentials_comes_in() {
         let basic = Handler::basic("u", "p:x").expect("valid");
         let check = |value: &str, expected: bool| {
-            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().expect("a header"))]);
+            let headers =
+                HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().expect("a header"))]);
             assert_eq!(basic.allows(&headers), expected, "{value}");
         };
         check("Basic dTpwOng=", true);

@@ -39,7 +39,11 @@ impl Common {
 
     /// Returns the treatment of new data while a log is full. An exporter without retries is optional.
     pub(super) fn when_full(&self) -> WhenFull {
-        if self.retry.is_enabled { self.wal.when_full } else { WhenFull::Drop }
+        if self.retry.is_enabled {
+            self.wal.when_full
+        } else {
+            WhenFull::Drop
+        }
     }
 }
 
@@ -65,7 +69,10 @@ pub(super) struct RetryBlock {
 
 impl Default for Queue {
     fn default() -> Self {
-        Queue { lanes: 10, batch: Batch::default() }
+        Queue {
+            lanes: 10,
+            batch: Batch::default(),
+        }
     }
 }
 
@@ -75,9 +82,21 @@ impl Decode for Queue {
         alloy_config::ignore_with_warning(body, &[("queue_size", LOG), ("sizer", LOG)]);
         Storage::read(body);
         for (name, value, why) in [
-            ("enabled", true, "the WAL is always on, and keeps the data while an endpoint is down"),
-            ("block_on_overflow", false, "a full log refuses, and clients are told to come again"),
-            ("wait_for_result", false, "a batch is accepted when it is in the WAL"),
+            (
+                "enabled",
+                true,
+                "the WAL is always on, and keeps the data while an endpoint is down",
+            ),
+            (
+                "block_on_overflow",
+                false,
+                "a full log refuses, and clients are told to come again",
+            ),
+            (
+                "wait_for_result",
+                false,
+                "a batch is accepted when it is in the WAL",
+            ),
         ] {
             alloy_config::always(body, name, value, why);
         }
@@ -85,13 +104,19 @@ impl Decode for Queue {
         if !(1..=1000).contains(&lanes) {
             body.error_at("num_consumers", "must be from 1 to 1000");
         }
-        Queue { lanes, batch: body.block("batch").unwrap_or_default() }
+        Queue {
+            lanes,
+            batch: body.block("batch").unwrap_or_default(),
+        }
     }
 }
 
 impl Default for Batch {
     fn default() -> Self {
-        Batch { deadline: Duration::from_millis(200), max_items: 8192 }
+        Batch {
+            deadline: Duration::from_millis(200),
+            max_items: 8192,
+        }
     }
 }
 
@@ -99,7 +124,12 @@ impl Decode for Batch {
     fn decode(body: &mut Body<'_>) -> Self {
         let goes = "a request is sent when it has max_size items, or after flush_timeout";
         alloy_config::ignore_with_warning(body, &[("min_size", goes)]);
-        alloy_config::only(body, "sizer", "items".to_owned(), "only \"items\" are counted here");
+        alloy_config::only(
+            body,
+            "sizer",
+            "items".to_owned(),
+            "only \"items\" are counted here",
+        );
         let default = Batch::default();
         let batch = Batch {
             deadline: body.optional("flush_timeout", default.deadline),
@@ -116,7 +146,12 @@ impl Default for RetryBlock {
     fn default() -> Self {
         let mut policy = Policy::default();
         policy.backoff_factor = 1.5;
-        RetryBlock { is_enabled: true, initial: Duration::from_secs(5), max: Duration::from_secs(30), policy }
+        RetryBlock {
+            is_enabled: true,
+            initial: Duration::from_secs(5),
+            max: Duration::from_secs(30),
+            policy,
+        }
     }
 }
 
@@ -129,7 +164,11 @@ impl Decode for RetryBlock {
             max: body.optional("max_interval", default.max),
             policy: read_policy(body, default.policy),
         };
-        alloy_config::check_backoff(body, ("initial_interval", retry.initial), ("max_interval", retry.max));
+        alloy_config::check_backoff(
+            body,
+            ("initial_interval", retry.initial),
+            ("max_interval", retry.max),
+        );
         retry
     }
 }
@@ -144,11 +183,17 @@ fn read_policy(body: &mut Body<'_>, default: Policy) -> Policy {
     policy.backoff_factor = body.optional("multiplier", default.backoff_factor);
     policy.backoff_jitter = body.optional("randomization_factor", default.backoff_jitter);
     if !(1.0..).contains(&policy.backoff_factor) {
-        body.warn_at("multiplier", "multiplier must be at least 1; the waits do not grow");
+        body.warn_at(
+            "multiplier",
+            "multiplier must be at least 1; the waits do not grow",
+        );
         policy.backoff_factor = 1.0;
     }
     if !(0.0..=1.0).contains(&policy.backoff_jitter) {
-        body.warn_at("randomization_factor", "randomization_factor must be from 0 to 1; the default is used");
+        body.warn_at(
+            "randomization_factor",
+            "randomization_factor must be from 0 to 1; the default is used",
+        );
         policy.backoff_jitter = default.backoff_jitter;
     }
     policy
@@ -184,7 +229,12 @@ struct Ping(Duration, Duration);
 /// Decodes a `keepalive` block.
 impl Decode for Ping {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::always(body, "ping_without_stream", false, "only connections with a request get pings");
+        alloy_config::always(
+            body,
+            "ping_without_stream",
+            false,
+            "only connections with a request get pings",
+        );
         Ping(
             body.optional("ping_wait", Duration::ZERO),
             body.optional("ping_response_timeout", Duration::ZERO),
@@ -233,7 +283,10 @@ impl Decode for ClientTls {
         ]);
         // Changed files are detected within seconds, whatever the value is.
         let _: Duration = body.optional("reload_interval", Duration::ZERO);
-        ClientTls { insecure: body.optional("insecure", false), options: TlsOptions::decode(body) }
+        ClientTls {
+            insecure: body.optional("insecure", false),
+            options: TlsOptions::decode(body),
+        }
     }
 }
 
@@ -241,13 +294,19 @@ impl ClientBlock {
     /// Reads the arguments that both blocks have.
     pub fn read(body: &mut Body<'_>) -> Self {
         let endpoint = body.required("endpoint");
-        ClientBlock { endpoint, ..ClientBlock::without_endpoint(body) }
+        ClientBlock {
+            endpoint,
+            ..ClientBlock::without_endpoint(body)
+        }
     }
 
     /// Reads the arguments of a client with several endpoints, which are set elsewhere.
     pub(crate) fn without_endpoint(body: &mut Body<'_>) -> Self {
         const SIZED: &str = "buffers grow and shrink by themselves";
-        alloy_config::ignore_with_warning(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)],
+        );
         let tls: Option<ClientTls> = body.block("tls");
         let (insecure, tls) = tls.map_or_else(Default::default, |tls| (tls.insecure, tls.options));
         let block = ClientBlock {
@@ -268,7 +327,9 @@ impl ClientBlock {
 
     /// Reads the argument `proxy_url`.
     pub fn with_proxy(mut self, body: &mut Body<'_>) -> Self {
-        self.proxy_url = body.optional("proxy_url", None).filter(|url: &Secret| !url.is_empty());
+        self.proxy_url = body
+            .optional("proxy_url", None)
+            .filter(|url: &Secret| !url.is_empty());
         self
     }
 
@@ -285,7 +346,10 @@ impl ClientBlock {
         body.unsupported(&["authority"]);
         alloy_config::ignore_with_warning(
             body,
-            &[("wait_for_ready", "data that cannot be sent waits in the WAL")],
+            &[(
+                "wait_for_ready",
+                "data that cannot be sent waits in the WAL",
+            )],
         );
         let balancer = body.optional("balancer_name", "round_robin".to_owned());
         if !matches!(balancer.as_str(), "round_robin" | "pick_first" | "") {
@@ -311,12 +375,16 @@ impl ClientBlock {
         ];
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
-            let parsed: HeaderName = name.parse().map_err(|_| format!("{name:?} is not a header's name"))?;
+            let parsed: HeaderName = name
+                .parse()
+                .map_err(|_| format!("{name:?} is not a header's name"))?;
             if OWN.contains(&parsed.as_str()) || parsed.as_str().starts_with("grpc-") {
-                return Err(format!("the header {parsed} is set by the protocol and cannot be changed"));
+                return Err(format!(
+                    "the header {parsed} is set by the protocol and cannot be changed"
+                ));
             }
-            let value =
-                sensitive(value.expose()).map_err(|reason| format!("the value of {name:?} {reason}"))?;
+            let value = sensitive(value.expose())
+                .map_err(|reason| format!("the value of {name:?} {reason}"))?;
             headers.insert(parsed, value);
         }
         if let Some(auth) = &self.auth {
@@ -327,7 +395,11 @@ impl ClientBlock {
 
     pub(super) fn http(&self, is_grpc: bool) -> HttpClientOptions {
         let mut http = HttpClientOptions::otel(self.tls.clone(), self.proxy_url.clone(), is_grpc);
-        let Connections { round_robin, keeps_none, ping: Ping(after, timeout) } = self.connections;
+        let Connections {
+            round_robin,
+            keeps_none,
+            ping: Ping(after, timeout),
+        } = self.connections;
         if round_robin {
             http = http.with_round_robin();
         }
@@ -336,8 +408,19 @@ impl ClientBlock {
         }
         if !after.is_zero() {
             // Servers of gRPC close a connection that gets pings too often, so its clients wait for ten seconds at least.
-            let after = if is_grpc { after.max(Duration::from_secs(10)) } else { after };
-            http = http.with_ping(after, if timeout.is_zero() { Duration::from_secs(15) } else { timeout });
+            let after = if is_grpc {
+                after.max(Duration::from_secs(10))
+            } else {
+                after
+            };
+            http = http.with_ping(
+                after,
+                if timeout.is_zero() {
+                    Duration::from_secs(15)
+                } else {
+                    timeout
+                },
+            );
         }
         match self.auth.as_ref().and_then(|auth| auth.credentials()) {
             Some(credentials) => http.with_credentials(credentials.clone()),
@@ -360,10 +443,16 @@ impl ClientBlock {
 /// Returns the URLs of the services for the three signals. A scheme in the endpoint has priority over
 /// `insecure`, as in the Collector.
 pub(crate) fn grpc_urls(endpoint: &str, insecure: bool) -> Result<[Uri; 3], String> {
-    let endpoint = endpoint.trim_start_matches("dns://").trim_start_matches('/');
+    let endpoint = endpoint
+        .trim_start_matches("dns://")
+        .trim_start_matches('/');
     let base = match endpoint.split_once("://") {
         Some(("http" | "https", _)) => endpoint.to_owned(),
-        Some(_) => return Err(format!("{endpoint:?} is not an address such as \"host:4317\"")),
+        Some(_) => {
+            return Err(format!(
+                "{endpoint:?} is not an address such as \"host:4317\""
+            ));
+        }
         None if insecure => format!("http://{endpoint}"),
         None => format!("https://{endpoint}"),
     };
@@ -374,7 +463,13 @@ pub(crate) fn grpc_urls(endpoint: &str, insecure: bool) -> Result<[Uri; 3], Stri
             Signal::Logs => "logs.v1.LogsService",
             Signal::Traces => "trace.v1.TraceService",
         };
-        parse_url(&format!("{base}/opentelemetry.proto.collector.{service}/Export"))
+        parse_url(&format!(
+            "{base}/opentelemetry.proto.collector.{service}/Export"
+        ))
     };
-    Ok([url(Signal::Metrics)?, url(Signal::Logs)?, url(Signal::Traces)?])
+    Ok([
+        url(Signal::Metrics)?,
+        url(Signal::Logs)?,
+        url(Signal::Traces)?,
+    ])
 }

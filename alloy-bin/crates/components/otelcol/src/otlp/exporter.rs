@@ -13,11 +13,13 @@ use alloy_component::{
     ConsumeError, Consumer, Context, ExportType, Health, Reason, Removal, discard_otlp, export,
 };
 use alloy_delivery::{
-    self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox, Piece,
-    Retry, Sink,
+    self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox,
+    Piece, Retry, Sink,
 };
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_otlp_core::{Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed};
+use alloy_otlp_core::{
+    Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed,
+};
 
 const OVERSIZED: Reason = Reason::lost(
     "larger_than_segment",
@@ -137,13 +139,23 @@ impl Exporter {
                 signal,
             ))
         };
-        let all = Signal::ALL.into_iter().map(open).collect::<anyhow::Result<_>>()?;
+        let all = Signal::ALL
+            .into_iter()
+            .map(open)
+            .collect::<anyhow::Result<_>>()?;
         let packing = client.packing(is_grpc);
         let piece_bytes_max = (common.wal.limits.segment_bytes / 2) as usize - RECORD_BYTES;
         let max_items = common.queue.batch.max_items as u32;
         let split = balance.map(|balance| balance.split);
         let all = Group::new(all, Vec::new()).when_full(common.when_full());
-        Ok(Exporter { id, packing, max_items, piece_bytes_max, split, all })
+        Ok(Exporter {
+            id,
+            packing,
+            max_items,
+            piece_bytes_max,
+            split,
+            all,
+        })
     }
 
     /// Opens the logs of a component.
@@ -152,17 +164,26 @@ impl Exporter {
         destination: &Destination<'_>,
         context: &Context,
     ) -> anyhow::Result<Self> {
-        Ok(Exporter::open(common, destination, context.id.clone(), &context.storage)?.in_context(context))
+        Ok(
+            Exporter::open(common, destination, context.id.clone(), &context.storage)?
+                .in_context(context),
+        )
     }
 
     /// Reports problems to `health`. `removal` tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
-        Exporter { all: self.all.of_component(health, removal), ..self }
+        Exporter {
+            all: self.all.of_component(health, removal),
+            ..self
+        }
     }
 
     /// Does the same as [`Exporter::of_component`], and connects the logs to those of the other members of a cluster.
     pub fn in_context(self, context: &Context) -> Self {
-        Exporter { all: self.all.in_context(context), ..self }
+        Exporter {
+            all: self.all.in_context(context),
+            ..self
+        }
     }
 
     /// Sends data until `stop`.
@@ -172,13 +193,23 @@ impl Exporter {
 
     async fn pieces(&self, batch: &OtlpBatch) -> Vec<Piece> {
         let (packing, split) = (self.packing, self.split);
-        let limit = PieceLimit { items: self.max_items, packed_bytes: self.piece_bytes_max };
+        let limit = PieceLimit {
+            items: self.max_items,
+            packed_bytes: self.piece_bytes_max,
+        };
         let all = move |batch: &OtlpBatch| match split {
             // Data from one resource stays in order, because it uses one lane.
-            None => pieces(batch, twox_hash::XxHash64::oneshot(0, first_resource(batch)), packing, limit),
+            None => pieces(
+                batch,
+                twox_hash::XxHash64::oneshot(0, first_resource(batch)),
+                packing,
+                limit,
+            ),
             Some(split) => {
                 let parts = split(batch).into_iter();
-                parts.flat_map(|(lane, part)| pieces(&part, lane, packing, limit)).collect()
+                parts
+                    .flat_map(|(lane, part)| pieces(&part, lane, packing, limit))
+                    .collect()
             }
         };
         if batch.body.len() < LARGE_BYTES {
@@ -210,7 +241,8 @@ fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, limit: PieceLimit) -> 
     while let Some(part) = rest.pop() {
         let is_single = part.items <= 1;
         if is_single
-            || part.items <= limit.items && (part.body.len() <= REQUEST_BYTES || is_mostly_shared(&part))
+            || part.items <= limit.items
+                && (part.body.len() <= REQUEST_BYTES || is_mostly_shared(&part))
         {
             let body = packing.pack(part.signal, &part.body);
             if is_single || body.len() <= limit.packed_bytes {
@@ -237,11 +269,15 @@ fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, limit: PieceLimit) -> 
 fn is_mostly_shared(part: &OtlpBatch) -> bool {
     let (half, nearly_all) = (part.items / 2, part.body.len() - part.body.len() / 16);
     let is_large = |from, to| otlp_part(part, from, to).body.len() > nearly_all;
-    first_resource(part).len() > part.body.len() / 2 && is_large(0, half) && is_large(half, part.items)
+    first_resource(part).len() > part.body.len() / 2
+        && is_large(0, half)
+        && is_large(half, part.items)
 }
 
 fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64)
 }
 
 impl Sink for Exporter {
@@ -266,7 +302,15 @@ impl Sink for Exporter {
             }
             fits
         });
-        self.all.store(&self.id, |log| if Signal::ALL[log] == batch.signal { &pieces } else { &[] }).await
+        self.all
+            .store(&self.id, |log| {
+                if Signal::ALL[log] == batch.signal {
+                    &pieces
+                } else {
+                    &[]
+                }
+            })
+            .await
     }
 
     fn collect(&self, page: &mut Page) {
@@ -326,10 +370,22 @@ mod tests {
             out
         };
         let resource = field(0x0a, &field(0x0a, &field(0x0a, &vec![b'a'; REQUEST_BYTES])));
-        let body = field(0x0a, &[resource, field(0x12, &b"\x12\x00".repeat(50))].concat());
+        let body = field(
+            0x0a,
+            &[resource, field(0x12, &b"\x12\x00".repeat(50))].concat(),
+        );
         let batch = OtlpBatch::new(Signal::Logs, body.into(), 50);
         assert_eq!(
-            pieces(&batch, 0, Packing::None, PieceLimit { items: 100, packed_bytes: usize::MAX }).len(),
+            pieces(
+                &batch,
+                0,
+                Packing::None,
+                PieceLimit {
+                    items: 100,
+                    packed_bytes: usize::MAX
+                }
+            )
+            .len(),
             1
         );
     }

@@ -60,41 +60,81 @@ impl GrpcSettings {
     }
 }
 
-async fn answer(settings: &GrpcSettings, ingest: &Ingest, request: Request<Incoming>) -> Response<Reply> {
+async fn answer(
+    settings: &GrpcSettings,
+    ingest: &Ingest,
+    request: Request<Incoming>,
+) -> Response<Reply> {
     let is_grpc = |kind: &HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
-    if request.method() != Method::POST || !request.headers().get(header::CONTENT_TYPE).is_some_and(is_grpc) {
-        let mut response = Response::new(Reply::of("This port takes OTLP over gRPC (application/grpc).\n"));
+    if request.method() != Method::POST
+        || !request
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .is_some_and(is_grpc)
+    {
+        let mut response = Response::new(Reply::of(
+            "This port takes OTLP over gRPC (application/grpc).\n",
+        ));
         *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         return response;
     }
-    if settings.auth.as_ref().is_some_and(|auth| !auth.allows(request.headers())) {
-        return failed(UNAUTHENTICATED, "the credentials are missing or wrong", None);
+    if settings
+        .auth
+        .as_ref()
+        .is_some_and(|auth| !auth.allows(request.headers()))
+    {
+        return failed(
+            UNAUTHENTICATED,
+            "the credentials are missing or wrong",
+            None,
+        );
     }
     let signal = match (settings.protocol, request.uri().path()) {
         (GrpcProtocol::Jaeger, "/jaeger.api_v2.CollectorService/PostSpans") => Signal::Traces,
         (GrpcProtocol::Otlp, "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export") => {
             Signal::Metrics
         }
-        (GrpcProtocol::Otlp, "/opentelemetry.proto.collector.logs.v1.LogsService/Export") => Signal::Logs,
-        (GrpcProtocol::Otlp, "/opentelemetry.proto.collector.trace.v1.TraceService/Export") => Signal::Traces,
-        (_, path) => return failed(UNIMPLEMENTED, &format!("there is no method {path} here"), None),
+        (GrpcProtocol::Otlp, "/opentelemetry.proto.collector.logs.v1.LogsService/Export") => {
+            Signal::Logs
+        }
+        (GrpcProtocol::Otlp, "/opentelemetry.proto.collector.trace.v1.TraceService/Export") => {
+            Signal::Traces
+        }
+        (_, path) => {
+            return failed(
+                UNIMPLEMENTED,
+                &format!("there is no method {path} here"),
+                None,
+            );
+        }
     };
-    let encoding = request.headers().get("grpc-encoding").map_or(Ok(""), HeaderValue::to_str);
+    let encoding = request
+        .headers()
+        .get("grpc-encoding")
+        .map_or(Ok(""), HeaderValue::to_str);
     let Some(compression) = encoding.ok().and_then(Compression::named) else {
-        let mut response = failed(UNIMPLEMENTED, "the message's compression is not known here", None);
-        response.headers_mut().insert("grpc-accept-encoding", HeaderValue::from_static(ENCODINGS));
+        let mut response = failed(
+            UNIMPLEMENTED,
+            "the message's compression is not known here",
+            None,
+        );
+        response
+            .headers_mut()
+            .insert("grpc-accept-encoding", HeaderValue::from_static(ENCODINGS));
         return response;
     };
     let patience = deadline(request.headers()).unwrap_or(PATIENCE);
     let client = client_of(request.extensions());
     let mut items = 0;
     let result = tokio::time::timeout(patience, async {
-        let (mut batch, memory) = message(settings, ingest, signal, compression, request.into_body()).await?;
+        let (mut batch, memory) =
+            message(settings, ingest, signal, compression, request.into_body()).await?;
         (items, batch.client) = (batch.items, client);
         memory.process(ingest.deliver(&batch, patience)).await
     });
-    let result =
-        result.await.unwrap_or_else(|_| Err(Refusal::TimedOut(format!("not done within {patience:?}"))));
+    let result = result
+        .await
+        .unwrap_or_else(|_| Err(Refusal::TimedOut(format!("not done within {patience:?}"))));
     ingest.count(Transport::Grpc, signal, items, result.as_ref().map(drop));
     match result {
         Ok((rejected, reason)) => {
@@ -107,7 +147,10 @@ async fn answer(settings: &GrpcSettings, ingest: &Ingest, request: Request<Incom
             framed.put_u32(message.len() as u32);
             framed.put_slice(&message);
             let trailers = HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from_static("0"))]);
-            respond(Reply { data: Some(framed.freeze()), trailers: Some(trailers) })
+            respond(Reply {
+                data: Some(framed.freeze()),
+                trailers: Some(trailers),
+            })
         }
         Err(Refusal::Malformed(why)) => failed(INVALID_ARGUMENT, &why, None),
         Err(Refusal::TooLarge(why)) => failed(RESOURCE_EXHAUSTED, &why, None),
@@ -126,14 +169,23 @@ async fn message(
     body: Incoming,
 ) -> Result<(OtlpBatch, Reservation), Refusal> {
     let bytes_max = settings.message_bytes_max;
-    let (body, mut memory) = ingest.read(body, bytes_max + PREFIX_BYTES, PATIENCE).await?;
+    let (body, mut memory) = ingest
+        .read(body, bytes_max + PREFIX_BYTES, PATIENCE)
+        .await?;
     let (is_compressed, message) = unframe(&body).map_err(Refusal::Malformed)?;
-    let compression = if is_compressed { compression } else { Compression::None };
+    let compression = if is_compressed {
+        compression
+    } else {
+        Compression::None
+    };
     let read = |plain, memory: &mut Reservation| match settings.protocol {
         GrpcProtocol::Otlp => read_otlp(signal, Encoding::Protobuf, plain, bytes_max, memory),
         GrpcProtocol::Jaeger => jaeger::read_protobuf(&plain, memory),
     };
-    Ok((Ingest::decode(read, message, compression, bytes_max, &mut memory).await?, memory))
+    Ok((
+        Ingest::decode(read, message, compression, bytes_max, &mut memory).await?,
+        memory,
+    ))
 }
 
 /// Removes the prefix of a message.
@@ -144,7 +196,9 @@ fn unframe(body: &Bytes) -> Result<(bool, Bytes), String> {
     let [flag, length @ ..] = *prefix;
     let length = u32::from_be_bytes(length) as usize;
     if flag > 1 || length != body.len() - PREFIX_BYTES {
-        return Err("the bytes in front of the message are not those of one whole message".to_owned());
+        return Err(
+            "the bytes in front of the message are not those of one whole message".to_owned(),
+        );
     }
     Ok((flag == 1, body.slice(PREFIX_BYTES..)))
 }
@@ -174,7 +228,10 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// Returns an error response, which consists only of headers.
 fn failed(code: u32, why: &str, retry: Option<Duration>) -> Response<Reply> {
-    let mut response = respond(Reply { data: None, trailers: None });
+    let mut response = respond(Reply {
+        data: None,
+        trailers: None,
+    });
     let headers = response.headers_mut();
     headers.insert(GRPC_STATUS, HeaderValue::from(code));
     let mut put = |name, text: String| {
@@ -185,13 +242,19 @@ fn failed(code: u32, why: &str, retry: Option<Duration>) -> Response<Reply> {
     };
     put(GRPC_MESSAGE, utf8_percent_encode(why, ESCAPED).to_string());
     if retry.is_some() {
-        put(GRPC_DETAILS, STANDARD_NO_PAD.encode(status(code, why, retry)));
+        put(
+            GRPC_DETAILS,
+            STANDARD_NO_PAD.encode(status(code, why, retry)),
+        );
     }
     response
 }
 
 fn respond(reply: Reply) -> Response<Reply> {
     let mut response = Response::new(reply);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/grpc"),
+    );
     response
 }

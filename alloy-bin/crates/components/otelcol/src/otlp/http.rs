@@ -46,10 +46,19 @@ impl HttpSettings {
     }
 }
 
-async fn answer(settings: &HttpSettings, ingest: &Ingest, request: Request<Incoming>) -> Response<Reply> {
+async fn answer(
+    settings: &HttpSettings,
+    ingest: &Ingest,
+    request: Request<Incoming>,
+) -> Response<Reply> {
     let is_preflight = request.method() == Method::OPTIONS
-        && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-    let allowed = settings.cors.as_ref().map(|cors| cors.headers(request.headers(), is_preflight));
+        && request
+            .headers()
+            .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
+    let allowed = settings
+        .cors
+        .as_ref()
+        .map(|cors| cors.headers(request.headers(), is_preflight));
     let is_http1 = request.version() < http::Version::HTTP_2;
     let mut response = match &allowed {
         Some(_) if is_preflight => empty(StatusCode::NO_CONTENT),
@@ -57,37 +66,59 @@ async fn answer(settings: &HttpSettings, ingest: &Ingest, request: Request<Incom
     };
     response.headers_mut().extend(allowed.unwrap_or_default());
     if ingest.draining.is_cancelled() && is_http1 {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
 }
 
-async fn respond_to(settings: &HttpSettings, ingest: &Ingest, request: Request<Incoming>) -> Response<Reply> {
+async fn respond_to(
+    settings: &HttpSettings,
+    ingest: &Ingest,
+    request: Request<Incoming>,
+) -> Response<Reply> {
     // Requests without a known content type are answered in JSON, because a human may read the
     // answer.
     let encoding = content_type(request.headers()).unwrap_or(Encoding::Json);
     let result = match settings.protocol {
         HttpProtocol::Otlp => receive(settings, ingest, request).await,
-        HttpProtocol::Zipkin { reads_tags } => zipkin::receive(settings, ingest, request, reads_tags).await,
+        HttpProtocol::Zipkin { reads_tags } => {
+            zipkin::receive(settings, ingest, request, reads_tags).await
+        }
         HttpProtocol::Jaeger => jaeger::receive(settings, ingest, request).await,
     };
-    let HttpError { http, code, why, after } = match result {
+    let HttpError {
+        http,
+        code,
+        why,
+        after,
+    } = match result {
         Ok(response) => return response,
         Err(error) => error,
     };
     // OTLP has the error as a `google.rpc.Status`.
     let mut response = match (settings.protocol, encoding) {
-        (HttpProtocol::Otlp, Encoding::Protobuf) => respond(http, status(code, &why, after), PROTOBUF),
-        (HttpProtocol::Otlp, Encoding::Json) => {
-            respond(http, serde_json::json!({ "code": code, "message": why }).to_string(), JSON)
+        (HttpProtocol::Otlp, Encoding::Protobuf) => {
+            respond(http, status(code, &why, after), PROTOBUF)
         }
+        (HttpProtocol::Otlp, Encoding::Json) => respond(
+            http,
+            serde_json::json!({ "code": code, "message": why }).to_string(),
+            JSON,
+        ),
         _ => respond(http, why, TEXT),
     };
     if let Some(after) = after {
-        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(after.as_secs().max(1)));
+        response.headers_mut().insert(
+            header::RETRY_AFTER,
+            HeaderValue::from(after.as_secs().max(1)),
+        );
     }
     if http == StatusCode::METHOD_NOT_ALLOWED {
-        response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+        response
+            .headers_mut()
+            .insert(header::ALLOW, HeaderValue::from_static("POST"));
     }
     response
 }
@@ -111,7 +142,12 @@ impl HttpError {
     }
 
     fn new(http: StatusCode, code: u32, why: &str) -> Self {
-        HttpError { http, code, why: why.to_owned(), after: None }
+        HttpError {
+            http,
+            code,
+            why: why.to_owned(),
+            after: None,
+        }
     }
 }
 
@@ -121,12 +157,19 @@ impl From<Refusal> for HttpError {
             Refusal::Malformed(why) => (StatusCode::BAD_REQUEST, 3, why, None),
             Refusal::TooLarge(why) => (StatusCode::PAYLOAD_TOO_LARGE, 8, why, None),
             Refusal::Full(why, after) => (StatusCode::TOO_MANY_REQUESTS, 8, why, Some(after)),
-            Refusal::Unavailable(why, after) => (StatusCode::SERVICE_UNAVAILABLE, 14, why, Some(after)),
+            Refusal::Unavailable(why, after) => {
+                (StatusCode::SERVICE_UNAVAILABLE, 14, why, Some(after))
+            }
             // The status is not 408, because OTLP clients repeat a request only after 429, 502, 503 and
             // 504.
             Refusal::TimedOut(why) => (StatusCode::SERVICE_UNAVAILABLE, 4, why, None),
         };
-        HttpError { http, code, why, after }
+        HttpError {
+            http,
+            code,
+            why,
+            after,
+        }
     }
 }
 
@@ -135,16 +178,20 @@ async fn receive(
     ingest: &Ingest,
     request: Request<Incoming>,
 ) -> Result<Response<Reply>, HttpError> {
-    let signal =
-        Signal::ALL.into_iter().find(|signal| settings.paths[*signal as usize] == request.uri().path());
+    let signal = Signal::ALL
+        .into_iter()
+        .find(|signal| settings.paths[*signal as usize] == request.uri().path());
     let signal = signal.ok_or_else(|| HttpError::not_found("404 page not found"))?;
     admit(settings, &request)?;
     let Some(encoding) = content_type(request.headers()) else {
-        let text = "415 unsupported media type, supported: [application/json, application/x-protobuf]";
+        let text =
+            "415 unsupported media type, supported: [application/json, application/x-protobuf]";
         return Err(HttpError::unsupported(text));
     };
     let bytes_max = settings.body_bytes_max;
-    let read = move |plain, memory: &mut Reservation| read_otlp(signal, encoding, plain, bytes_max, memory);
+    let read = move |plain, memory: &mut Reservation| {
+        read_otlp(signal, encoding, plain, bytes_max, memory)
+    };
     let (rejected, reason) = take(settings, ingest, request, signal, read).await?;
     Ok(taken_but(signal, rejected, &reason, encoding))
 }
@@ -155,8 +202,16 @@ pub(super) fn admit(settings: &HttpSettings, request: &Request<Incoming>) -> Res
         let text = "405 method not allowed, supported: [POST]";
         return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, 12, text));
     }
-    if settings.auth.as_ref().is_some_and(|auth| !auth.allows(request.headers())) {
-        return Err(HttpError::new(StatusCode::UNAUTHORIZED, 16, "the credentials are missing or wrong"));
+    if settings
+        .auth
+        .as_ref()
+        .is_some_and(|auth| !auth.allows(request.headers()))
+    {
+        return Err(HttpError::new(
+            StatusCode::UNAUTHORIZED,
+            16,
+            "the credentials are missing or wrong",
+        ));
     }
     Ok(())
 }
@@ -171,7 +226,8 @@ pub(super) async fn take(
     read: impl Fn(Bytes, &mut Reservation) -> Result<OtlpBatch, Refusal> + Send,
 ) -> Result<(u64, String), HttpError> {
     let (head, body) = request.into_parts();
-    let compression = compression(settings, &head.headers).map_err(|text| HttpError::unsupported(&text))?;
+    let compression =
+        compression(settings, &head.headers).map_err(|text| HttpError::unsupported(&text))?;
     let bytes_max = settings.body_bytes_max;
     let mut items = 0;
     let result = async {
@@ -179,7 +235,9 @@ pub(super) async fn take(
         let mut batch = Ingest::decode(read, body, compression, bytes_max, &mut memory).await?;
         items = batch.items;
         batch.client = client_of(&head.extensions);
-        memory.process(ingest.deliver(&batch, settings.write_timeout)).await
+        memory
+            .process(ingest.deliver(&batch, settings.write_timeout))
+            .await
     };
     let result = result.await;
     ingest.count(Transport::Http, signal, items, result.as_ref().map(drop));
@@ -188,11 +246,17 @@ pub(super) async fn take(
 
 /// Returns the compression of the body, or an error that lists the accepted ones.
 fn compression(settings: &HttpSettings, headers: &HeaderMap) -> Result<Compression, String> {
-    let name = headers.get(header::CONTENT_ENCODING).map_or(Ok(""), HeaderValue::to_str).ok();
+    let name = headers
+        .get(header::CONTENT_ENCODING)
+        .map_or(Ok(""), HeaderValue::to_str)
+        .ok();
     let name = name.map(|name| if name == "identity" { "" } else { name });
     let taken = name.filter(|name| settings.compressions.iter().any(|taken| taken == name));
     taken.and_then(Compression::named).ok_or_else(|| {
-        format!("unsupported Content-Encoding, supported: {}", settings.compressions.join(", "))
+        format!(
+            "unsupported Content-Encoding, supported: {}",
+            settings.compressions.join(", ")
+        )
     })
 }
 
@@ -209,19 +273,32 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<Encoding> {
 fn taken_but(signal: Signal, rejected: u64, reason: &str, encoding: Encoding) -> Response<Reply> {
     match encoding {
         Encoding::Protobuf => respond(StatusCode::OK, export_response(rejected, reason), PROTOBUF),
-        Encoding::Json if rejected == 0 => respond(StatusCode::OK, r#"{"partialSuccess":{}}"#, JSON),
+        Encoding::Json if rejected == 0 => {
+            respond(StatusCode::OK, r#"{"partialSuccess":{}}"#, JSON)
+        }
         Encoding::Json => {
-            let name = ["rejectedDataPoints", "rejectedLogRecords", "rejectedSpans"][signal as usize];
+            let name =
+                ["rejectedDataPoints", "rejectedLogRecords", "rejectedSpans"][signal as usize];
             let partial = serde_json::json!({ name: rejected.to_string(), "errorMessage": reason });
-            respond(StatusCode::OK, serde_json::json!({ "partialSuccess": partial }).to_string(), JSON)
+            respond(
+                StatusCode::OK,
+                serde_json::json!({ "partialSuccess": partial }).to_string(),
+                JSON,
+            )
         }
     }
 }
 
-pub(super) fn respond(code: StatusCode, body: impl Into<Bytes>, kind: &'static str) -> Response<Reply> {
+pub(super) fn respond(
+    code: StatusCode,
+    body: impl Into<Bytes>,
+    kind: &'static str,
+) -> Response<Reply> {
     let mut response = Response::new(Reply::of(body));
     *response.status_mut() = code;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 

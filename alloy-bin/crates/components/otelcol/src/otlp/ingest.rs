@@ -153,7 +153,9 @@ impl Ingest {
         let mut memory = self.reservation(bytes_max);
         match tokio::time::timeout(patience, read_body(body, bytes_max, &mut memory)).await {
             Ok(body) => Ok((body?, memory)),
-            Err(_) => Err(Refusal::TimedOut(format!("the request did not come within {patience:?}"))),
+            Err(_) => Err(Refusal::TimedOut(format!(
+                "the request did not come within {patience:?}"
+            ))),
         }
     }
 
@@ -171,7 +173,9 @@ impl Ingest {
             memory.add(plain.len() * READ_COPIES)?;
             let batch = read(plain, memory)?;
             // Only the body and the batch are left.
-            memory.resize((body.len() + batch.body.len()).saturating_add(expanded_otlp_bytes(&batch)))?;
+            memory.resize(
+                (body.len() + batch.body.len()).saturating_add(expanded_otlp_bytes(&batch)),
+            )?;
             Ok(batch)
         };
         memory.decode(decode).await
@@ -185,7 +189,10 @@ impl Ingest {
         patience: Duration,
     ) -> Result<(u64, String), Refusal> {
         if self.draining.is_cancelled() {
-            return Err(Refusal::Unavailable("the agent is going down".to_owned(), LATER));
+            return Err(Refusal::Unavailable(
+                "the agent is going down".to_owned(),
+                LATER,
+            ));
         }
         self.pass_on(batch, patience).await
     }
@@ -196,16 +203,25 @@ impl Ingest {
         batch: &OtlpBatch,
         patience: Duration,
     ) -> Result<(u64, String), Refusal> {
-        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let output = self
+            .output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         match tokio::time::timeout(patience, output.offer(batch)).await {
             Ok(Ok(())) => {
                 let (items, reason) = batch.dropped.so_far();
                 // Two consumers may have dropped the same item.
                 Ok((items.min(batch.items.into()), reason))
             }
-            Ok(Err(full @ ConsumeError::Full { .. })) => Err(Refusal::Full(full.to_string(), LATER)),
+            Ok(Err(full @ ConsumeError::Full { .. })) => {
+                Err(Refusal::Full(full.to_string(), LATER))
+            }
             Ok(Err(other)) => Err(Refusal::Unavailable(other.to_string(), LATER)),
-            Err(_) => Err(Refusal::Unavailable(format!("no consumer took it within {patience:?}"), SOON)),
+            Err(_) => Err(Refusal::Unavailable(
+                format!("no consumer took it within {patience:?}"),
+                SOON,
+            )),
         }
     }
 
@@ -234,15 +250,24 @@ impl Ingest {
         }
         let metrics = &self.metrics;
         metrics.requests[transport as usize][kind].fetch_add(1, Ordering::Relaxed);
-        let by_items = if answer.is_ok() { &metrics.accepted } else { &metrics.refused };
+        let by_items = if answer.is_ok() {
+            &metrics.accepted
+        } else {
+            &metrics.refused
+        };
         by_items[signal as usize][transport as usize].fetch_add(items.into(), Ordering::Relaxed);
     }
 
     /// Writes the receiver's metrics.
     pub fn collect(&self, page: &mut Page) {
         self.metrics.collect(page);
-        let IngestMetrics { accepted, refused, .. } = &self.metrics;
-        for (signal, items) in ["metric_points", "log_records", "spans"].into_iter().enumerate() {
+        let IngestMetrics {
+            accepted, refused, ..
+        } = &self.metrics;
+        for (signal, items) in ["metric_points", "log_records", "spans"]
+            .into_iter()
+            .enumerate()
+        {
             write_metrics! { page,
                 /// Items that are accepted.
                 counter(&format!("otelcol_receiver_accepted_{items}_total"), transport = TRANSPORTS) = accepted[signal],

@@ -65,13 +65,29 @@ pub struct Port {
 
 impl Port {
     /// Binds the address.
-    pub(super) fn bind(endpoint: &str, tls: Option<&TlsBlock>, manners: Manners) -> anyhow::Result<Self> {
+    pub(super) fn bind(
+        endpoint: &str,
+        tls: Option<&TlsBlock>,
+        manners: Manners,
+    ) -> anyhow::Result<Self> {
         let of = || format!("cannot listen on {endpoint}");
         let tcp = bind_tcp(endpoint).with_context(of)?;
         let address = tcp.local_addr().with_context(of)?;
-        let protocols: &[&[u8]] = if manners.is_grpc { &[b"h2"] } else { &[b"h2", b"http/1.1"] };
-        let tls = tls.map(|block| Tls::new(block.clone(), protocols)).transpose()?.map(Arc::new);
-        Ok(Port { tcp: Mutex::new(Some(tcp)), address, tls, manners })
+        let protocols: &[&[u8]] = if manners.is_grpc {
+            &[b"h2"]
+        } else {
+            &[b"h2", b"http/1.1"]
+        };
+        let tls = tls
+            .map(|block| Tls::new(block.clone(), protocols))
+            .transpose()?
+            .map(Arc::new);
+        Ok(Port {
+            tcp: Mutex::new(Some(tcp)),
+            address,
+            tls,
+            manners,
+        })
     }
 
     /// Returns the address that was bound.
@@ -97,10 +113,19 @@ impl Port {
     ) where
         F: Future<Output = Response<Reply>> + Send + 'static,
     {
-        let tcp = self.tcp.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(listener) = tcp.and_then(|tcp| Listener::from_std(tcp).ok()) else { return };
-        let listener =
-            listener.limited(Limits { connections: CONNECTIONS_MAX, drain: DRAIN, ..Limits::default() });
+        let tcp = self
+            .tcp
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        let Some(listener) = tcp.and_then(|tcp| Listener::from_std(tcp).ok()) else {
+            return;
+        };
+        let listener = listener.limited(Limits {
+            connections: CONNECTIONS_MAX,
+            drain: DRAIN,
+            ..Limits::default()
+        });
         let closing = CancellationToken::new();
         let notice = async {
             stop.cancelled().await;
@@ -118,7 +143,13 @@ impl Port {
                 request.extensions_mut().insert(client);
                 answer(request)
             };
-            connect(stream, self.tls.clone(), self.manners.clone(), answer, closing.clone())
+            connect(
+                stream,
+                self.tls.clone(),
+                self.manners.clone(),
+                answer,
+                closing.clone(),
+            )
         });
         accepting.await;
     }
@@ -134,7 +165,9 @@ async fn connect<F>(
     F: Future<Output = Response<Reply>> + Send + 'static,
 {
     let stream = gives_up(stream, UNREAD);
-    let Some(tls) = tls else { return talk(TokioIo::new(stream), &manners, answer, closing).await };
+    let Some(tls) = tls else {
+        return talk(TokioIo::new(stream), &manners, answer, closing).await;
+    };
     if let Some(stream) = handshake(stream, tls.config()).await {
         talk(TokioIo::new(stream), &manners, answer, closing).await;
     }
@@ -142,10 +175,15 @@ async fn connect<F>(
 
 /// Returns the status of a request that was refused before its message was read: for its credentials, path or type.
 fn early_refusal(response: &Response<Reply>) -> Option<StatusCode> {
-    match response.headers().get("grpc-status").map(|code| code.as_bytes()) {
+    match response
+        .headers()
+        .get("grpc-status")
+        .map(|code| code.as_bytes())
+    {
         Some(b"7" | b"16") => Some(StatusCode::UNAUTHORIZED),
         Some(b"12") => Some(StatusCode::NOT_FOUND),
-        _ => Some(response.status()).filter(|status| matches!(status.as_u16(), 401 | 403..=405 | 415)),
+        _ => Some(response.status())
+            .filter(|status| matches!(status.as_u16(), 401 | 403..=405 | 415)),
     }
 }
 

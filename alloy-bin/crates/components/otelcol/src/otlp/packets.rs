@@ -74,14 +74,25 @@ impl Packets {
 
     /// Passes the spans of packets on until `stop`.
     pub async fn serve(&self, ingest: &Ingest, stop: &CancellationToken) {
-        let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(socket) = socket.and_then(|socket| UdpSocket::from_std(socket).ok()) else { return };
+        let socket = self
+            .socket
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        let Some(socket) = socket.and_then(|socket| UdpSocket::from_std(socket).ok()) else {
+            return;
+        };
         datagrams::enlarge_buffer(&socket);
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let receive = async move {
             let mut packet = vec![0; PACKET_BYTES_MAX];
-            while let Some(received) = stop.run_until_cancelled(socket.recv_from(&mut packet)).await {
-                let Ok((length, client)) = received else { continue };
+            while let Some(received) = stop
+                .run_until_cancelled(socket.recv_from(&mut packet))
+                .await
+            {
+                let Ok((length, client)) = received else {
+                    continue;
+                };
                 self.put(&packet[..length], client, &queue, ingest).await;
             }
             while let Ok((length, client)) = socket.try_recv_from(&mut packet) {
@@ -95,15 +106,28 @@ impl Packets {
         );
     }
 
-    async fn put(&self, packet: &[u8], client: SocketAddr, queue: &mpsc::Sender<Packet>, ingest: &Ingest) {
+    async fn put(
+        &self,
+        packet: &[u8],
+        client: SocketAddr,
+        queue: &mpsc::Sender<Packet>,
+        ingest: &Ingest,
+    ) {
         match jaeger_packet_to_otlp(packet, self.protocol) {
             Ok(mut batch) => {
                 batch.client = Some(client.ip().to_canonical());
                 let mut memory = ingest.reservation(PACKET_BYTES_MAX);
-                match memory.resize_soon(batch.body.len().saturating_add(expanded_otlp_bytes(&batch))).await {
+                match memory
+                    .resize_soon(batch.body.len().saturating_add(expanded_otlp_bytes(&batch)))
+                    .await
+                {
                     Ok(()) => drop(queue.send((batch, memory)).await),
                     Err(shortage) => {
-                        discard(&NO_MEMORY, batch.items.into(), format_args!("from {client}: {shortage}"));
+                        discard(
+                            &NO_MEMORY,
+                            batch.items.into(),
+                            format_args!("from {client}: {shortage}"),
+                        );
                         self.refused.fetch_add(1, Ordering::Relaxed);
                     }
                 }
@@ -121,10 +145,16 @@ impl Packets {
         while waiting.recv_many(&mut received, QUEUE_MAX).await > 0 {
             let (packets, _memory): (Vec<OtlpBatch>, Vec<Reservation>) = received.drain(..).unzip();
             for of_client in packets.chunk_by(|one, next| one.client == next.client) {
-                let Some(mut batch) = join_otlp(of_client) else { continue };
+                let Some(mut batch) = join_otlp(of_client) else {
+                    continue;
+                };
                 batch.client = of_client[0].client;
                 let taken = Attempt::Last.scope(ingest.pass_on(&batch, PATIENCE)).await;
-                let count = if taken.is_ok() { &self.taken } else { &self.refused };
+                let count = if taken.is_ok() {
+                    &self.taken
+                } else {
+                    &self.refused
+                };
                 count.fetch_add(of_client.len() as u64, Ordering::Relaxed);
             }
         }
@@ -132,9 +162,14 @@ impl Packets {
 
     /// Writes the metrics.
     pub fn collect(&self, page: &mut Page) {
-        let transport = if self.protocol == ThriftProtocol::Binary { "udp_binary" } else { "udp_compact" };
+        let transport = if self.protocol == ThriftProtocol::Binary {
+            "udp_binary"
+        } else {
+            "udp_compact"
+        };
         const OUTCOMES: [&str; 3] = ["ok", "malformed", "lost"];
-        let lost = AtomicU64::new(self.refused.load(Ordering::Relaxed) + datagrams::dropped(self.address));
+        let lost =
+            AtomicU64::new(self.refused.load(Ordering::Relaxed) + datagrams::dropped(self.address));
         write_metrics! { page,
             /// Packets by what became of them.
             counter("alloy_otelcol_receiver_packets_total", transport = transport, outcome = OUTCOMES) =

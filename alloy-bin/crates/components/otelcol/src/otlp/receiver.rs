@@ -46,10 +46,18 @@ pub struct Receiver<A> {
 impl<A> Receiver<A> {
     /// Warns of each port that is open for everybody although the configuration does not say so.
     pub(crate) fn warn_of_open_ports(&self) {
-        let grpc =
-            self.protocols.grpc.as_ref().filter(|grpc| grpc.is_open_by_default).and(self.grpc.as_ref());
-        let http =
-            self.protocols.http.as_ref().filter(|http| http.is_open_by_default).and(self.http.as_ref());
+        let grpc = self
+            .protocols
+            .grpc
+            .as_ref()
+            .filter(|grpc| grpc.is_open_by_default)
+            .and(self.grpc.as_ref());
+        let http = self
+            .protocols
+            .http
+            .as_ref()
+            .filter(|http| http.is_open_by_default)
+            .and(self.http.as_ref());
         for port in grpc.into_iter().chain(http) {
             port.warn_of_open(&self.id);
         }
@@ -70,11 +78,22 @@ impl<A: ReceiverArguments> Component for Receiver<A> {
 
     fn build(arguments: A, context: Context) -> anyhow::Result<Self> {
         let (protocols, output) = arguments.into_parts();
-        let packets = protocols.packets.iter().map(|(address, protocol)| Packets::bind(address, *protocol));
+        let packets = protocols
+            .packets
+            .iter()
+            .map(|(address, protocol)| Packets::bind(address, *protocol));
         Ok(Receiver {
             id: context.id,
-            grpc: protocols.grpc.as_ref().map(|settings| settings.bind()).transpose()?,
-            http: protocols.http.as_ref().map(|settings| settings.bind()).transpose()?,
+            grpc: protocols
+                .grpc
+                .as_ref()
+                .map(|settings| settings.bind())
+                .transpose()?,
+            http: protocols
+                .http
+                .as_ref()
+                .map(|settings| settings.bind())
+                .transpose()?,
             packets: packets.collect::<anyhow::Result<_>>()?,
             protocols,
             ingest: Arc::new(Ingest::new(output)),
@@ -86,19 +105,31 @@ impl<A: ReceiverArguments> Component for Receiver<A> {
         A::announce(self);
         let grpc = async {
             if let (Some(settings), Some(port)) = (&self.protocols.grpc, &self.grpc) {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
+                settings
+                    .clone()
+                    .serve(port, self.ingest.clone(), stop.clone())
+                    .await;
             }
         };
         let http = async {
             if let (Some(settings), Some(port)) = (&self.protocols.http, &self.http) {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
+                settings
+                    .clone()
+                    .serve(port, self.ingest.clone(), stop.clone())
+                    .await;
             }
         };
         let draining = async {
             stop.cancelled().await;
             self.ingest.drain();
         };
-        tokio::join!(grpc, http, self.serve_packets(0, &stop), self.serve_packets(1, &stop), draining);
+        tokio::join!(
+            grpc,
+            http,
+            self.serve_packets(0, &stop),
+            self.serve_packets(1, &stop),
+            draining
+        );
     }
 
     fn update(&self, arguments: A) -> anyhow::Result<()> {
@@ -113,6 +144,8 @@ impl<A: ReceiverArguments> Component for Receiver<A> {
 
     fn collect(&self, page: &mut Page) {
         self.ingest.collect(page);
-        self.packets.iter().for_each(|packets| packets.collect(page));
+        self.packets
+            .iter()
+            .for_each(|packets| packets.collect(page));
     }
 }

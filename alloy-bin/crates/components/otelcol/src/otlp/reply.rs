@@ -17,7 +17,10 @@ pub(super) struct Reply {
 impl Reply {
     pub(super) fn of(data: impl Into<Bytes>) -> Self {
         let data = data.into();
-        Reply { data: (!data.is_empty()).then_some(data), trailers: None }
+        Reply {
+            data: (!data.is_empty()).then_some(data),
+            trailers: None,
+        }
     }
 }
 
@@ -32,7 +35,11 @@ impl Body for Reply {
         if let Some(data) = self.data.take() {
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
-        Poll::Ready(self.trailers.take().map(|trailers| Ok(Frame::trailers(trailers))))
+        Poll::Ready(
+            self.trailers
+                .take()
+                .map(|trailers| Ok(Frame::trailers(trailers))),
+        )
     }
 
     fn is_end_stream(&self) -> bool {

@@ -93,8 +93,16 @@ impl GrpcSettings {
     }
 
     fn read(body: &mut Body<'_>, protocol: GrpcProtocol, default_endpoint: &str) -> Self {
-        alloy_config::ignore_with_warning(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
-        alloy_config::only(body, "transport", "tcp".to_owned(), "only \"tcp\" is listened to");
+        alloy_config::ignore_with_warning(
+            body,
+            &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)],
+        );
+        alloy_config::only(
+            body,
+            "transport",
+            "tcp".to_owned(),
+            "only \"tcp\" is listened to",
+        );
         let keepalive: Option<KeepaliveBlock> = body.block("keepalive");
         let auth = auth(body);
         GrpcSettings {
@@ -115,10 +123,17 @@ impl Decode for HttpSettings {
         let path = |body: &mut Body<'_>, signal: Signal| {
             let name = format!("{}_url_path", signal.name());
             let path: String = body.optional(&name, format!("/v1/{}", signal.name()));
-            if path.starts_with('/') { path } else { format!("/{path}") }
+            if path.starts_with('/') {
+                path
+            } else {
+                format!("/{path}")
+            }
         };
         let paths = Signal::ALL.map(|signal| path(body, signal));
-        HttpSettings { paths, ..HttpSettings::read(body, HttpProtocol::Otlp, "0.0.0.0:4318") }
+        HttpSettings {
+            paths,
+            ..HttpSettings::read(body, HttpProtocol::Otlp, "0.0.0.0:4318")
+        }
     }
 }
 
@@ -135,12 +150,15 @@ impl HttpSettings {
     }
 
     fn read(body: &mut Body<'_>, protocol: HttpProtocol, default_endpoint: &str) -> Self {
-        let known = ["", "gzip", "zstd", "zlib", "snappy", "deflate"].map(str::to_owned).to_vec();
+        let known = ["", "gzip", "zstd", "zlib", "snappy", "deflate"]
+            .map(str::to_owned)
+            .to_vec();
         let compressions: Vec<String> = body.optional("compression_algorithms", known);
         for name in &compressions {
             if Compression::named(name).is_none() {
-                let message =
-                    format!("{name:?} is not unpacked here; gzip, zstd, zlib, deflate and snappy are");
+                let message = format!(
+                    "{name:?} is not unpacked here; gzip, zstd, zlib, deflate and snappy are"
+                );
                 body.error_at("compression_algorithms", message);
             }
         }
@@ -179,15 +197,24 @@ fn endpoint(body: &mut Body<'_>, default: &str) -> String {
     );
     let endpoint: String = body.optional("endpoint", default.to_owned());
     if !is_listen_address(&endpoint) {
-        body.error_at("endpoint", format!("{endpoint:?} is not an address such as \"0.0.0.0:4317\""));
+        body.error_at(
+            "endpoint",
+            format!("{endpoint:?} is not an address such as \"0.0.0.0:4317\""),
+        );
     }
     endpoint
 }
 
 fn auth(body: &mut Body<'_>) -> Option<Arc<Handler>> {
     let handler: Option<Arc<Handler>> = body.optional("auth", None);
-    if handler.as_ref().is_some_and(|handler| !handler.identifies()) {
-        body.error_at("auth", "headers that are added to requests say nothing of who a client is");
+    if handler
+        .as_ref()
+        .is_some_and(|handler| !handler.identifies())
+    {
+        body.error_at(
+            "auth",
+            "headers that are added to requests say nothing of who a client is",
+        );
     }
     handler
 }
@@ -196,7 +223,10 @@ fn size(body: &mut Body<'_>, name: &str, default: u64) -> usize {
     let size = body.optional(name, ByteSize(default)).0;
     let most = 64 << 20;
     if size == 0 || size > most {
-        body.error_at(name, format!("must be above zero and at most {}", ByteSize(most)));
+        body.error_at(
+            name,
+            format!("must be above zero and at most {}", ByteSize(most)),
+        );
     }
     size as usize
 }
@@ -212,7 +242,11 @@ impl Decode for ServerTls {
 impl Default for Keepalive {
     /// Returns the defaults of gRPC for Go.
     fn default() -> Self {
-        Keepalive { ping: Duration::from_secs(7200), pong: Duration::from_secs(20), age: None }
+        Keepalive {
+            ping: Duration::from_secs(7200),
+            pong: Duration::from_secs(20),
+            age: None,
+        }
     }
 }
 
@@ -222,7 +256,10 @@ impl Decode for KeepaliveBlock {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("enforcement_policy", "clients may ping as often as they like")],
+            &[(
+                "enforcement_policy",
+                "clients may ping as often as they like",
+            )],
         );
         KeepaliveBlock(body.block("server_parameters"))
     }
@@ -234,7 +271,9 @@ impl Decode for Keepalive {
         alloy_config::ignore_with_warning(body, &[("max_connection_idle", idle)]);
         let default = Keepalive::default();
         let age: Option<Duration> = body.optional("max_connection_age", None);
-        let grace = body.optional("max_connection_age_grace", None).unwrap_or(FOREVER);
+        let grace = body
+            .optional("max_connection_age_grace", None)
+            .unwrap_or(FOREVER);
         Keepalive {
             ping: body.optional("time", default.ping),
             pong: body.optional("timeout", default.pong),
@@ -257,10 +296,17 @@ mod tests {
                 decode_foreign(given.as_object().expect("fields"), &[]).expect("nothing is wrong");
             (settings.endpoint, settings.is_open_by_default)
         };
-        let http: HttpSettings = decode_foreign(&serde_json::Map::new(), &[]).expect("nothing is wrong");
-        assert_eq!((http.endpoint.as_str(), http.is_open_by_default), ("0.0.0.0:4318", true));
+        let http: HttpSettings =
+            decode_foreign(&serde_json::Map::new(), &[]).expect("nothing is wrong");
+        assert_eq!(
+            (http.endpoint.as_str(), http.is_open_by_default),
+            ("0.0.0.0:4318", true)
+        );
         assert_eq!(grpc(json!({})), ("0.0.0.0:4317".to_owned(), true));
         assert_eq!(grpc(json!({"endpoint": ":1"})), (":1".to_owned(), false));
-        assert_eq!(grpc(json!({"endpoint": "127.0.0.1:1"})), ("127.0.0.1:1".to_owned(), false));
+        assert_eq!(
+            grpc(json!({"endpoint": "127.0.0.1:1"})),
+            ("127.0.0.1:1".to_owned(), false)
+        );
     }
 }

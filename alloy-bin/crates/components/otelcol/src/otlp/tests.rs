@@ -25,7 +25,8 @@ use alloy_otlp_core::{print_otlp, rejected_by_response, retry_delay};
 
 const LOGS: &str = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"one"}},{"body":{"stringValue":"two"}}]}]}]}"#;
 /// The message `LOGS` in protobuf.
-const LOGS_PROTOBUF: &[u8] = b"\x0a\x14\x12\x12\x12\x07\x2a\x05\x0a\x03one\x12\x07\x2a\x05\x0a\x03two";
+const LOGS_PROTOBUF: &[u8] =
+    b"\x0a\x14\x12\x12\x12\x07\x2a\x05\x0a\x03one\x12\x07\x2a\x05\x0a\x03two";
 
 /// The memory limit for all requests together.
 const MEMORY_BYTES: usize = 8 << 20;
@@ -61,7 +62,9 @@ fn decode<T: alloy_config::Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();
     let id = sources.add("main.alloy", format!("block {{\n{text}\n}}"));
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("it is a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("it is a block")
+    };
     decode_block(block, &Scope::default()).map_err(|diagnostics| diagnostics.render(&sources))
 }
 
@@ -110,7 +113,14 @@ fn serve(grpc: GrpcSettings, http: HttpSettings) -> Receiver {
         )
     });
     let _stop = stop.clone().drop_guard();
-    Receiver { grpc: addresses.0, http: addresses.1, script, ingest, stop, _stop }
+    Receiver {
+        grpc: addresses.0,
+        http: addresses.1,
+        script,
+        ingest,
+        stop,
+        _stop,
+    }
 }
 
 struct Answer {
@@ -120,13 +130,21 @@ struct Answer {
 }
 
 async fn send(request: Request<Bytes>, is_http2: bool) -> Answer {
-    let client: Client<HttpConnector, Full<Bytes>> =
-        Client::builder(TokioExecutor::new()).http2_only(is_http2).build_http();
-    let response = client.request(request.map(Full::new)).await.expect("an answer");
+    let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new())
+        .http2_only(is_http2)
+        .build_http();
+    let response = client
+        .request(request.map(Full::new))
+        .await
+        .expect("an answer");
     let (head, body) = response.into_parts();
     let body = body.collect().await.expect("a whole answer");
     let trailers = body.trailers().cloned().unwrap_or_default();
-    Answer { head: Response::from_parts(head, ()), body: body.to_bytes(), trailers }
+    Answer {
+        head: Response::from_parts(head, ()),
+        body: body.to_bytes(),
+        trailers,
+    }
 }
 
 async fn post(receiver: &Receiver, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
@@ -139,8 +157,8 @@ async fn post(receiver: &Receiver, headers: &[(&str, &str)], body: impl Into<Byt
 
 async fn call(receiver: &Receiver, headers: &[(&str, &str)], flag: u8, message: &[u8]) -> Answer {
     let path = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
-    let mut request =
-        Request::post(format!("{}{path}", receiver.grpc)).header("content-type", "application/grpc");
+    let mut request = Request::post(format!("{}{path}", receiver.grpc))
+        .header("content-type", "application/grpc");
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -153,8 +171,13 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 
 impl Answer {
     fn code(&self) -> &str {
-        let status = self.trailers.get("grpc-status").or(self.head.headers().get("grpc-status"));
-        status.and_then(|status| status.to_str().ok()).unwrap_or("none")
+        let status = self
+            .trailers
+            .get("grpc-status")
+            .or(self.head.headers().get("grpc-status"));
+        status
+            .and_then(|status| status.to_str().ok())
+            .unwrap_or("none")
     }
 }
 
@@ -167,18 +190,49 @@ async fn what_is_taken_over_either_protocol_is_the_same_message() {
         encoder.write_all(LOGS_PROTOBUF).expect("memory");
         encoder.finish().expect("memory")
     };
-    assert_eq!(post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status(), 200);
     assert_eq!(
-        post(&receiver, &[PROTOBUF, ("content-encoding", "gzip")], gzip.clone()).await.head.status(),
+        post(&receiver, &[PROTOBUF], LOGS_PROTOBUF)
+            .await
+            .head
+            .status(),
         200
     );
-    let json = post(&receiver, &[("content-type", "application/json; charset=utf-8")], LOGS).await;
-    assert_eq!((json.head.status(), &json.body[..]), (StatusCode::OK, &br#"{"partialSuccess":{}}"#[..]));
+    assert_eq!(
+        post(
+            &receiver,
+            &[PROTOBUF, ("content-encoding", "gzip")],
+            gzip.clone()
+        )
+        .await
+        .head
+        .status(),
+        200
+    );
+    let json = post(
+        &receiver,
+        &[("content-type", "application/json; charset=utf-8")],
+        LOGS,
+    )
+    .await;
+    assert_eq!(
+        (json.head.status(), &json.body[..]),
+        (StatusCode::OK, &br#"{"partialSuccess":{}}"#[..])
+    );
     let grpc = call(&receiver, &[], 0, LOGS_PROTOBUF).await;
     assert_eq!((grpc.code(), &grpc.body[..]), ("0", &b"\0\0\0\0\0"[..]));
-    assert_eq!(call(&receiver, &[("grpc-encoding", "gzip")], 1, &gzip).await.code(), "0");
+    assert_eq!(
+        call(&receiver, &[("grpc-encoding", "gzip")], 1, &gzip)
+            .await
+            .code(),
+        "0"
+    );
     // The header names the encoding of compressed messages, but this message is not compressed.
-    assert_eq!(call(&receiver, &[("grpc-encoding", "gzip")], 0, LOGS_PROTOBUF).await.code(), "0");
+    assert_eq!(
+        call(&receiver, &[("grpc-encoding", "gzip")], 0, LOGS_PROTOBUF)
+            .await
+            .code(),
+        "0"
+    );
     let taken = receiver.script.taken.lock().unwrap();
     assert_eq!(taken.len(), 6);
     for batch in &*taken {
@@ -200,7 +254,12 @@ async fn what_cannot_be_taken_is_refused_with_its_code() {
     .await;
     let check = async |headers: &[(&str, &str)], body: &[u8], status: u16| {
         let answer = post(&receiver, headers, body.to_vec()).await;
-        assert_eq!(answer.head.status(), status, "{headers:?} {body:?}: {:?}", answer.body);
+        assert_eq!(
+            answer.head.status(),
+            status,
+            "{headers:?} {body:?}: {:?}",
+            answer.body
+        );
     };
     check(&[PROTOBUF], b"\x0a", 400).await;
     check(&[JSON], b"{\"resourceLogs\":1}", 400).await;
@@ -211,17 +270,30 @@ async fn what_cannot_be_taken_is_refused_with_its_code() {
     check(&[("content-type", "text/plain")], b"", 415).await;
     check(&[], b"", 415).await;
     check(&[PROTOBUF], &[b' '; 201], 413).await;
-    let answer =
-        send(Request::get(format!("{}/v1/logs", receiver.http)).body(Bytes::new()).unwrap(), false).await;
+    let answer = send(
+        Request::get(format!("{}/v1/logs", receiver.http))
+            .body(Bytes::new())
+            .unwrap(),
+        false,
+    )
+    .await;
     assert_eq!(answer.head.status(), 405);
-    let answer =
-        send(Request::post(format!("{}/v1/other", receiver.http)).body(Bytes::new()).unwrap(), false).await;
+    let answer = send(
+        Request::post(format!("{}/v1/other", receiver.http))
+            .body(Bytes::new())
+            .unwrap(),
+        false,
+    )
+    .await;
     assert_eq!(answer.head.status(), 404);
     // Errors are sent as a `Status`, in the encoding of the request.
     let answer = post(&receiver, &[("content-type", "text/plain")], Vec::new()).await;
     let status: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(
-        (&status["code"], answer.head.headers()["content-type"].as_bytes()),
+        (
+            &status["code"],
+            answer.head.headers()["content-type"].as_bytes()
+        ),
         (&12.into(), &b"application/json"[..])
     );
     let answer = send(
@@ -231,35 +303,70 @@ async fn what_cannot_be_taken_is_refused_with_its_code() {
             .unwrap(),
         false,
     );
-    assert_eq!(answer.await.body, alloy_otlp_core::status(5, "404 page not found", None));
+    assert_eq!(
+        answer.await.body,
+        alloy_otlp_core::status(5, "404 page not found", None)
+    );
 
     let check = async |headers: &[(&str, &str)], flag: u8, message: &[u8], code: &str| {
         let answer = call(&receiver, headers, flag, message).await;
-        assert_eq!(answer.code(), code, "{headers:?} {message:?}: {:?}", answer.head);
+        assert_eq!(
+            answer.code(),
+            code,
+            "{headers:?} {message:?}: {:?}",
+            answer.head
+        );
     };
     check(&[], 0, b"\x0a", "3").await;
     check(&[], 2, b"", "3").await;
     check(&[("grpc-encoding", "gzip")], 1, b"no gzip", "3").await;
     check(&[("grpc-encoding", "br")], 1, b"", "12").await;
     check(&[], 0, &[b' '; 101], "8").await;
-    let other =
-        Request::post(format!("{}/a.b/C", receiver.grpc)).header("content-type", "application/grpc+proto");
-    assert_eq!(send(other.body(Bytes::from_static(&[0; 5])).unwrap(), true).await.code(), "12");
+    let other = Request::post(format!("{}/a.b/C", receiver.grpc))
+        .header("content-type", "application/grpc+proto");
+    assert_eq!(
+        send(other.body(Bytes::from_static(&[0; 5])).unwrap(), true)
+            .await
+            .code(),
+        "12"
+    );
     let other = Request::post(format!("{}/a.b/C", receiver.grpc));
-    assert_eq!(send(other.body(Bytes::new()).unwrap(), true).await.head.status(), 415);
+    assert_eq!(
+        send(other.body(Bytes::new()).unwrap(), true)
+            .await
+            .head
+            .status(),
+        415
+    );
     assert!(receiver.script.taken.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn a_message_that_unpacks_to_more_than_the_limit_is_refused() {
-    let receiver = receiver("max_recv_msg_size = \"1MiB\"", "max_request_body_size = \"1MiB\"").await;
+    let receiver = receiver(
+        "max_recv_msg_size = \"1MiB\"",
+        "max_request_body_size = \"1MiB\"",
+    )
+    .await;
     let bomb = zstd::encode_all(&vec![0; 64 << 20][..], 1).expect("memory");
     assert!(bomb.len() < 10_000);
     assert_eq!(
-        post(&receiver, &[PROTOBUF, ("content-encoding", "zstd")], bomb.clone()).await.head.status(),
+        post(
+            &receiver,
+            &[PROTOBUF, ("content-encoding", "zstd")],
+            bomb.clone()
+        )
+        .await
+        .head
+        .status(),
         413
     );
-    assert_eq!(call(&receiver, &[("grpc-encoding", "zstd")], 1, &bomb).await.code(), "8");
+    assert_eq!(
+        call(&receiver, &[("grpc-encoding", "zstd")], 1, &bomb)
+            .await
+            .code(),
+        "8"
+    );
 }
 
 #[tokio::test]
@@ -267,31 +374,61 @@ async fn back_pressure_and_partial_success_are_said_in_each_protocols_words() {
     let receiver = receiver("", "").await;
     *receiver.script.drops.lock().unwrap() = 1;
     let grpc = call(&receiver, &[], 0, LOGS_PROTOBUF).await;
-    assert_eq!(rejected_by_response(&grpc.body[5..]), (1, "too odd".to_owned()));
+    assert_eq!(
+        rejected_by_response(&grpc.body[5..]),
+        (1, "too odd".to_owned())
+    );
     let http = post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await;
     assert_eq!(rejected_by_response(&http.body), (1, "too odd".to_owned()));
     let json = post(&receiver, &[JSON], LOGS).await;
-    assert_eq!(json.body, r#"{"partialSuccess":{"errorMessage":"too odd","rejectedLogRecords":"1"}}"#);
+    assert_eq!(
+        json.body,
+        r#"{"partialSuccess":{"errorMessage":"too odd","rejectedLogRecords":"1"}}"#
+    );
 
     let refuse = |refusal| *receiver.script.refusal.lock().unwrap() = Some(refusal);
     let details = |answer: &Answer| {
         use base64::Engine as _;
-        let encoded = answer.head.headers()["grpc-status-details-bin"].as_bytes().to_vec();
-        retry_delay(&base64::engine::general_purpose::STANDARD_NO_PAD.decode(encoded).expect("base64"))
+        let encoded = answer.head.headers()["grpc-status-details-bin"]
+            .as_bytes()
+            .to_vec();
+        retry_delay(
+            &base64::engine::general_purpose::STANDARD_NO_PAD
+                .decode(encoded)
+                .expect("base64"),
+        )
     };
-    refuse(ConsumeError::Full { by: "a".into(), reason: "100 % \n ä".into() });
+    refuse(ConsumeError::Full {
+        by: "a".into(),
+        reason: "100 % \n ä".into(),
+    });
     let grpc = call(&receiver, &[], 0, LOGS_PROTOBUF).await;
-    assert_eq!((grpc.code(), details(&grpc)), ("8", Some(Duration::from_secs(5))));
-    assert_eq!(grpc.head.headers()["grpc-message"], "a has no room: 100 %25 %0A %C3%A4");
+    assert_eq!(
+        (grpc.code(), details(&grpc)),
+        ("8", Some(Duration::from_secs(5)))
+    );
+    assert_eq!(
+        grpc.head.headers()["grpc-message"],
+        "a has no room: 100 %25 %0A %C3%A4"
+    );
     let http = post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await;
     assert_eq!(
-        (http.head.status().as_u16(), &http.head.headers()["retry-after"]),
+        (
+            http.head.status().as_u16(),
+            &http.head.headers()["retry-after"]
+        ),
         (429, &::http::HeaderValue::from(5))
     );
     assert_eq!(retry_delay(&http.body), Some(Duration::from_secs(5)));
-    refuse(ConsumeError::Closed { by: "a".into(), reason: "b".into() });
+    refuse(ConsumeError::Closed {
+        by: "a".into(),
+        reason: "b".into(),
+    });
     let grpc = call(&receiver, &[], 0, LOGS_PROTOBUF).await;
-    assert_eq!((grpc.code(), details(&grpc)), ("14", Some(Duration::from_secs(5))));
+    assert_eq!(
+        (grpc.code(), details(&grpc)),
+        ("14", Some(Duration::from_secs(5)))
+    );
     assert_eq!(post(&receiver, &[JSON], LOGS).await.head.status(), 503);
 }
 
@@ -301,7 +438,10 @@ async fn while_it_drains_clients_are_told_to_go() {
     receiver.ingest.drain();
     let http = post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await;
     assert_eq!(
-        (http.head.status().as_u16(), http.head.headers()["connection"].as_bytes()),
+        (
+            http.head.status().as_u16(),
+            http.head.headers()["connection"].as_bytes()
+        ),
         (503, &b"close"[..])
     );
     assert_eq!(call(&receiver, &[], 0, LOGS_PROTOBUF).await.code(), "14");
@@ -311,22 +451,52 @@ async fn while_it_drains_clients_are_told_to_go() {
 
 #[tokio::test]
 async fn a_browser_is_told_what_it_may_send() {
-    let receiver = receiver("", "cors {\nallowed_origins = [\"https://*.shop\"]\nmax_age = \"1h\"\n}").await;
+    let receiver = receiver(
+        "",
+        "cors {\nallowed_origins = [\"https://*.shop\"]\nmax_age = \"1h\"\n}",
+    )
+    .await;
     let ask = async |origin: &str| {
-        let request = Request::options(format!("{}/v1/traces", receiver.http)).header("origin", origin);
-        send(request.header("access-control-request-method", "POST").body(Bytes::new()).unwrap(), false).await
+        let request =
+            Request::options(format!("{}/v1/traces", receiver.http)).header("origin", origin);
+        send(
+            request
+                .header("access-control-request-method", "POST")
+                .body(Bytes::new())
+                .unwrap(),
+            false,
+        )
+        .await
     };
     let allowed = ask("https://a.shop").await;
-    let header =
-        |name: &str| allowed.head.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
+    let header = |name: &str| {
+        allowed
+            .head
+            .headers()
+            .get(name)
+            .map(|value| value.to_str().unwrap().to_owned())
+    };
     assert_eq!(allowed.head.status(), 204);
-    assert_eq!(header("access-control-allow-origin").as_deref(), Some("https://a.shop"));
+    assert_eq!(
+        header("access-control-allow-origin").as_deref(),
+        Some("https://a.shop")
+    );
     assert_eq!(header("access-control-max-age").as_deref(), Some("3600"));
     assert_eq!(
         header("access-control-allow-headers").as_deref(),
         Some("Content-Type, Content-Encoding, X-Requested-With")
     );
-    assert!(ask("https://evil").await.head.headers().get("access-control-allow-origin").is_none());
+    assert!(
+        ask("https://evil")
+            .await
+            .head
+            .headers()
+            .get("access-control-allow-origin")
+            .is_none()
+    );
     let sent = post(&receiver, &[JSON, ("origin", "https://a.shop")], LOGS).await;
-    assert_eq!(sent.head.headers()["access-control-allow-origin"], "https://a.shop");
+    assert_eq!(
+        sent.head.headers()["access-control-allow-origin"],
+        "https://a.shop"
+    );
 }

@@ -27,15 +27,24 @@ pub(super) async fn receive(
 ) -> Result<Response<Reply>, HttpError> {
     admit(settings, &request)?;
     if request.uri().path().contains("/api/v1/") {
-        let text = "version 1 of Zipkin's API is not supported; let the client send to /api/v2/spans";
+        let text =
+            "version 1 of Zipkin's API is not supported; let the client send to /api/v2/spans";
         return Err(HttpError::not_found(text));
     }
     let is_protobuf = content_type(request.headers()) == Some(Encoding::Protobuf);
     let bytes_max = settings.body_bytes_max;
     let read = move |plain: Bytes, memory: &mut Reservation| {
-        let elements = if is_protobuf { protobuf_elements(&plain, 2) } else { json_elements(&plain) };
+        let elements = if is_protobuf {
+            protobuf_elements(&plain, 2)
+        } else {
+            json_elements(&plain)
+        };
         memory.add(elements * ELEMENT_BYTES)?;
-        let read = if is_protobuf { zipkin_protobuf_to_otlp } else { zipkin_json_to_otlp };
+        let read = if is_protobuf {
+            zipkin_protobuf_to_otlp
+        } else {
+            zipkin_json_to_otlp
+        };
         read(&plain, reads_tags, bytes_max).map_err(|error| match error {
             ZipkinError::TooLarge(_) => Refusal::TooLarge(error.to_string()),
             _ => Refusal::malformed(error),

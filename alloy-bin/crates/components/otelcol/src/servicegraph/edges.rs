@@ -105,7 +105,9 @@ impl Edges {
     fn forget_complete(&mut self) {
         if self.order.len() > 2 * self.waiting.len() + SPARE {
             let waits = |(since, key): &(Instant, Key)| {
-                self.waiting.get(key).is_some_and(|(begun, _)| begun == since)
+                self.waiting
+                    .get(key)
+                    .is_some_and(|(begun, _)| begun == since)
             };
             self.order.retain(waits);
         }
@@ -119,10 +121,18 @@ impl Edges {
 
     /// Removes the oldest request if it has waited for the whole time.
     pub(super) fn expire(&mut self, age_max: Duration, now: Instant) -> Option<(Key, Edge)> {
-        while self.order.front().is_some_and(|(since, _)| now.duration_since(*since) >= age_max) {
+        while self
+            .order
+            .front()
+            .is_some_and(|(since, _)| now.duration_since(*since) >= age_max)
+        {
             let (since, key) = self.order.pop_front()?;
             // The request may be complete, and its key may belong to a later one.
-            if self.waiting.get(&key).is_some_and(|(begun, _)| *begun == since) {
+            if self
+                .waiting
+                .get(&key)
+                .is_some_and(|(begun, _)| *begun == since)
+            {
                 let (_, edge) = self.waiting.remove(&key)?;
                 return Some((key, edge));
             }
@@ -140,12 +150,23 @@ mod tests {
         let (mut edges, now) = (Edges::default(), Instant::now());
         for number in 0..10_000_u32 {
             let key = (number.to_le_bytes().to_vec(), Vec::new());
-            edges.update(key.clone(), 10, now, |edge| "a".clone_into(&mut edge.client));
+            edges.update(key.clone(), 10, now, |edge| {
+                "a".clone_into(&mut edge.client)
+            });
             let outcome = edges.update(key, 10, now, |edge| "b".clone_into(&mut edge.server));
             assert!(matches!(outcome, Outcome::Complete(_)));
         }
-        assert!(edges.len() == 0 && edges.order.len() <= SPARE + 1, "{}", edges.order.len());
-        edges.update(Key::default(), 10, now, |edge| "a".clone_into(&mut edge.client));
-        assert!(edges.expire(Duration::ZERO, now).is_some(), "what waits is still found");
+        assert!(
+            edges.len() == 0 && edges.order.len() <= SPARE + 1,
+            "{}",
+            edges.order.len()
+        );
+        edges.update(Key::default(), 10, now, |edge| {
+            "a".clone_into(&mut edge.client)
+        });
+        assert!(
+            edges.expire(Duration::ZERO, now).is_some(),
+            "what waits is still found"
+        );
     }
 }

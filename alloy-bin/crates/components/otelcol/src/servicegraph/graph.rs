@@ -4,15 +4,17 @@ use std::time::{Duration, Instant};
 
 use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
-use crate::spanmetrics::{ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess};
+use crate::spanmetrics::{
+    ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess,
+};
 use crate::summaries::Instance;
 use alloy_component::{Reason, discard};
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
 use alloy_otlp_core::{
-    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
-    new_otlp_metrics,
+    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar,
+    for_each_otlp_item, new_otlp_metrics,
 };
 
 const STORE_FULL: Reason = Reason::lost(
@@ -57,7 +59,17 @@ impl Graph {
         let table = Table::default;
         let (edges, counts) = (Edges::default(), GraphMetrics::default());
         let (totals, failed, of_servers, of_clients) = (table(), table(), table(), table());
-        Graph { settings, instance, since_ns, edges, totals, failed, of_servers, of_clients, counts }
+        Graph {
+            settings,
+            instance,
+            since_ns,
+            edges,
+            totals,
+            failed,
+            of_servers,
+            of_clients,
+            counts,
+        }
     }
 
     /// Returns the number of requests that wait for their other side.
@@ -87,11 +99,22 @@ impl Graph {
         let settings = &self.settings;
         let (start_ns, end_ns) = span.span_times();
         let duration = end_ns.saturating_sub(start_ns) as f64 / 1e9;
-        let id = if is_client { span.span_id() } else { span.parent_span_id() };
+        let id = if is_client {
+            span.span_id()
+        } else {
+            span.parent_span_id()
+        };
         let has_id = id.iter().any(|byte| *byte != 0);
-        let key = (span.trace_id().to_vec(), if has_id { id.to_vec() } else { Vec::new() });
+        let key = (
+            span.trace_id().to_vec(),
+            if has_id { id.to_vec() } else { Vec::new() },
+        );
         let outcome = self.edges.update(key, settings.edges_max, now, |edge| {
-            edge.connection = if matches!(kind, PRODUCER | CONSUMER) { "messaging_system" } else { "" };
+            edge.connection = if matches!(kind, PRODUCER | CONSUMER) {
+                "messaging_system"
+            } else {
+                ""
+            };
             edge.has_failed |= span.span_status().0 == ERROR;
             let side = if is_client { "client" } else { "server" };
             for name in &settings.dimensions {
@@ -108,7 +131,10 @@ impl Graph {
             (edge.client, edge.client_duration) = (service.to_owned(), duration);
             edge.peer = first(&settings.peer_attributes, &[&span.attributes]);
             // A database sends no spans, so the client's span is all that there is.
-            if let Some(name) = first(&settings.database_attributes, &[span.resource, &span.attributes]) {
+            if let Some(name) = first(
+                &settings.database_attributes,
+                &[span.resource, &span.attributes],
+            ) {
                 (edge.server, edge.server_duration, edge.connection) = (name, duration, "database");
             }
         });
@@ -137,7 +163,11 @@ impl Graph {
                 continue;
             }
             edge.connection = "virtual_node";
-            let side = if edge.server.is_empty() { "server" } else { "client" };
+            let side = if edge.server.is_empty() {
+                "server"
+            } else {
+                "client"
+            };
             if self.settings.marks_virtual_nodes {
                 edge.virtual_node = side;
             }
@@ -156,7 +186,9 @@ impl Graph {
     /// Forgets series without requests.
     pub(crate) fn clean(&mut self) {
         let now = Instant::now();
-        self.tables().into_iter().for_each(|table| table.forget(SERIES_AGE_MAX, now));
+        self.tables()
+            .into_iter()
+            .for_each(|table| table.forget(SERIES_AGE_MAX, now));
     }
 
     /// Handles that the totals were sent.
@@ -165,30 +197,47 @@ impl Graph {
     }
 
     fn tables(&mut self) -> [&mut Table; 4] {
-        [&mut self.totals, &mut self.failed, &mut self.of_servers, &mut self.of_clients]
+        [
+            &mut self.totals,
+            &mut self.failed,
+            &mut self.of_servers,
+            &mut self.of_clients,
+        ]
     }
 
     fn count(&mut self, edge: &Edge, now: Instant) {
-        let now = ArrivalTime { unix_ns: self.since_ns, instant: now };
+        let now = ArrivalTime {
+            unix_ns: self.since_ns,
+            instant: now,
+        };
         let marks = self.settings.marks_virtual_nodes;
         let attributes = || attributes(edge, marks);
-        let key = attributes().iter().fold(Vec::new(), |mut key, (name, value)| {
-            key.extend([name.as_bytes(), &[0], value.to_text().as_bytes(), &[0]].concat());
-            key
-        });
+        let key = attributes()
+            .iter()
+            .fold(Vec::new(), |mut key, (name, value)| {
+                key.extend([name.as_bytes(), &[0], value.to_text().as_bytes(), &[0]].concat());
+                key
+            });
         let instance = self.instance.of_member();
         let is_short = excess(&key) == 0
             || self.totals.has(&key)
             || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
         let has_room = self.totals.len() < SERIES_MAX && is_short;
-        self.totals.series(&key, has_room, now, instance, attributes).0.count += 1;
+        self.totals
+            .series(&key, has_room, now, instance, attributes)
+            .0
+            .count += 1;
         if edge.has_failed {
-            self.failed.series(&key, has_room, now, instance, attributes).0.count += 1;
+            self.failed
+                .series(&key, has_room, now, instance, attributes)
+                .0
+                .count += 1;
         }
         let buckets = &self.settings.buckets;
-        for (table, duration) in
-            [(&mut self.of_servers, edge.server_duration), (&mut self.of_clients, edge.client_duration)]
-        {
+        for (table, duration) in [
+            (&mut self.of_servers, edge.server_duration),
+            (&mut self.of_clients, edge.client_duration),
+        ] {
             let series = table.series(&key, has_room, now, instance, attributes).0;
             let histogram = series.histogram.take().or_else(|| Histogram::new(buckets));
             series.histogram = histogram.map(|mut histogram| {
@@ -203,8 +252,15 @@ impl Graph {
         let buckets = &self.settings.buckets;
         let count = |series: &Series| Some(series.total());
         let duration = |series: &Series| Some(series.histogram.as_ref()?.value(buckets));
-        let sum = MetricKind::Sum { is_monotonic: true, is_delta: false };
-        let start = if self.instance.is_member { Start::Zero } else { Start::Value };
+        let sum = MetricKind::Sum {
+            is_monotonic: true,
+            is_delta: false,
+        };
+        let start = if self.instance.is_member {
+            Start::Zero
+        } else {
+            Start::Value
+        };
         let since = |_: &Vec<u8>, since_ns| since_ns;
         let metric = |name, points| NewMetric {
             name,
@@ -214,10 +270,16 @@ impl Graph {
             kind: sum,
             points,
         };
-        let histogram =
-            |name, points| NewMetric { unit: "s", kind: buckets.kind(false), ..metric(name, points) };
+        let histogram = |name, points| NewMetric {
+            unit: "s",
+            kind: buckets.kind(false),
+            ..metric(name, points)
+        };
         let metrics = [
-            metric("traces_service_graph_request_total", self.totals.points(time_ns, start, since, count)),
+            metric(
+                "traces_service_graph_request_total",
+                self.totals.points(time_ns, start, since, count),
+            ),
             metric(
                 "traces_service_graph_request_failed_total",
                 self.failed.points(time_ns, start, since, count),
@@ -231,11 +293,22 @@ impl Graph {
                 self.of_clients.points(time_ns, start, since, duration),
             ),
         ];
-        let metrics = metrics.into_iter().filter(|metric| !metric.points.is_empty());
+        let metrics = metrics
+            .into_iter()
+            .filter(|metric| !metric.points.is_empty());
         let metrics: Vec<NewMetric<'_>> = metrics.collect();
         let is_empty = metrics.is_empty();
-        let scope = NewScope { name: "traces_service_graph", metrics, ..NewScope::default() };
-        (!is_empty).then(|| new_otlp_metrics(&[NewResource { attributes: Vec::new(), scopes: vec![scope] }]))
+        let scope = NewScope {
+            name: "traces_service_graph",
+            metrics,
+            ..NewScope::default()
+        };
+        (!is_empty).then(|| {
+            new_otlp_metrics(&[NewResource {
+                attributes: Vec::new(),
+                scopes: vec![scope],
+            }])
+        })
     }
 }
 
@@ -243,7 +316,10 @@ impl Graph {
 /// the sources.
 fn first(names: &[impl AsRef<str>], sources: &[&Attributes<'_>]) -> Option<String> {
     let of = |name: &str| sources.iter().find_map(|source| source.text(name));
-    names.iter().find_map(|name| of(name.as_ref())).map(std::borrow::Cow::into_owned)
+    names
+        .iter()
+        .find_map(|name| of(name.as_ref()))
+        .map(std::borrow::Cow::into_owned)
 }
 
 fn attributes(edge: &Edge, marks_virtual_nodes: bool) -> Owned {
@@ -252,9 +328,16 @@ fn attributes(edge: &Edge, marks_virtual_nodes: bool) -> Owned {
         text("client", &edge.client),
         text("server", &edge.server),
         text("connection_type", edge.connection),
-        ("failed".to_owned(), AnyValue::of(Scalar::Bool(edge.has_failed))),
+        (
+            "failed".to_owned(),
+            AnyValue::of(Scalar::Bool(edge.has_failed)),
+        ),
     ];
-    all.extend(edge.dimensions.iter().map(|(name, value)| text(name, value)));
+    all.extend(
+        edge.dimensions
+            .iter()
+            .map(|(name, value)| text(name, value)),
+    );
     if marks_virtual_nodes {
         all.push(text("virtual_node", edge.virtual_node));
     }

@@ -15,8 +15,13 @@ impl Graph {
     /// Removes the requests that belong to other members, and returns them in a message for each member.
     pub(crate) fn take_moving(&mut self, owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
         let mut messages: Vec<(usize, Vec<Json>)> = Vec::new();
-        for (key, edge) in self.edges.take(|(trace, _)| owner(TraceId::of(trace)).is_some()) {
-            let Some(member) = owner(TraceId::of(&key.0)) else { continue };
+        for (key, edge) in self
+            .edges
+            .take(|(trace, _)| owner(TraceId::of(trace)).is_some())
+        {
+            let Some(member) = owner(TraceId::of(&key.0)) else {
+                continue;
+            };
             let moved = to_json(&key, &edge);
             match messages.iter_mut().find(|(known, _)| *known == member) {
                 Some((_, all)) => all.push(moved),
@@ -25,7 +30,11 @@ impl Graph {
         }
         let message = |(member, all)| {
             let content = Json::from(all).to_string().into_bytes();
-            Moving { member, content, ..Moving::default() }
+            Moving {
+                member,
+                content,
+                ..Moving::default()
+            }
         };
         messages.into_iter().map(message).collect()
     }

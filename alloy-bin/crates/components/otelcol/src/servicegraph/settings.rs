@@ -29,11 +29,17 @@ impl Decode for Settings {
         let default = BOUNDS_MS.map(Duration::from_millis).to_vec();
         let bounds: Vec<Duration> = body.optional("latency_histogram_buckets", default);
         if !bounds.is_sorted_by(|one, other| one < other) {
-            body.error_at("latency_histogram_buckets", "every duration has to be longer than the one before");
+            body.error_at(
+                "latency_histogram_buckets",
+                "every duration has to be longer than the one before",
+            );
         }
         let most: usize = body.optional("exponential_histogram_max_size", 0);
         if most == 1 || most > 16_384 {
-            body.error_at("exponential_histogram_max_size", "must be 0, or from 2 to 16384");
+            body.error_at(
+                "exponential_histogram_max_size",
+                "must be 0, or from 2 to 16384",
+            );
         }
         let buckets = match most {
             0 => Buckets::Explicit(bounds.iter().map(Duration::as_secs_f64).collect()),
@@ -47,7 +53,12 @@ impl Decode for Settings {
             }
             (most, age)
         });
-        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
+        let names = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| (*name).to_owned())
+                .collect::<Vec<String>>()
+        };
         let peers = names(&["peer.service", "db.name", "db.system"]);
         Settings {
             buckets,

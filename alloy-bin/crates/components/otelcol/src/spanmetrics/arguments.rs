@@ -87,13 +87,22 @@ struct Temporality {
 
 impl FromValue for Temporality {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        let choices =
-            [("CUMULATIVE", Temporality { is_delta: false }), ("DELTA", Temporality { is_delta: true })];
+        let choices = [
+            ("CUMULATIVE", Temporality { is_delta: false }),
+            ("DELTA", Temporality { is_delta: true }),
+        ];
         ConversionError::one_of(value, &choices)
     }
 
     fn told(&self) -> Option<String> {
-        Some(if self.is_delta { "\"DELTA\"" } else { "\"CUMULATIVE\"" }.to_owned())
+        Some(
+            if self.is_delta {
+                "\"DELTA\""
+            } else {
+                "\"CUMULATIVE\""
+            }
+            .to_owned(),
+        )
     }
 }
 
@@ -104,7 +113,11 @@ impl Decode for Settings {
         let histogram: Histogram = body.required_block("histogram");
         let exemplars = body.block_or_empty("exemplars", |body| {
             let most = body.optional("max_per_data_point", 5);
-            if body.optional("enabled", false) { most } else { 0 }
+            if body.optional("enabled", false) {
+                most
+            } else {
+                0
+            }
         });
         let event_dimensions = body.block_or_empty("events", |body| {
             let dimensions = Dimensions::read(body, "dimension");
@@ -130,9 +143,13 @@ impl Decode for Settings {
             event_dimensions,
             excluded: body.optional("exclude_dimensions", Vec::new()),
             scopes: body.optional("include_instrumentation_scope", Vec::new()),
-            has_instance: body.has("include_collector_instance_id").then_some(has_instance),
+            has_instance: body
+                .has("include_collector_instance_id")
+                .then_some(has_instance),
             namespace: body.optional("namespace", "traces.span.metrics".to_owned()),
-            is_delta: body.optional("aggregation_temporality", Temporality { is_delta: false }).is_delta,
+            is_delta: body
+                .optional("aggregation_temporality", Temporality { is_delta: false })
+                .is_delta,
             buckets: histogram.buckets,
             unit: histogram.unit,
             exemplars_max: exemplars,
@@ -155,8 +172,9 @@ struct Histogram {
 }
 
 /// The default upper bounds in milliseconds.
-pub(crate) const BOUNDS_MS: [u64; 16] =
-    [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
+pub(crate) const BOUNDS_MS: [u64; 16] = [
+    2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000,
+];
 
 impl Decode for Histogram {
     fn decode(body: &mut Body<'_>) -> Self {
@@ -170,13 +188,19 @@ impl Decode for Histogram {
         let buckets = match (explicit, exponential) {
             _ if is_disabled => Buckets::None,
             (Some(Explicit(bounds)), _) => {
-                let bounds = bounds.iter().map(|bound| unit.of_nanoseconds(bound.as_nanos() as u64));
+                let bounds = bounds
+                    .iter()
+                    .map(|bound| unit.of_nanoseconds(bound.as_nanos() as u64));
                 Buckets::Explicit(bounds.collect())
             }
             (None, Some(Exponential(most))) => Buckets::Exponential(most),
             (None, None) => Buckets::None,
         };
-        Histogram { dimensions: Dimensions::read(body, "dimension"), buckets, unit }
+        Histogram {
+            dimensions: Dimensions::read(body, "dimension"),
+            buckets,
+            unit,
+        }
     }
 }
 
@@ -187,7 +211,10 @@ impl Decode for Explicit {
         let default = BOUNDS_MS.map(Duration::from_millis).to_vec();
         let bounds: Vec<Duration> = body.optional("buckets", default);
         if !bounds.is_sorted_by(|one, other| one < other) {
-            body.error_at("buckets", "every duration has to be longer than the one before");
+            body.error_at(
+                "buckets",
+                "every duration has to be longer than the one before",
+            );
         }
         Explicit(bounds)
     }

@@ -25,8 +25,9 @@ impl PartialEq for Dimension {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Dimension::Name(name, default), Dimension::Name(other, other_default)) => {
-                let text =
-                    |value: &Option<AnyValue<'_>>| value.as_ref().map(|value| value.to_text().into_owned());
+                let text = |value: &Option<AnyValue<'_>>| {
+                    value.as_ref().map(|value| value.to_text().into_owned())
+                };
                 name == other && text(default) == text(other_default)
             }
             (Dimension::Glob(glob, _), Dimension::Glob(other, _)) => glob == other,
@@ -79,7 +80,9 @@ impl Dimensions {
             if let Dimension::Glob(glob, pattern) = dimension
                 && let Some(name) = names.iter().find(|name| pattern.is_match(name))
             {
-                return Err(format!("{glob:?} matches {name:?}, which is a dimension already"));
+                return Err(format!(
+                    "{glob:?} matches {name:?}, which is a dimension already"
+                ));
             }
         }
         Ok(Dimensions(all))
@@ -115,16 +118,23 @@ impl Dimensions {
             return;
         }
         let is_wanted = |name: &str| {
-            self.0
-                .iter()
-                .any(|dimension| matches!(dimension, Dimension::Glob(_, glob) if glob.is_match(name)))
+            self.0.iter().any(
+                |dimension| matches!(dimension, Dimension::Glob(_, glob) if glob.is_match(name)),
+            )
         };
-        let mut found: Vec<(&str, &AnyValue<'_>)> = span.iter().filter(|(name, _)| is_wanted(name)).collect();
+        let mut found: Vec<(&str, &AnyValue<'_>)> =
+            span.iter().filter(|(name, _)| is_wanted(name)).collect();
         found.sort_by_key(|(name, _)| *name);
-        found.into_iter().for_each(|(name, value)| each(name, value));
-        let of_resource = resource.iter().filter(|(name, _)| is_wanted(name) && span.get(name).is_none());
+        found
+            .into_iter()
+            .for_each(|(name, value)| each(name, value));
+        let of_resource = resource
+            .iter()
+            .filter(|(name, _)| is_wanted(name) && span.get(name).is_none());
         let mut found: Vec<(&str, &AnyValue<'_>)> = of_resource.collect();
         found.sort_by_key(|(name, _)| *name);
-        found.into_iter().for_each(|(name, value)| each(name, value));
+        found
+            .into_iter()
+            .for_each(|(name, value)| each(name, value));
     }
 }

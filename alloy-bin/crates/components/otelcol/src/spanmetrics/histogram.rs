@@ -9,7 +9,11 @@ const SCALE_MAX: i32 = 20;
 /// The durations of one series.
 #[derive(Debug, Clone)]
 pub(crate) enum Histogram {
-    Explicit { counts: Vec<u64>, count: u64, sum: f64 },
+    Explicit {
+        counts: Vec<u64>,
+        count: u64,
+        sum: f64,
+    },
     Exponential(Exponential),
 }
 
@@ -17,9 +21,11 @@ impl Histogram {
     pub(crate) fn new(buckets: &Buckets) -> Option<Self> {
         match buckets {
             Buckets::None => None,
-            Buckets::Explicit(bounds) => {
-                Some(Histogram::Explicit { counts: vec![0; bounds.len() + 1], count: 0, sum: 0.0 })
-            }
+            Buckets::Explicit(bounds) => Some(Histogram::Explicit {
+                counts: vec![0; bounds.len() + 1],
+                count: 0,
+                sum: 0.0,
+            }),
             Buckets::Exponential(most) => Some(Histogram::Exponential(Exponential::new(*most))),
         }
     }
@@ -41,10 +47,19 @@ impl Histogram {
     pub(crate) fn value(&self, buckets: &Buckets) -> NewValue {
         match self {
             Histogram::Explicit { counts, count, sum } => {
-                let bounds =
-                    if let Buckets::Explicit(bounds) = buckets { bounds.clone() } else { Vec::new() };
+                let bounds = if let Buckets::Explicit(bounds) = buckets {
+                    bounds.clone()
+                } else {
+                    Vec::new()
+                };
                 let (counts, sum) = (counts.clone(), Some(*sum));
-                NewValue::Histogram { count: *count, sum, bounds, counts, range: None }
+                NewValue::Histogram {
+                    count: *count,
+                    sum,
+                    bounds,
+                    counts,
+                    range: None,
+                }
             }
             Histogram::Exponential(histogram) => histogram.value(),
         }
@@ -138,7 +153,10 @@ impl Exponential {
     }
 
     fn value(&self) -> NewValue {
-        let count = self.counts.iter().fold(self.zero_count, |sum, count| sum.saturating_add(*count));
+        let count = self
+            .counts
+            .iter()
+            .fold(self.zero_count, |sum, count| sum.saturating_add(*count));
         NewValue::Exponential(ExponentialValue {
             count,
             sum: Some(self.sum),
@@ -157,7 +175,11 @@ fn index(value: f64, scale: i32) -> i32 {
     let (exponent, fraction) = (((bits >> 52) & 0x7ff) as i32 - 1023, bits & ((1 << 52) - 1));
     // A power of two is the upper bound of its bucket.
     if fraction == 0 {
-        return if scale >= 0 { (exponent << scale) - 1 } else { (exponent - 1) >> -scale };
+        return if scale >= 0 {
+            (exponent << scale) - 1
+        } else {
+            (exponent - 1) >> -scale
+        };
     }
     if scale <= 0 {
         return exponent >> -scale;
@@ -194,9 +216,17 @@ mod tests {
         }
         assert_eq!(histogram.scale, 0);
         // The upper bounds are 1, 2, 4 and 8.
-        assert_eq!((histogram.offset, histogram.counts.as_slice()), (-1, [2, 2, 4, 2].as_slice()));
-        let NewValue::Exponential(value) = histogram.value() else { panic!("it is one") };
-        assert_eq!((value.count, value.zero_count, value.sum), (12, 2, Some(36.0)));
+        assert_eq!(
+            (histogram.offset, histogram.counts.as_slice()),
+            (-1, [2, 2, 4, 2].as_slice())
+        );
+        let NewValue::Exponential(value) = histogram.value() else {
+            panic!("it is one")
+        };
+        assert_eq!(
+            (value.count, value.zero_count, value.sum),
+            (12, 2, Some(36.0))
+        );
         assert_eq!(value.range, Some((0.0, 8.0)));
     }
 }

@@ -102,10 +102,16 @@ impl Table {
         attributes: impl FnOnce() -> Owned,
     ) -> (&mut Series, bool) {
         let is_known = self.all.contains_key(key);
-        let (key, fits) = if is_known || has_room { (key, true) } else { (OVERFLOW.as_bytes(), false) };
+        let (key, fits) = if is_known || has_room {
+            (key, true)
+        } else {
+            (OVERFLOW.as_bytes(), false)
+        };
         if !self.all.contains_key(key) {
             let mut attributes = if fits { attributes() } else { overflow() };
-            if let Some(instance) = instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE)) {
+            if let Some(instance) =
+                instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE))
+            {
                 attributes.push((INSTANCE.to_owned(), AnyValue::text(instance)));
             }
             let series = Series {
@@ -120,7 +126,10 @@ impl Table {
             self.all.insert(key.to_vec(), series);
             self.long_bytes += excess(key);
         }
-        let series = self.all.get_mut(key).expect("it was inserted if it was not there");
+        let series = self
+            .all
+            .get_mut(key)
+            .expect("it was inserted if it was not there");
         series.seen = now.instant;
         (series, fits)
     }
@@ -136,7 +145,10 @@ impl Table {
         let mut points = Vec::with_capacity(self.all.len());
         for (key, series) in &self.all {
             let Some(value) = value(series) else { continue };
-            let attributes = series.attributes.iter().map(|(name, value)| (name.as_str(), value.clone()));
+            let attributes = series
+                .attributes
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.clone()));
             let attributes: Vec<_> = attributes.collect();
             let start_ns = since(key, series.since_ns);
             if series.is_new && start == Start::Zero {
@@ -183,7 +195,8 @@ impl Table {
 
     /// Forgets the series without a span for the given time; zero means that none is.
     pub(crate) fn forget(&mut self, age_max: Duration, now: Instant) {
-        self.all.retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
+        self.all
+            .retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
         self.long_bytes = self.all.keys().map(|key| excess(key)).sum();
     }
 }
@@ -193,7 +206,13 @@ fn zero(value: &NewValue) -> NewValue {
     match value {
         NewValue::Histogram { bounds, counts, .. } => {
             let (bounds, counts) = (bounds.clone(), vec![0; counts.len()]);
-            NewValue::Histogram { count: 0, sum: Some(0.0), bounds, counts, range: None }
+            NewValue::Histogram {
+                count: 0,
+                sum: Some(0.0),
+                bounds,
+                counts,
+                range: None,
+            }
         }
         NewValue::Exponential(value) => NewValue::Exponential(ExponentialValue {
             scale: value.scale,
@@ -212,7 +231,11 @@ impl Series {
 
     /// Returns the count, or zero if the series is new: Prometheus sees only changes of a value.
     pub(crate) fn total_unless_new(&self) -> NewValue {
-        if self.is_new { NewValue::Int(0) } else { self.total() }
+        if self.is_new {
+            NewValue::Int(0)
+        } else {
+            self.total()
+        }
     }
 
     /// Adds an example if there is room for one.

@@ -7,16 +7,16 @@ use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
 use super::histogram::Histogram;
 use super::series::{
-    ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Series, Start, Table, excess,
-    overflow,
+    ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Series, Start,
+    Table, excess, overflow,
 };
 use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
 use crate::summaries::Instance;
 use alloy_formats::telemetry::{OtlpBatch, random};
 use alloy_otlp_core::{
-    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, for_each_otlp_item,
-    new_otlp_metrics,
+    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem,
+    for_each_otlp_item, new_otlp_metrics,
 };
 
 /// The largest number of series of all resources. Each has about a KiB. Spans of further resources are counted
@@ -59,7 +59,11 @@ impl Totals {
     pub(crate) fn new(settings: Settings, instance: Instance) -> Self {
         let has_instance = settings.has_instance.unwrap_or(instance.is_member)
             && !settings.excluded.iter().any(|name| name == INSTANCE);
-        let start = if instance.is_member && !settings.is_delta { Start::Zero } else { Start::Value };
+        let start = if instance.is_member && !settings.is_delta {
+            Start::Zero
+        } else {
+            Start::Value
+        };
         let instance = has_instance.then_some(instance.id);
         Totals {
             settings,
@@ -86,7 +90,10 @@ impl Totals {
 
     /// Adds the spans of a message.
     pub(crate) fn add(&mut self, batch: &OtlpBatch, unix_ns: u64) {
-        let now = ArrivalTime { unix_ns, instant: Instant::now() };
+        let now = ArrivalTime {
+            unix_ns,
+            instant: Instant::now(),
+        };
         for_each_otlp_item(batch, |item| {
             if let Some(service) = item.resource.text(SERVICE_NAME) {
                 self.add_span(item, &service, now);
@@ -95,7 +102,14 @@ impl Totals {
     }
 
     fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: ArrivalTime) {
-        let Totals { settings, instance, resources, series, long_bytes, .. } = self;
+        let Totals {
+            settings,
+            instance,
+            resources,
+            series,
+            long_bytes,
+            ..
+        } = self;
         let mut key = resource_key(item.resource, &settings.resource_key);
         // Each resource has a series at least, so this limits their number, too.
         let has_room = resources.contains_key(&key)
@@ -104,16 +118,26 @@ impl Totals {
             OVERFLOW.clone_into(&mut key);
         }
         let resource = resources.entry(key).or_insert_with(|| Resource {
-            attributes: if has_room { owned(item.resource) } else { overflow() },
+            attributes: if has_room {
+                owned(item.resource)
+            } else {
+                overflow()
+            },
             calls: Table::default(),
             durations: Table::default(),
             events: Table::default(),
             seen: now.instant,
         });
         resource.seen = now.instant;
-        let span = Span { item, service, settings };
+        let span = Span {
+            item,
+            service,
+            settings,
+        };
         let (start_ns, end_ns) = item.span_times();
-        let duration = settings.unit.of_nanoseconds(end_ns.saturating_sub(start_ns));
+        let duration = settings
+            .unit
+            .of_nanoseconds(end_ns.saturating_sub(start_ns));
         let stands_for = spans_behind(item.trace_state());
         let has_id = item.trace_id().iter().any(|byte| *byte != 0);
         let example = (settings.exemplars_max > 0 && has_id).then(|| Example {
@@ -124,17 +148,25 @@ impl Totals {
         let mut count =
             |table: &mut Table, more: &Dimensions, around: &Attributes<'_>, has_duration: bool| {
                 let before = table.len();
-                let limit = if settings.series_max == 0 { usize::MAX } else { settings.series_max };
+                let limit = if settings.series_max == 0 {
+                    usize::MAX
+                } else {
+                    settings.series_max
+                };
                 let key = span.key(more, around);
                 let excess = excess(&key);
                 let has_room = before < limit
                     && *series < SERIES_MAX
                     && (excess == 0 || table.has(&key) || admit(long_bytes, excess));
-                let (found, fits) =
-                    table.series(&key, has_room, now, instance.as_deref(), || span.attributes(more, around));
+                let (found, fits) = table.series(&key, has_room, now, instance.as_deref(), || {
+                    span.attributes(more, around)
+                });
                 found.show(example.as_ref().filter(|_| fits), settings.exemplars_max);
                 if has_duration {
-                    let histogram = found.histogram.take().or_else(|| Histogram::new(&settings.buckets));
+                    let histogram = found
+                        .histogram
+                        .take()
+                        .or_else(|| Histogram::new(&settings.buckets));
                     found.histogram = histogram.map(|mut histogram| {
                         histogram.observe(duration, stands_for, &settings.buckets);
                         histogram
@@ -144,9 +176,19 @@ impl Totals {
                 }
                 *series += table.len() - before;
             };
-        count(&mut resource.calls, &settings.calls_dimensions, item.resource, false);
+        count(
+            &mut resource.calls,
+            &settings.calls_dimensions,
+            item.resource,
+            false,
+        );
         if settings.buckets != Buckets::None {
-            count(&mut resource.durations, &settings.duration_dimensions, item.resource, true);
+            count(
+                &mut resource.durations,
+                &settings.duration_dimensions,
+                item.resource,
+                true,
+            );
         }
         if let Some(dimensions) = &settings.event_dimensions {
             for (_, mut attributes) in item.span_events() {
@@ -168,8 +210,13 @@ impl Totals {
             namespace => format!("{namespace}.{name}"),
         };
         let names = ["calls", "duration", "events"].map(name);
-        let since =
-            |key: &Key, since_ns| self.times.get(key).copied().filter(|_| is_delta).unwrap_or(since_ns);
+        let since = |key: &Key, since_ns| {
+            self.times
+                .get(key)
+                .copied()
+                .filter(|_| is_delta)
+                .unwrap_or(since_ns)
+        };
         let metric = |name: usize, unit, kind, points| NewMetric {
             name: &names[name],
             description: "",
@@ -178,24 +225,56 @@ impl Totals {
             kind,
             points,
         };
-        let sum = MetricKind::Sum { is_monotonic: true, is_delta };
+        let sum = MetricKind::Sum {
+            is_monotonic: true,
+            is_delta,
+        };
         let start = self.start;
-        let total = if is_delta || start == Start::Zero { Series::total } else { Series::total_unless_new };
+        let total = if is_delta || start == Start::Zero {
+            Series::total
+        } else {
+            Series::total_unless_new
+        };
         let resources = self.resources.values().map(|resource| {
-            let calls = resource.calls.points(time_ns, start, since, |series| Some(total(series)));
+            let calls = resource
+                .calls
+                .points(time_ns, start, since, |series| Some(total(series)));
             let durations = resource.durations.points(time_ns, start, since, |series| {
-                series.histogram.as_ref().map(|histogram| histogram.value(&settings.buckets))
+                series
+                    .histogram
+                    .as_ref()
+                    .map(|histogram| histogram.value(&settings.buckets))
             });
-            let events = resource.events.points(time_ns, start, since, |series| Some(total(series)));
+            let events = resource
+                .events
+                .points(time_ns, start, since, |series| Some(total(series)));
             let metrics = [
                 metric(0, "", sum, calls),
-                metric(1, settings.unit.name(), settings.buckets.kind(is_delta), durations),
+                metric(
+                    1,
+                    settings.unit.name(),
+                    settings.buckets.kind(is_delta),
+                    durations,
+                ),
                 metric(2, "", sum, events),
             ];
-            let metrics = metrics.into_iter().filter(|metric| !metric.points.is_empty()).collect();
-            let attributes = resource.attributes.iter().map(|(name, value)| (name.as_str(), value.clone()));
-            let scope = NewScope { name: "spanmetricsconnector", metrics, ..NewScope::default() };
-            NewResource { attributes: attributes.collect(), scopes: vec![scope] }
+            let metrics = metrics
+                .into_iter()
+                .filter(|metric| !metric.points.is_empty())
+                .collect();
+            let attributes = resource
+                .attributes
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.clone()));
+            let scope = NewScope {
+                name: "spanmetricsconnector",
+                metrics,
+                ..NewScope::default()
+            };
+            NewResource {
+                attributes: attributes.collect(),
+                scopes: vec![scope],
+            }
         });
         let resources: Vec<NewResource<'_>> = resources.collect();
         (!resources.is_empty()).then(|| new_otlp_metrics(&resources))
@@ -204,11 +283,19 @@ impl Totals {
     /// Handles that the totals were sent: deltas begin anew, and what is too old is forgotten.
     pub(crate) fn sent(&mut self, time_ns: u64) {
         let now = Instant::now();
-        let Totals { settings, resources, times, .. } = self;
+        let Totals {
+            settings,
+            resources,
+            times,
+            ..
+        } = self;
         if settings.is_delta {
             for resource in resources.values() {
-                let keys =
-                    resource.calls.keys().chain(resource.durations.keys()).chain(resource.events.keys());
+                let keys = resource
+                    .calls
+                    .keys()
+                    .chain(resource.durations.keys())
+                    .chain(resource.events.keys());
                 times.extend(keys.map(|key| (key.clone(), time_ns)));
             }
             if times.len() > settings.times_max {
@@ -216,8 +303,9 @@ impl Totals {
             }
             resources.clear();
         }
-        let is_old =
-            |age_max: Duration, seen: Instant| !age_max.is_zero() && now.duration_since(seen) >= age_max;
+        let is_old = |age_max: Duration, seen: Instant| {
+            !age_max.is_zero() && now.duration_since(seen) >= age_max
+        };
         resources.retain(|_, resource| !is_old(settings.resource_age_max, resource.seen));
         if resources.len() > settings.resources_max {
             let mut seen: Vec<Instant> = resources.values().map(|resource| resource.seen).collect();
@@ -228,9 +316,17 @@ impl Totals {
         }
         (self.series, self.long_bytes) = (0, 0);
         for resource in resources.values_mut() {
-            self.long_bytes +=
-                excess_of_resource(resource.attributes.iter().map(|(name, value)| (name.as_str(), value)));
-            for table in [&mut resource.calls, &mut resource.durations, &mut resource.events] {
+            self.long_bytes += excess_of_resource(
+                resource
+                    .attributes
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value)),
+            );
+            for table in [
+                &mut resource.calls,
+                &mut resource.durations,
+                &mut resource.events,
+            ] {
                 table.sent();
                 table.forget(settings.series_age_max, now);
                 self.series += table.len();
@@ -248,22 +344,33 @@ fn admit(long_bytes: &mut usize, excess: usize) -> bool {
 }
 
 /// Returns the bytes by which the attributes of a resource exceed [`RESOURCE_BYTES`].
-fn excess_of_resource<'a, 'b: 'a>(attributes: impl Iterator<Item = (&'a str, &'a AnyValue<'b>)>) -> usize {
-    let bytes = attributes
-        .map(|(name, value)| size_of::<(String, AnyValue<'_>)>() + name.len() + value.to_text().len());
+fn excess_of_resource<'a, 'b: 'a>(
+    attributes: impl Iterator<Item = (&'a str, &'a AnyValue<'b>)>,
+) -> usize {
+    let bytes = attributes.map(|(name, value)| {
+        size_of::<(String, AnyValue<'_>)>() + name.len() + value.to_text().len()
+    });
     bytes.sum::<usize>().saturating_sub(RESOURCE_BYTES)
 }
 
 /// Returns the values of the attributes that identify a resource: those with the given names, or all.
 fn resource_key(resource: &Attributes<'_>, names: &[String]) -> String {
     let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
-    let mut pairs: Vec<_> = resource.iter().filter(|(name, _)| is_wanted(name)).collect();
+    let mut pairs: Vec<_> = resource
+        .iter()
+        .filter(|(name, _)| is_wanted(name))
+        .collect();
     pairs.sort_by_key(|(name, _)| *name);
-    pairs.iter().fold(String::new(), |key, (name, value)| key + name + "\0" + &value.to_text() + "\0")
+    pairs.iter().fold(String::new(), |key, (name, value)| {
+        key + name + "\0" + &value.to_text() + "\0"
+    })
 }
 
 fn owned(attributes: &Attributes<'_>) -> Owned {
-    attributes.iter().map(|(name, value)| (name.to_owned(), value.clone().into_owned())).collect()
+    attributes
+        .iter()
+        .map(|(name, value)| (name.to_owned(), value.clone().into_owned()))
+        .collect()
 }
 
 /// Returns the number of spans that a sampled span stands for. If it is not a whole number, it is rounded
@@ -273,7 +380,10 @@ fn spans_behind(trace_state: &str) -> u64 {
         return 1;
     }
     let threshold = TraceState::parse(trace_state).and_then(|state| state.threshold);
-    let Some(probability) = threshold.map(|threshold| threshold.probability()).filter(|it| *it > 0.0) else {
+    let Some(probability) = threshold
+        .map(|threshold| threshold.probability())
+        .filter(|it| *it > 0.0)
+    else {
         return 1;
     };
     let exact = 1.0 / probability;
@@ -289,10 +399,14 @@ impl Span<'_, '_, '_> {
             (SERVICE_NAME, self.service),
             (SPAN_NAME, self.item.name()),
             (SPAN_KIND, span_kind_name(self.item.span_kind())),
-            (STATUS_CODE, STATUS_CODES.get(code).copied().unwrap_or_default()),
+            (
+                STATUS_CODE,
+                STATUS_CODES.get(code).copied().unwrap_or_default(),
+            ),
         ];
         let excluded = &self.settings.excluded;
-        all.into_iter().filter(|(name, _)| !excluded.iter().any(|excluded| excluded == name))
+        all.into_iter()
+            .filter(|(name, _)| !excluded.iter().any(|excluded| excluded == name))
     }
 
     fn key(&self, more: &Dimensions, around: &Attributes<'_>) -> Key {
@@ -312,14 +426,17 @@ impl Span<'_, '_, '_> {
     }
 
     fn attributes(&self, more: &Dimensions, around: &Attributes<'_>) -> Owned {
-        let mut all: Owned =
-            self.fixed().map(|(name, value)| (name.to_owned(), AnyValue::text(value))).collect();
+        let mut all: Owned = self
+            .fixed()
+            .map(|(name, value)| (name.to_owned(), AnyValue::text(value)))
+            .collect();
         let scope = self.item.scope_name();
         if !scope.is_empty() && self.settings.scopes.iter().any(|wanted| wanted == scope) {
             let version = self.item.scope_version();
-            for (name, value) in
-                [("span.instrumentation.scope.name", scope), ("span.instrumentation.scope.version", version)]
-            {
+            for (name, value) in [
+                ("span.instrumentation.scope.name", scope),
+                ("span.instrumentation.scope.version", version),
+            ] {
                 if !value.is_empty() {
                     all.push((name.to_owned(), AnyValue::text(value)));
                 }

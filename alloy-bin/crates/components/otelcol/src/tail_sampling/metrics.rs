@@ -10,7 +10,11 @@ fn name(suffix: &str) -> String {
 }
 
 fn is_sampled(outcome: Outcome) -> &'static str {
-    if outcome == Outcome::Sampled { "true" } else { "false" }
+    if outcome == Outcome::Sampled {
+        "true"
+    } else {
+        "false"
+    }
 }
 
 /// Writes the metrics of a sampler.
@@ -27,7 +31,11 @@ pub(super) fn collect(sampler: &TailSampler, page: &mut Page) {
     }
     for (policy, metrics) in sampler.policy_figures() {
         for outcome in OUTCOMES {
-            let labels = [("decision", outcome.name()), ("policy", policy), ("sampled", is_sampled(outcome))];
+            let labels = [
+                ("decision", outcome.name()),
+                ("policy", policy),
+                ("sampled", is_sampled(outcome)),
+            ];
             page.labelled(&labels, |page| {
                 write_metrics! { page,
                     /// Decisions of a policy.

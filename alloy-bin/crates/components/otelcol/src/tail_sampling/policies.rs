@@ -38,22 +38,33 @@ pub(super) fn read(body: &mut Body<'_>) -> Vec<Policy> {
             body.error(format!("two policies have the name {:?}", policy.name));
         }
     }
-    let policy = |read: Read| Some(Policy { name: read.name, rule: read.rule?, drops: read.drops });
+    let policy = |read: Read| {
+        Some(Policy {
+            name: read.name,
+            rule: read.rule?,
+            drops: read.drops,
+        })
+    };
     all.into_iter().filter_map(policy).collect()
 }
 
 fn read_policy(body: &mut Body<'_>, place: Place) -> Read {
     let name: String = body.required("name");
     let wanted: String = body.required("type");
-    let mut rules =
-        vec![("always_sample", Some(Some(Rule::Always))), ("trace_flags", Some(Some(Rule::TraceFlags)))];
+    let mut rules = vec![
+        ("always_sample", Some(Some(Rule::Always))),
+        ("trace_flags", Some(Some(Rule::TraceFlags))),
+    ];
     let mut kind = |name, read: &mut dyn FnMut(&mut Body<'_>) -> Option<Rule>| {
         let mut found = body.blocks_of(&[name], |_, body| read(body));
         if found.len() > 1 {
             body.error(format!("the block {name:?} may appear only once"));
         }
         if !found.is_empty() && name != wanted {
-            body.warn_at("type", format!("the block {name:?} has no effect with the type {wanted:?}"));
+            body.warn_at(
+                "type",
+                format!("the block {name:?} has no effect with the type {wanted:?}"),
+            );
         }
         rules.push((name, found.pop()));
     };
@@ -62,8 +73,12 @@ fn read_policy(body: &mut Body<'_>, place: Place) -> Read {
     kind("probabilistic", &mut probabilistic);
     kind("status_code", &mut status_code);
     kind("string_attribute", &mut string_attribute);
-    kind("rate_limiting", &mut |body| limit(body, "spans_per_second").map(Rule::Spans));
-    kind("bytes_limiting", &mut |body| limit(body, "bytes_per_second").map(Rule::Bytes));
+    kind("rate_limiting", &mut |body| {
+        limit(body, "spans_per_second").map(Rule::Spans)
+    });
+    kind("bytes_limiting", &mut |body| {
+        limit(body, "bytes_per_second").map(Rule::Bytes)
+    });
     kind("span_count", &mut span_count);
     kind("boolean_attribute", &mut boolean_attribute);
     kind("ottl_condition", &mut ottl_condition);
@@ -90,13 +105,18 @@ fn read_policy(body: &mut Body<'_>, place: Place) -> Read {
     let rule = match rules.into_iter().find(|(name, _)| *name == wanted) {
         Some((_, Some(rule))) => rule,
         Some((name, None)) => {
-            body.error(format!("a policy of the type {name:?} needs the block {name:?}"));
+            body.error(format!(
+                "a policy of the type {name:?} needs the block {name:?}"
+            ));
             None
         }
         // Without a type, there is an error already.
         None if wanted.is_empty() => None,
         None => {
-            body.error_at("type", format!("expected one of {}, got {wanted:?}", names.join(", ")));
+            body.error_at(
+                "type",
+                format!("expected one of {}, got {wanted:?}", names.join(", ")),
+            );
             None
         }
     };
@@ -115,14 +135,20 @@ fn inner(body: &mut Body<'_>, name: &str, place: Place) -> Option<Vec<Read>> {
 
 fn all_of(body: &mut Body<'_>, name: &str) -> Option<Rule> {
     let all = inner(body, name, Place::InAll)?;
-    all.into_iter().map(|read| read.rule).collect::<Option<_>>().map(Rule::And)
+    all.into_iter()
+        .map(|read| read.rule)
+        .collect::<Option<_>>()
+        .map(Rule::And)
 }
 
 fn latency(body: &mut Body<'_>) -> Option<Rule> {
     let above_ms = body.required("threshold_ms");
     let up_to_ms = Some(body.optional("upper_threshold_ms", 0)).filter(|limit| *limit != 0);
     if up_to_ms.is_some_and(|limit| limit <= above_ms) {
-        body.error_at("upper_threshold_ms", "must be above threshold_ms, or 0 for no limit");
+        body.error_at(
+            "upper_threshold_ms",
+            "must be above threshold_ms, or 0 for no limit",
+        );
     }
     Some(Rule::Latency { above_ms, up_to_ms })
 }
@@ -163,29 +189,55 @@ fn string_attribute(body: &mut Body<'_>) -> Option<Rule> {
             }
         }
     } else {
-        Wanted::Texts(values.into_iter().filter(|value| !value.is_empty()).collect())
+        Wanted::Texts(
+            values
+                .into_iter()
+                .filter(|value| !value.is_empty())
+                .collect(),
+        )
     };
     attribute(body, key, wanted)
 }
 
 fn attribute(body: &mut Body<'_>, key: String, wanted: Wanted) -> Option<Rule> {
     let is_inverted = body.optional("invert_match", false);
-    Some(Rule::Attribute(Attribute { key, wanted, is_inverted }))
+    Some(Rule::Attribute(Attribute {
+        key,
+        wanted,
+        is_inverted,
+    }))
 }
 
 fn probabilistic(body: &mut Body<'_>) -> Option<Rule> {
     let percentage: f64 = body.required("sampling_percentage");
     let salt: String = body.optional("hash_salt", "default-hash-seed".to_owned());
-    let salt = if salt.is_empty() { "default-hash-seed".to_owned() } else { salt };
-    Some(Rule::Probabilistic { salt, threshold: trace_id_threshold(percentage) })
+    let salt = if salt.is_empty() {
+        "default-hash-seed".to_owned()
+    } else {
+        salt
+    };
+    Some(Rule::Probabilistic {
+        salt,
+        threshold: trace_id_threshold(percentage),
+    })
 }
 
 fn status_code(body: &mut Body<'_>) -> Option<Rule> {
     let names: Vec<String> = body.required("status_codes");
-    let number = |name: &String| ["UNSET", "OK", "ERROR"].iter().position(|known| known == name);
-    let codes: Option<Vec<u64>> = names.iter().map(|name| Some(number(name)? as u64)).collect();
+    let number = |name: &String| {
+        ["UNSET", "OK", "ERROR"]
+            .iter()
+            .position(|known| known == name)
+    };
+    let codes: Option<Vec<u64>> = names
+        .iter()
+        .map(|name| Some(number(name)? as u64))
+        .collect();
     if codes.as_ref().is_none_or(Vec::is_empty) {
-        body.error_at("status_codes", "expected a list of \"OK\", \"ERROR\" and \"UNSET\"");
+        body.error_at(
+            "status_codes",
+            "expected a list of \"OK\", \"ERROR\" and \"UNSET\"",
+        );
     }
     codes.map(Rule::StatusCode)
 }
@@ -199,13 +251,19 @@ fn limit(body: &mut Body<'_>, name: &str) -> Option<Limit> {
 fn span_count(body: &mut Body<'_>) -> Option<Rule> {
     let (min, max) = (body.required("min_spans"), body.optional("max_spans", 0));
     if max != 0 && max < min {
-        body.error_at("max_spans", "must not be below min_spans, or 0 for no limit");
+        body.error_at(
+            "max_spans",
+            "must not be below min_spans, or 0 for no limit",
+        );
     }
     Some(Rule::SpanCount(min..=if max == 0 { u32::MAX } else { max }))
 }
 
 fn trace_state(body: &mut Body<'_>) -> Option<Rule> {
-    Some(Rule::TraceState { key: body.required("key"), values: body.required("values") })
+    Some(Rule::TraceState {
+        key: body.required("key"),
+        values: body.required("values"),
+    })
 }
 
 fn ottl_condition(body: &mut Body<'_>) -> Option<Rule> {
@@ -236,7 +294,10 @@ struct Share {
 
 impl Decode for Share {
     fn decode(body: &mut Body<'_>) -> Self {
-        Share { policy: body.required("policy"), percent: body.required("percent") }
+        Share {
+            policy: body.required("policy"),
+            percent: body.required("percent"),
+        }
     }
 }
 
@@ -247,14 +308,28 @@ fn composite(body: &mut Body<'_>) -> Option<Rule> {
     let mut parts = inner(body, "composite_sub_policy", Place::InComposite)?;
     let mut names = order.iter().chain(shares.iter().map(|share| &share.policy));
     if let Some(name) = names.find(|name| !parts.iter().any(|part| part.name == **name)) {
-        body.warn_at("policy_order", format!("no block \"composite_sub_policy\" has the name {name:?}"));
+        body.warn_at(
+            "policy_order",
+            format!("no block \"composite_sub_policy\" has the name {name:?}"),
+        );
     }
-    parts.sort_by_key(|part| order.iter().position(|name| *name == part.name).unwrap_or(order.len()));
+    parts.sort_by_key(|part| {
+        order
+            .iter()
+            .position(|name| *name == part.name)
+            .unwrap_or(order.len())
+    });
     let equal = spans_max / parts.len() as u64;
     let part = |read: Read| {
-        let share = shares.iter().find(|share| share.policy == read.name && share.percent > 0);
+        let share = shares
+            .iter()
+            .find(|share| share.policy == read.name && share.percent > 0);
         let spans_max = share.map_or(equal, |share| spans_max.saturating_mul(share.percent) / 100);
-        Some(Part { rule: read.rule?, spans_max, spans: 0 })
+        Some(Part {
+            rule: read.rule?,
+            spans_max,
+            spans: 0,
+        })
     };
     let parts: Option<Vec<Part>> = parts.into_iter().map(part).collect();
     Some(Rule::Composite(Composite::new(spans_max, parts?)))

@@ -18,11 +18,21 @@ const MARKS: u64 = 2;
 const MARKS_BYTES: usize = MARK_BYTES * 40_000;
 
 fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_millis() as i64)
 }
 
 fn piece(kind: u64, items: u32, newest_ms: i64, body: Bytes) -> Piece {
-    Piece { lane: kind, items, newest_ms, tenant: None, origin: None, series: None, body }
+    Piece {
+        lane: kind,
+        items,
+        newest_ms,
+        tenant: None,
+        origin: None,
+        series: None,
+        body,
+    }
 }
 
 /// Returns the records with the spans of a message.
@@ -40,8 +50,14 @@ fn of_spans_since(batch: &OtlpBatch, since_ms: i64) -> Vec<Piece> {
         return Vec::new();
     }
     let half = batch.items / 2;
-    let halves = [otlp_part(batch, 0, half), otlp_part(batch, half, batch.items)];
-    halves.iter().flat_map(|half| of_spans_since(half, since_ms)).collect()
+    let halves = [
+        otlp_part(batch, 0, half),
+        otlp_part(batch, half, batch.items),
+    ];
+    halves
+        .iter()
+        .flat_map(|half| of_spans_since(half, since_ms))
+        .collect()
 }
 
 /// Returns the records with marks, or `None` if there are no marks.
@@ -53,9 +69,14 @@ pub(super) fn of_marks(marks: &[u8]) -> Option<Vec<Piece>> {
 /// Returns the records with traces and decisions of another member.
 pub(super) fn of_entries(entries: &[Entry]) -> Vec<Piece> {
     let now = now_ms();
-    let undecided = entries.iter().filter(|entry| entry.state == State::Undecided);
-    let spans = undecided.flat_map(|entry| of_spans_since(&entry.spans, now - entry.age.as_millis() as i64));
-    spans.chain(of_marks(&marks_of(entries)).unwrap_or_default()).collect()
+    let undecided = entries
+        .iter()
+        .filter(|entry| entry.state == State::Undecided);
+    let spans = undecided
+        .flat_map(|entry| of_spans_since(&entry.spans, now - entry.age.as_millis() as i64));
+    spans
+        .chain(of_marks(&marks_of(entries)).unwrap_or_default())
+        .collect()
 }
 
 /// Adds a record of the log to the sampler.
@@ -67,6 +88,11 @@ pub(super) fn replay(sampler: &mut TailSampler, now: Instant, found: StoredRecor
     let age = Duration::from_millis(u64::try_from(now_ms() - piece.newest_ms).unwrap_or_default());
     // The log has checked that these are the bytes that were written.
     if let Ok(spans) = check_otlp(Signal::Traces, piece.body) {
-        sampler.replay(now, now.checked_sub(age).unwrap_or(now), &spans, &Record { end, hold });
+        sampler.replay(
+            now,
+            now.checked_sub(age).unwrap_or(now),
+            &spans,
+            &Record { end, hold },
+        );
     }
 }

@@ -38,15 +38,29 @@ impl Decode for Settings {
         let trace_bytes_max: usize = body.optional("maximum_trace_size_bytes", 0);
         let bytes_max = body.optional("maximum_total_size_bytes", ByteSize(512 << 20));
         if bytes_max < BYTES_MAX_LEAST {
-            body.error_at("maximum_total_size_bytes", format!("must be at least {BYTES_MAX_LEAST}"));
+            body.error_at(
+                "maximum_total_size_bytes",
+                format!("must be at least {BYTES_MAX_LEAST}"),
+            );
         }
         let remembered: BTreeMap<String, usize> = body.optional("decision_cache", BTreeMap::new());
         const SIZES: [&str; 2] = ["sampled_cache_size", "non_sampled_cache_size"];
-        if let Some(name) = remembered.keys().find(|name| !SIZES.contains(&name.as_str())) {
-            body.error_at("decision_cache", format!("expected the fields {SIZES:?}, got {name:?}"));
+        if let Some(name) = remembered
+            .keys()
+            .find(|name| !SIZES.contains(&name.as_str()))
+        {
+            body.error_at(
+                "decision_cache",
+                format!("expected the fields {SIZES:?}, got {name:?}"),
+            );
         }
-        let [sampled_max, not_sampled_max] =
-            SIZES.map(|name| remembered.get(name).copied().filter(|size| *size > 0).unwrap_or(traces_max));
+        let [sampled_max, not_sampled_max] = SIZES.map(|name| {
+            remembered
+                .get(name)
+                .copied()
+                .filter(|size| *size > 0)
+                .unwrap_or(traces_max)
+        });
         let limits = Limits {
             wait,
             wait_after_root: Some(wait_after_root).filter(|wait| !wait.is_zero()),

@@ -20,7 +20,9 @@ use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
 use alloy_ownership::Sharing;
-use alloy_traces::{Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
+use alloy_traces::{
+    Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved,
+};
 
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(200);
@@ -90,8 +92,18 @@ enum Phase {
 
 impl TraceBuffer {
     /// Continues with the traces that the log has.
-    pub(crate) fn open(context: &Context, settings: Settings, output: Output) -> anyhow::Result<Self> {
-        let Settings { limits, policies, blocks, drops_pending, sharing } = settings;
+    pub(crate) fn open(
+        context: &Context,
+        settings: Settings,
+        output: Output,
+    ) -> anyhow::Result<Self> {
+        let Settings {
+            limits,
+            policies,
+            blocks,
+            drops_pending,
+            sharing,
+        } = settings;
         let mut sampler = TailSampler::new(limits, policies);
         let now = Instant::now();
         let directory = context.storage.join("wal").join("undecided");
@@ -99,11 +111,16 @@ impl TraceBuffer {
             // All members may have stopped. Then each log can have a part of any trace, and the others may start later.
             sampler.handle_failure(now, Box::new(|_| true));
         }
-        let journal =
-            Journal::open(&directory, &context.id, |found| records::replay(&mut sampler, now, found))?;
+        let journal = Journal::open(&directory, &context.id, |found| {
+            records::replay(&mut sampler, now, found)
+        })?;
         let traces = sampler.replayed(now, RETURN_WAIT);
         if traces > 0 {
-            tracing::info!(component_id = &*context.id, traces, "the WAL has traces without a decision");
+            tracing::info!(
+                component_id = &*context.id,
+                traces,
+                "the WAL has traces without a decision"
+            );
         }
         Ok(TraceBuffer {
             complaints: Complaints::new(context.id.clone()),
@@ -127,7 +144,13 @@ impl TraceBuffer {
 
     /// Applies other arguments. Traces under decision stay.
     pub(crate) fn update(&self, settings: Settings, output: Output) {
-        let Settings { limits, policies, blocks, drops_pending, .. } = settings;
+        let Settings {
+            limits,
+            policies,
+            blocks,
+            drops_pending,
+            ..
+        } = settings;
         let mut state = self.state();
         state.sampler.update(limits, policies);
         (state.output, state.blocks, state.drops_pending) = (output, blocks, drops_pending);
@@ -142,8 +165,9 @@ impl TraceBuffer {
 
     /// Calls a function with the current time, and with a way to report errors of conditions.
     fn with<T>(&self, work: impl FnOnce(&mut State, Instant, &mut Report<'_>) -> T) -> T {
-        let mut report =
-            |condition: &str, mode: ErrorMode, fault: &Fault| self.complaints.note(condition, mode, fault);
+        let mut report = |condition: &str, mode: ErrorMode, fault: &Fault| {
+            self.complaints.note(condition, mode, fault)
+        };
         let result = work(&mut self.state(), Instant::now(), &mut report);
         self.sampled.notify_one();
         result
@@ -189,7 +213,11 @@ impl TraceBuffer {
             } else {
                 state.sampler.decide_sampled(now, report);
             }
-            if self.removal.is_announced() { Vec::new() } else { state.sampler.sampled_marks() }
+            if self.removal.is_announced() {
+                Vec::new()
+            } else {
+                state.sampler.sampled_marks()
+            }
         });
         self.mark(&marks)
     }
@@ -201,8 +229,8 @@ impl TraceBuffer {
             if shared.is_some() && pause > STALL {
                 self.state().sampler.postpone(checked + STALL_WAIT);
             }
-            let has_more =
-                self.with(|state, now, report| state.sampler.decide(now, DECISIONS_AT_ONCE, report));
+            let has_more = self
+                .with(|state, now, report| state.sampler.decide(now, DECISIONS_AT_ONCE, report));
             self.room.notify_waiters();
             self.tidy();
             if has_more {
@@ -220,14 +248,23 @@ impl TraceBuffer {
         self.mark(&marks);
         self.journal.release();
         self.state().count_left_out_spans();
-        let waiting = self.state().waiting.clone().filter(|(since, _)| since.elapsed() >= WAITING_PATIENCE);
+        let waiting = self
+            .state()
+            .waiting
+            .clone()
+            .filter(|(since, _)| since.elapsed() >= WAITING_PATIENCE);
         match (self.journal.trouble(), waiting) {
             (Some(error), _) => {
-                self.health.unhealthy(format!("the WAL cannot be written, new data is refused: {error}"));
+                self.health.unhealthy(format!(
+                    "the WAL cannot be written, new data is refused: {error}"
+                ));
             }
             (None, Some((_, refusal))) => {
-                let reason = refusal.map_or("one has not answered".to_owned(), |error| error.to_string());
-                self.health.unhealthy(format!("sampled traces wait for the next components: {reason}"));
+                let reason =
+                    refusal.map_or("one has not answered".to_owned(), |error| error.to_string());
+                self.health.unhealthy(format!(
+                    "sampled traces wait for the next components: {reason}"
+                ));
             }
             (None, None) => self.health.ok(),
         }
@@ -251,12 +288,22 @@ impl TraceBuffer {
         staged: Staged,
         add: impl FnOnce(&mut TailSampler, Instant, &Record),
     ) -> Result<(), ConsumeError> {
-        self.journal.written(&staged).await.map_err(|error| error.refusal(&self.id))?;
+        self.journal
+            .written(&staged)
+            .await
+            .map_err(|error| error.refusal(&self.id))?;
         self.with(|state, now, _| {
             if state.phase == Phase::Closed {
                 return Err(self.closed());
             }
-            add(&mut state.sampler, now, &Record { end: staged.end, hold: staged.hold });
+            add(
+                &mut state.sampler,
+                now,
+                &Record {
+                    end: staged.end,
+                    hold: staged.hold,
+                },
+            );
             Ok(())
         })
     }
@@ -311,7 +358,10 @@ impl TraceBuffer {
     }
 
     fn closed(&self) -> ConsumeError {
-        ConsumeError::Closed { by: self.id.to_string(), reason: "it is stopping".to_owned() }
+        ConsumeError::Closed {
+            by: self.id.to_string(),
+            reason: "it is stopping".to_owned(),
+        }
     }
 
     /// Writes the metrics.
@@ -346,18 +396,32 @@ impl Consumer<OtlpBatch> for TraceBuffer {
                     true => state.sampler.has_room(bytes),
                     false => state.sampler.make_room(now, bytes, report),
                 };
-                if has_room || (Attempt::current() == Attempt::Committed && state.sampler.has_reserve(bytes))
+                if has_room
+                    || (Attempt::current() == Attempt::Committed
+                        && state.sampler.has_reserve(bytes))
                 {
-                    return self.journal.stage(&pieces).map(Some).map_err(|error| error.refusal(&self.id));
+                    return self
+                        .journal
+                        .stage(&pieces)
+                        .map(Some)
+                        .map_err(|error| error.refusal(&self.id));
                 }
                 if !state.blocks {
-                    let reason = "sampled traces wait for the next component, and there is no room for more";
-                    return Err(ConsumeError::Full { by: self.id.to_string(), reason: reason.to_owned() });
+                    let reason =
+                        "sampled traces wait for the next component, and there is no room for more";
+                    return Err(ConsumeError::Full {
+                        by: self.id.to_string(),
+                        reason: reason.to_owned(),
+                    });
                 }
                 Ok(None)
             });
             if let Some(staged) = result? {
-                return self.keep(staged, |sampler, now, record| sampler.add(now, batch, record)).await;
+                return self
+                    .keep(staged, |sampler, now, record| {
+                        sampler.add(now, batch, record)
+                    })
+                    .await;
             }
             room.await;
         }
@@ -382,8 +446,15 @@ impl Owner for TraceBuffer {
         if self.state().phase == Phase::Closed {
             return Err(self.closed().to_string());
         }
-        let staged = self.journal.stage(&pieces).map_err(|error| error.to_string())?;
-        let kept = self.keep(staged, |sampler, now, record| sampler.adopt(now, entries, record)).await;
+        let staged = self
+            .journal
+            .stage(&pieces)
+            .map_err(|error| error.to_string())?;
+        let kept = self
+            .keep(staged, |sampler, now, record| {
+                sampler.adopt(now, entries, record)
+            })
+            .await;
         kept.map_err(|error| error.to_string())
     }
 

@@ -9,10 +9,18 @@ use anyhow::{Context, bail};
 use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::IpChoice;
 
-const IP_PROTOCOL: Gauge = ("probe_ip_protocol", "The version of IP that the probe has used: 4 or 6.");
-const LOOKUP_TIME: Gauge =
-    ("probe_dns_lookup_time_seconds", "Seconds that resolving the target's name has taken.");
-const ADDRESS_HASH: Gauge = ("probe_ip_addr_hash", "A number that changes when the target's address does.");
+const IP_PROTOCOL: Gauge = (
+    "probe_ip_protocol",
+    "The version of IP that the probe has used: 4 or 6.",
+);
+const LOOKUP_TIME: Gauge = (
+    "probe_dns_lookup_time_seconds",
+    "Seconds that resolving the target's name has taken.",
+);
+const ADDRESS_HASH: Gauge = (
+    "probe_ip_addr_hash",
+    "A number that changes when the target's address does.",
+);
 
 /// Looks up the host. Returns its address, and the seconds that the lookup took.
 pub(super) async fn choose(
@@ -58,8 +66,18 @@ mod tests {
     async fn the_preferred_version_of_ip_is_taken() {
         let choose = async |host: &str, prefers_ip4, has_fallback| {
             let mut figures = ProbeMetrics::default();
-            let found = choose(host, IpChoice { prefers_ip4, has_fallback }, &mut figures).await;
-            found.map(|(ip, _)| (ip.to_string(), figures.render())).map_err(|error| format!("{error:#}"))
+            let found = choose(
+                host,
+                IpChoice {
+                    prefers_ip4,
+                    has_fallback,
+                },
+                &mut figures,
+            )
+            .await;
+            found
+                .map(|(ip, _)| (ip.to_string(), figures.render()))
+                .map_err(|error| format!("{error:#}"))
         };
         let (ip, page) = choose("127.0.0.1", false, true).await.unwrap();
         assert_eq!(ip, "127.0.0.1");

@@ -28,10 +28,13 @@ pub(super) enum Source {
 impl Source {
     /// Returns the text of the file.
     pub(super) fn read(&self) -> anyhow::Result<String> {
-        let Source::File(path) = self else { return Ok(String::new()) };
-        let bytes = std::fs::read(path).with_context(|| format!("config_file {}", path.display()))?;
-        let text =
-            decode_text(&bytes).with_context(|| format!("config_file {} is not text", path.display()))?;
+        let Source::File(path) = self else {
+            return Ok(String::new());
+        };
+        let bytes =
+            std::fs::read(path).with_context(|| format!("config_file {}", path.display()))?;
+        let text = decode_text(&bytes)
+            .with_context(|| format!("config_file {} is not text", path.display()))?;
         Ok(text.into_owned())
     }
 }
@@ -61,7 +64,10 @@ impl Target {
     fn of_labels(mut labels: BTreeMap<String, String>) -> Result<Self, &'static str> {
         let name = labels.remove("name").filter(|name| !name.is_empty());
         let discovered = labels.remove("__address__");
-        let address = labels.remove("address").or(discovered).filter(|address| !address.is_empty());
+        let address = labels
+            .remove("address")
+            .or(discovered)
+            .filter(|address| !address.is_empty());
         Ok(Target {
             name: name.ok_or("all targets must have a \"name\"")?,
             address: address.ok_or("all targets must have an \"address\" or an \"__address__\"")?,
@@ -76,22 +82,30 @@ impl Decode for Arguments {
         let config: Secret = body.optional("config", Secret::default());
         let path: String = body.optional("config_file", String::new());
         match (body.has("config"), body.has("config_file")) {
-            (true, true) => body.error_at("config_file", "config and config_file are mutually exclusive"),
+            (true, true) => body.error_at(
+                "config_file",
+                "config and config_file are mutually exclusive",
+            ),
             (false, false) => body.error("config or config_file must be set"),
             _ => {}
         }
         let source = if path.is_empty() {
-            Source::Modules(Arc::new(modules::parse(config.expose()).unwrap_or_else(|error| {
-                body.error_at("config", format!("the modules are invalid: {error}"));
-                Modules::new()
-            })))
+            Source::Modules(Arc::new(modules::parse(config.expose()).unwrap_or_else(
+                |error| {
+                    body.error_at("config", format!("the modules are invalid: {error}"));
+                    Modules::new()
+                },
+            )))
         } else {
             Source::File(path.into())
         };
         let mut targets: Vec<Target> = body.blocks("target");
         let listed: Vec<SharedTarget> = body.optional("targets", Vec::new());
         if !targets.is_empty() && !listed.is_empty() {
-            body.error_at("targets", "the block target and the attribute targets are mutually exclusive");
+            body.error_at(
+                "targets",
+                "the block target and the attribute targets are mutually exclusive",
+            );
         }
         for (at, target) in listed.iter().enumerate() {
             match Target::of_labels(target.target().0) {
@@ -101,7 +115,9 @@ impl Decode for Arguments {
         }
         if let Source::Modules(modules) = &source {
             let unknown = targets.iter().find(|target| {
-                !target.module.is_empty() && !modules.is_empty() && !modules.contains_key(&target.module)
+                !target.module.is_empty()
+                    && !modules.is_empty()
+                    && !modules.contains_key(&target.module)
             });
             if let Some(target) = unknown {
                 let known: Vec<&str> = modules.keys().map(String::as_str).collect();

@@ -19,9 +19,19 @@ pub(super) async fn read(
     limit: Option<usize>,
     keeps: bool,
 ) -> (usize, anyhow::Result<Vec<u8>>) {
-    let limit =
-        if keeps { limit.unwrap_or(BODY_BYTES_MAX).min(BODY_BYTES_MAX) } else { limit.unwrap_or(usize::MAX) };
-    let mut unpacked = Unpacked::new(compression, Content { length: 0, limit, kept: keeps.then(Vec::new) });
+    let limit = if keeps {
+        limit.unwrap_or(BODY_BYTES_MAX).min(BODY_BYTES_MAX)
+    } else {
+        limit.unwrap_or(usize::MAX)
+    };
+    let mut unpacked = Unpacked::new(
+        compression,
+        Content {
+            length: 0,
+            limit,
+            kept: keeps.then(Vec::new),
+        },
+    );
     let read = async {
         while let Some(frame) = stream.frame().await {
             if let Some(data) = frame.context("the answer was broken off")?.data_ref() {
@@ -47,7 +57,10 @@ impl Write for Content {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if self.length + data.len() > self.limit {
             self.length = self.limit;
-            return Err(io::Error::other(format!("larger than {} bytes", self.limit)));
+            return Err(io::Error::other(format!(
+                "larger than {} bytes",
+                self.limit
+            )));
         }
         self.length += data.len();
         if let Some(kept) = &mut self.kept {

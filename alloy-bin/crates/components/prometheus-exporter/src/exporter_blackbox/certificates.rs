@@ -13,15 +13,22 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use super::metrics::{Gauge, ProbeMetrics};
 
-pub(super) const EARLIEST_EXPIRY: Gauge =
-    ("probe_ssl_earliest_cert_expiry", "Unix time at which the server's shortest-lived certificate expires.");
+pub(super) const EARLIEST_EXPIRY: Gauge = (
+    "probe_ssl_earliest_cert_expiry",
+    "Unix time at which the server's shortest-lived certificate expires.",
+);
 pub(super) const CHAIN_EXPIRY: Gauge = (
     "probe_ssl_last_chain_expiry_timestamp_seconds",
     "Unix time at which the longest-lived verified chain expires.",
 );
-const CHAIN_INFO: Gauge =
-    ("probe_ssl_last_chain_info", "Always 1; the labels describe the server's certificate.");
-const TLS_VERSION: Gauge = ("probe_tls_version_info", "Always 1; the label names the version of TLS.");
+const CHAIN_INFO: Gauge = (
+    "probe_ssl_last_chain_info",
+    "Always 1; the labels describe the server's certificate.",
+);
+const TLS_VERSION: Gauge = (
+    "probe_tls_version_info",
+    "Always 1; the label names the version of TLS.",
+);
 
 /// The time that Go has for "no time": 0001-01-01. It is shown if the chain was not verified.
 const NEVER: f64 = -62_135_596_800.0;
@@ -56,22 +63,39 @@ pub(super) fn show(
     };
     figures.labelled(TLS_VERSION, &[("version", version)], 1.0);
     let sent = connection.peer_certificates().unwrap_or_default();
-    let parsed: Vec<_> = sent.iter().filter_map(|certificate| parse(certificate)).collect();
+    let parsed: Vec<_> = sent
+        .iter()
+        .filter_map(|certificate| parse(certificate))
+        .collect();
     let (Some(first), Some(leaf)) = (sent.first(), parsed.first()) else {
         anyhow::bail!("the server's certificate cannot be read");
     };
-    let earliest = parsed.iter().map(expiry).min().context("there is a certificate")?;
+    let earliest = parsed
+        .iter()
+        .map(expiry)
+        .min()
+        .context("there is a certificate")?;
     figures.set(EARLIEST_EXPIRY, earliest as f64);
-    let roots: Vec<_> =
-        if is_verified { authorities.iter().filter_map(|root| parse(root)).collect() } else { Vec::new() };
-    let last = chain_expiry(leaf, &parsed[1..], &roots, CHAIN_MAX).map_or(NEVER, |expiry| expiry as f64);
+    let roots: Vec<_> = if is_verified {
+        authorities.iter().filter_map(|root| parse(root)).collect()
+    } else {
+        Vec::new()
+    };
+    let last =
+        chain_expiry(leaf, &parsed[1..], &roots, CHAIN_MAX).map_or(NEVER, |expiry| expiry as f64);
     figures.set(CHAIN_EXPIRY, last);
-    let fingerprint: String = Sha256::digest(first).iter().map(|byte| format!("{byte:02x}")).collect();
+    let fingerprint: String = Sha256::digest(first)
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     let names = leaf.subject_alternative_name().ok().flatten();
-    let names = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(*name),
-        _ => None,
-    });
+    let names = names
+        .iter()
+        .flat_map(|names| &names.value.general_names)
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(*name),
+            _ => None,
+        });
     let labels = [
         ("fingerprint_sha256", fingerprint.as_str()),
         ("subject", &name(leaf.subject())),
@@ -83,7 +107,9 @@ pub(super) fn show(
 }
 
 fn parse<'c>(certificate: &'c CertificateDer<'_>) -> Option<X509Certificate<'c>> {
-    X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed)
+    X509Certificate::from_der(certificate)
+        .ok()
+        .map(|(_, parsed)| parsed)
 }
 
 fn expiry(certificate: &X509Certificate<'_>) -> i64 {
@@ -99,7 +125,8 @@ fn chain_expiry(
     links_max: usize,
 ) -> Option<i64> {
     let is_same = |other: &X509Certificate<'_>| {
-        other.subject() == certificate.subject() && other.public_key().raw == certificate.public_key().raw
+        other.subject() == certificate.subject()
+            && other.public_key().raw == certificate.public_key().raw
     };
     if roots.iter().any(is_same) {
         return Some(expiry(certificate));
@@ -112,8 +139,12 @@ fn chain_expiry(
     };
     let by_roots = roots.iter().filter(issued).map(expiry).max();
     let by_sent = sent.iter().filter(issued);
-    let by_sent = by_sent.filter_map(|issuer| chain_expiry(issuer, sent, roots, links_max - 1)).max();
-    by_roots.max(by_sent).map(|issuer| issuer.min(expiry(certificate)))
+    let by_sent = by_sent
+        .filter_map(|issuer| chain_expiry(issuer, sent, roots, links_max - 1))
+        .max();
+    by_roots
+        .max(by_sent)
+        .map(|issuer| issuer.min(expiry(certificate)))
 }
 
 /// Writes a name as Go does: `CN=example.com,O=Example`. Attributes with unusual types come last.
@@ -121,9 +152,15 @@ fn name(name: &X509Name<'_>) -> String {
     let attributes: Vec<&AttributeTypeAndValue<'_>> = name.iter_attributes().collect();
     let mut parts = Vec::new();
     for (number, short) in ATTRIBUTES.iter().rev() {
-        let values = attributes.iter().filter(|attribute| usual(attribute.attr_type()) == Some(*number));
-        let values =
-            values.map(|attribute| format!("{short}={}", escaped(attribute.as_str().unwrap_or_default())));
+        let values = attributes
+            .iter()
+            .filter(|attribute| usual(attribute.attr_type()) == Some(*number));
+        let values = values.map(|attribute| {
+            format!(
+                "{short}={}",
+                escaped(attribute.as_str().unwrap_or_default())
+            )
+        });
         let values: Vec<String> = match number {
             // A name has one of these; the last one counts.
             3 | 5 => values.rev().take(1).collect(),
@@ -149,7 +186,11 @@ fn name(name: &X509Name<'_>) -> String {
 /// Encodes a text as Go does, whatever its type was: `PrintableString` if possible, or `UTF8String`.
 fn text_der(text: &str) -> Vec<u8> {
     let is_printable = |c: char| c.is_ascii_alphanumeric() || " '()+,-./:=?*&".contains(c);
-    let tag = if text.chars().all(is_printable) { 0x13 } else { 0x0c };
+    let tag = if text.chars().all(is_printable) {
+        0x13
+    } else {
+        0x0c
+    };
     let length = match text.len() {
         length @ 0..128 => vec![length as u8],
         length @ 128..256 => vec![0x81, length as u8],

@@ -13,19 +13,32 @@ const MAPS: &[&str] = &["endpoint_params", "proxy_connect_header"];
 
 /// Reads the fields, each with its name. They have the same names as in a `client` block of the
 /// configuration, except for certificates.
-pub(super) fn read(fields: impl IntoIterator<Item = (&'static str, Field)>) -> Result<ClientParts, String> {
+pub(super) fn read(
+    fields: impl IntoIterator<Item = (&'static str, Field)>,
+) -> Result<ClientParts, String> {
     let mut given = Map::new();
     let mut lines = Vec::new();
     for (name, field) in fields {
-        let Some(Spanned { value, referenced, .. }) = field else { continue };
+        let Some(Spanned {
+            value, referenced, ..
+        }) = field
+        else {
+            continue;
+        };
         if name == "proxy_url"
-            && value.as_str().is_some_and(|url| !url.is_empty() && !url.starts_with("http://"))
+            && value
+                .as_str()
+                .is_some_and(|url| !url.is_empty() && !url.starts_with("http://"))
         {
             let message = "proxy_url must begin with \"http://\": probes use no other proxies here";
             return Err(format!("line {}: {message}", referenced.line()));
         }
         lines.push((name, referenced.line()));
-        let value = if name == "tls_config" { tls(value, referenced.line())? } else { value };
+        let value = if name == "tls_config" {
+            tls(value, referenced.line())?
+        } else {
+            value
+        };
         given.insert(name.to_owned(), renamed(value));
     }
     let options: HttpClientOptions = decode_foreign(&given, MAPS).map_err(|errors| {
@@ -41,23 +54,33 @@ pub(super) fn read(fields: impl IntoIterator<Item = (&'static str, Field)>) -> R
 
 /// Takes `max_version` out, which has no counterpart in a `client` block.
 fn tls(mut value: Json, line: u64) -> Result<Json, String> {
-    match value.as_object_mut().and_then(|fields| fields.remove("max_version")) {
+    match value
+        .as_object_mut()
+        .and_then(|fields| fields.remove("max_version"))
+    {
         None => Ok(value),
         Some(version) if version == "TLS13" => Ok(value),
-        Some(_) => Err(format!("line {line}: tls_config.max_version can only be TLS13 here")),
+        Some(_) => Err(format!(
+            "line {line}: tls_config.max_version can only be TLS13 here"
+        )),
     }
 }
 
 /// Gives the texts of certificates and keys the names that they have in a `client` block, and leaves
 /// out fields without a value.
 fn renamed(value: Json) -> Json {
-    let Json::Object(fields) = value else { return value };
-    let fields = fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| {
-        let name = match name.as_str() {
-            "ca" | "cert" | "key" => format!("{name}_pem"),
-            _ => name,
-        };
-        (name, renamed(value))
-    });
+    let Json::Object(fields) = value else {
+        return value;
+    };
+    let fields = fields
+        .into_iter()
+        .filter(|(_, value)| !value.is_null())
+        .map(|(name, value)| {
+            let name = match name.as_str() {
+                "ca" | "cert" | "key" => format!("{name}_pem"),
+                _ => name,
+            };
+            (name, renamed(value))
+        });
     Json::Object(fields.collect())
 }

@@ -24,7 +24,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// Opens a TCP connection, from a given address of this machine if there is one.
 pub(super) async fn tcp(to: SocketAddr, source: Option<IpAddr>) -> anyhow::Result<TcpStream> {
     let connect = async {
-        let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        let socket = if to.is_ipv4() {
+            TcpSocket::new_v4()?
+        } else {
+            TcpSocket::new_v6()?
+        };
         if let Some(source) = source {
             socket.bind(SocketAddr::new(source, 0))?;
         }
@@ -32,7 +36,9 @@ pub(super) async fn tcp(to: SocketAddr, source: Option<IpAddr>) -> anyhow::Resul
         stream.set_nodelay(true)?;
         std::io::Result::Ok(stream)
     };
-    connect.await.with_context(|| format!("cannot connect to {to}"))
+    connect
+        .await
+        .with_context(|| format!("cannot connect to {to}"))
 }
 
 /// Begins TLS, and shows the certificates. They must have the configured name, or else `host`.
@@ -47,9 +53,17 @@ pub(super) async fn tls<S: Stream>(
     let mut config = rustls::ClientConfig::clone(&config);
     config.resumption = Resumption::disabled();
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-    let name = parts.server_name().unwrap_or(host).trim_matches(['[', ']']).to_owned();
-    let name = ServerName::try_from(name.clone()).with_context(|| format!("{name:?} is no server name"))?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.context("TLS")?;
+    let name = parts
+        .server_name()
+        .unwrap_or(host)
+        .trim_matches(['[', ']'])
+        .to_owned();
+    let name = ServerName::try_from(name.clone())
+        .with_context(|| format!("{name:?} is no server name"))?;
+    let stream = TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .context("TLS")?;
     certificates::show(stream.get_ref().1, &authorities, parts.verifies(), figures)?;
     Ok(stream)
 }

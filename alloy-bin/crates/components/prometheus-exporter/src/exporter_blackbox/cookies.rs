@@ -27,9 +27,12 @@ impl Cookies {
     pub(super) fn keep(&mut self, url: &Url, headers: &HeaderMap) {
         for header in headers.get_all(header::SET_COOKIE) {
             let text = String::from_utf8_lossy(header.as_bytes());
-            let Some(cookie) = Cookie::parse(url, &text) else { continue };
+            let Some(cookie) = Cookie::parse(url, &text) else {
+                continue;
+            };
             let is_same = |other: &Cookie| {
-                (&other.name, &other.domain, &other.path) == (&cookie.name, &cookie.domain, &cookie.path)
+                (&other.name, &other.domain, &other.path)
+                    == (&cookie.name, &cookie.domain, &cookie.path)
             };
             self.0.retain(|other| !is_same(other));
             if self.0.len() < COOKIES_MAX {
@@ -40,27 +43,50 @@ impl Cookies {
 
     /// Returns the header for a request to this URL, or `None` if no cookie is for it. The `configured` cookies stay, unless
     /// the server has replaced them.
-    pub(super) fn added_to(&self, url: &Url, configured: Option<&HeaderValue>) -> Option<HeaderValue> {
+    pub(super) fn added_to(
+        &self,
+        url: &Url,
+        configured: Option<&HeaderValue>,
+    ) -> Option<HeaderValue> {
         let host = url.host_str()?;
         let fits = |cookie: &&Cookie| {
-            let is_below = || host.strip_suffix(&cookie.domain).is_some_and(|start| start.ends_with('.'));
+            let is_below = || {
+                host.strip_suffix(&cookie.domain)
+                    .is_some_and(|start| start.ends_with('.'))
+            };
             let below_path = url.path().strip_prefix(&cookie.path);
-            let has_path = below_path
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || cookie.path.ends_with('/'));
+            let has_path = below_path.is_some_and(|rest| {
+                rest.is_empty() || rest.starts_with('/') || cookie.path.ends_with('/')
+            });
             (host == cookie.domain || cookie.has_subdomains && is_below())
                 && has_path
                 && (!cookie.is_secure || url.scheme() == "https")
         };
-        let pairs: Vec<String> =
-            self.0.iter().filter(fits).map(|cookie| format!("{}={}", cookie.name, cookie.value)).collect();
+        let pairs: Vec<String> = self
+            .0
+            .iter()
+            .filter(fits)
+            .map(|cookie| format!("{}={}", cookie.name, cookie.value))
+            .collect();
         let is_replaced = |pair: &&str| {
-            self.0.iter().filter(fits).any(|cookie| pair.split('=').next() == Some(&cookie.name))
+            self.0
+                .iter()
+                .filter(fits)
+                .any(|cookie| pair.split('=').next() == Some(&cookie.name))
         };
-        let configured = configured.and_then(|header| header.to_str().ok()).unwrap_or_default();
-        let configured =
-            configured.split(';').map(str::trim).filter(|pair| !pair.is_empty() && !is_replaced(pair));
+        let configured = configured
+            .and_then(|header| header.to_str().ok())
+            .unwrap_or_default();
+        let configured = configured
+            .split(';')
+            .map(str::trim)
+            .filter(|pair| !pair.is_empty() && !is_replaced(pair));
         let all: Vec<&str> = configured.chain(pairs.iter().map(String::as_str)).collect();
-        if pairs.is_empty() { None } else { HeaderValue::from_str(&all.join("; ")).ok() }
+        if pairs.is_empty() {
+            None
+        } else {
+            HeaderValue::from_str(&all.join("; ")).ok()
+        }
     }
 }
 
@@ -77,7 +103,11 @@ impl Cookie {
             value: value.trim().to_owned(),
             domain: host.to_owned(),
             has_subdomains: false,
-            path: if folder.is_empty() { "/".to_owned() } else { folder.to_owned() },
+            path: if folder.is_empty() {
+                "/".to_owned()
+            } else {
+                folder.to_owned()
+            },
             is_secure: false,
         };
         for part in parts {
@@ -85,7 +115,9 @@ impl Cookie {
             match name.to_ascii_lowercase().as_str() {
                 "domain" if !value.is_empty() => {
                     let domain = value.trim_start_matches('.').to_ascii_lowercase();
-                    let is_above = host.strip_suffix(&domain).is_some_and(|start| start.ends_with('.'));
+                    let is_above = host
+                        .strip_suffix(&domain)
+                        .is_some_and(|start| start.ends_with('.'));
                     if host != domain && !(is_above && domain.contains('.')) {
                         return None;
                     }
@@ -122,15 +154,30 @@ mod tests {
         cookies.keep(&url("http://www.example.com/login/start"), &headers);
         let check = |to: &str, expected: Option<&str>| {
             let sent = cookies.added_to(&url(to), None);
-            assert_eq!(sent.as_ref().map(|value| value.to_str().unwrap()), expected, "{to}");
+            assert_eq!(
+                sent.as_ref().map(|value| value.to_str().unwrap()),
+                expected,
+                "{to}"
+            );
         };
         check("http://www.example.com/", Some("session=1; all=2"));
-        check("https://www.example.com/login", Some("session=1; all=2; hidden=3; deep=4"));
-        check("https://www.example.com/logins", Some("session=1; all=2; hidden=3"));
+        check(
+            "https://www.example.com/login",
+            Some("session=1; all=2; hidden=3; deep=4"),
+        );
+        check(
+            "https://www.example.com/logins",
+            Some("session=1; all=2; hidden=3"),
+        );
         check("http://example.com/", Some("all=2"));
         check("http://other.com/", None);
         let configured = HeaderValue::from_static("own=0; all=old");
-        assert_eq!(cookies.added_to(&url("http://example.com/"), Some(&configured)).unwrap(), "own=0; all=2");
+        assert_eq!(
+            cookies
+                .added_to(&url("http://example.com/"), Some(&configured))
+                .unwrap(),
+            "own=0; all=2"
+        );
         check("http://notexample.com/", None);
     }
 }

@@ -22,20 +22,38 @@ use super::connection::{self, Stream, lap};
 use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::{DnsProbe, Pattern, RecordCheck, Transport};
 
-const DURATION: Gauge = ("probe_dns_duration_seconds", "Seconds that each phase of the query has taken.");
+const DURATION: Gauge = (
+    "probe_dns_duration_seconds",
+    "Seconds that each phase of the query has taken.",
+);
 const ANSWERS: Gauge = ("probe_dns_answer_rrs", "Records in the section Answer.");
-const AUTHORITIES: Gauge = ("probe_dns_authority_rrs", "Records in the section Authority.");
-const ADDITIONALS: Gauge = ("probe_dns_additional_rrs", "Records in the section Additional.");
-const SUCCEEDED: Gauge = ("probe_dns_query_succeeded", "1 if the server has answered the query.");
+const AUTHORITIES: Gauge = (
+    "probe_dns_authority_rrs",
+    "Records in the section Authority.",
+);
+const ADDITIONALS: Gauge = (
+    "probe_dns_additional_rrs",
+    "Records in the section Additional.",
+);
+const SUCCEEDED: Gauge = (
+    "probe_dns_query_succeeded",
+    "1 if the server has answered the query.",
+);
 const SERIAL: Gauge = ("probe_dns_serial", "The serial in the zone's SOA record.");
 
 /// The names of response codes, by number.
 const RCODES: [&str; 11] = [
-    "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "YXDOMAIN", "YXRRSET", "NXRRSET",
-    "NOTAUTH", "NOTZONE",
+    "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "YXDOMAIN", "YXRRSET",
+    "NXRRSET", "NOTAUTH", "NOTZONE",
 ];
 /// Types that the library does not know by name.
-const MORE_TYPES: [(&str, u16); 5] = [("RP", 17), ("AFSDB", 18), ("LOC", 29), ("SPF", 99), ("URI", 256)];
+const MORE_TYPES: [(&str, u16); 5] = [
+    ("RP", 17),
+    ("AFSDB", 18),
+    ("LOC", 29),
+    ("SPF", 99),
+    ("URI", 256),
+];
 
 /// A name to ask for.
 pub(super) struct QueryName(Name);
@@ -49,7 +67,11 @@ pub(super) struct Type(RecordType);
 /// A response code, such as `NXDOMAIN`.
 pub(super) struct Rcode(u16);
 
-fn read<'de, D, T>(deserializer: D, what: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, D::Error>
+fn read<'de, D, T>(
+    deserializer: D,
+    what: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
 {
@@ -60,7 +82,9 @@ where
 impl<'de> Deserialize<'de> for QueryName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         read(deserializer, "a name", |text| {
-            let mut name = Name::from_str_relaxed(text).ok().filter(|_| !text.is_empty())?;
+            let mut name = Name::from_str_relaxed(text)
+                .ok()
+                .filter(|_| !text.is_empty())?;
             name.set_fqdn(true);
             Some(QueryName(name))
         })
@@ -69,7 +93,9 @@ impl<'de> Deserialize<'de> for QueryName {
 
 impl<'de> Deserialize<'de> for Class {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(deserializer, "a class such as IN", |text| DNSClass::from_str(text).ok().map(Class))
+        read(deserializer, "a class such as IN", |text| {
+            DNSClass::from_str(text).ok().map(Class)
+        })
     }
 }
 
@@ -77,18 +103,28 @@ impl<'de> Deserialize<'de> for Type {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         read(deserializer, "a type such as A", |text| {
             let more = || MORE_TYPES.iter().find(|(name, _)| *name == text);
-            RecordType::from_str(text).ok().or_else(|| more().map(|(_, code)| (*code).into())).map(Type)
+            RecordType::from_str(text)
+                .ok()
+                .or_else(|| more().map(|(_, code)| (*code).into()))
+                .map(Type)
         })
     }
 }
 
 impl<'de> Deserialize<'de> for Rcode {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(deserializer, &format!("one of {}", RCODES.join(", ")), |text| {
-            // This one has another name in blackbox_exporter.
-            let text = if text == "NOTIMPL" { "NOTIMP" } else { text };
-            RCODES.iter().position(|name| *name == text).map(|code| Rcode(code as u16))
-        })
+        read(
+            deserializer,
+            &format!("one of {}", RCODES.join(", ")),
+            |text| {
+                // This one has another name in blackbox_exporter.
+                let text = if text == "NOTIMPL" { "NOTIMP" } else { text };
+                RCODES
+                    .iter()
+                    .position(|name| *name == text)
+                    .map(|code| Rcode(code as u16))
+            },
+        )
     }
 }
 
@@ -107,9 +143,16 @@ pub(super) async fn probe(
     let (ip, seconds) = choose(host, dns.ip(), figures).await?;
     figures.phase(DURATION, "resolve", seconds);
 
-    let wanted = dns.query_type.as_ref().map_or(RecordType::ANY, |wanted| wanted.0);
+    let wanted = dns
+        .query_type
+        .as_ref()
+        .map_or(RecordType::ANY, |wanted| wanted.0);
     let mut query = Query::query(dns.query_name.0.clone(), wanted);
-    query.set_query_class(dns.query_class.as_ref().map_or(DNSClass::IN, |class| class.0));
+    query.set_query_class(
+        dns.query_class
+            .as_ref()
+            .map_or(DNSClass::IN, |class| class.0),
+    );
     let mut message = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = dns.recursion_desired.unwrap_or(true);
     message.add_query(query);
@@ -142,24 +185,40 @@ pub(super) async fn probe(
     figures.set(ADDITIONALS, additionals as f64);
     figures.set(SUCCEEDED, 1.0);
     if wanted == RecordType::SOA {
-        let serial = answer.answers.iter().rev().find_map(|record| match &record.data {
-            RData::SOA(soa) => Some(soa.serial),
-            _ => None,
-        });
+        let serial = answer
+            .answers
+            .iter()
+            .rev()
+            .find_map(|record| match &record.data {
+                RData::SOA(soa) => Some(soa.serial),
+                _ => None,
+            });
         figures.set(SERIAL, f64::from(serial.unwrap_or(0)));
     }
     check(&answer, dns)
 }
 
 async fn udp(to: SocketAddr, source: Option<IpAddr>) -> anyhow::Result<UdpSocket> {
-    let any: IpAddr = if to.is_ipv4() { [0; 4].into() } else { [0_u16; 8].into() };
-    let socket = UdpSocket::bind((source.unwrap_or(any), 0)).await.context("source_ip_address")?;
-    socket.connect(to).await.with_context(|| format!("cannot reach {to}"))?;
+    let any: IpAddr = if to.is_ipv4() {
+        [0; 4].into()
+    } else {
+        [0_u16; 8].into()
+    };
+    let socket = UdpSocket::bind((source.unwrap_or(any), 0))
+        .await
+        .context("source_ip_address")?;
+    socket
+        .connect(to)
+        .await
+        .with_context(|| format!("cannot reach {to}"))?;
     Ok(socket)
 }
 
 async fn over_udp(socket: &UdpSocket, message: &Message) -> anyhow::Result<Message> {
-    socket.send(&message.to_vec()?).await.context("cannot send")?;
+    socket
+        .send(&message.to_vec()?)
+        .await
+        .context("cannot send")?;
     let mut buffer = vec![0; usize::from(u16::MAX)];
     loop {
         let length = socket.recv(&mut buffer).await.context("no answer")?;
@@ -173,13 +232,22 @@ async fn over_udp(socket: &UdpSocket, message: &Message) -> anyhow::Result<Messa
 async fn over_stream(stream: &mut Box<dyn Stream>, message: &Message) -> anyhow::Result<Message> {
     let bytes = message.to_vec()?;
     let length = u16::try_from(bytes.len()).context("a question is short")?;
-    stream.write_all(&[&length.to_be_bytes()[..], &bytes].concat()).await.context("cannot send")?;
+    stream
+        .write_all(&[&length.to_be_bytes()[..], &bytes].concat())
+        .await
+        .context("cannot send")?;
     stream.flush().await.context("cannot send")?;
     let length = stream.read_u16().await.context("no answer")?;
     let mut answer = vec![0; usize::from(length)];
-    stream.read_exact(&mut answer).await.context("no complete answer")?;
+    stream
+        .read_exact(&mut answer)
+        .await
+        .context("no complete answer")?;
     let answer = Message::from_vec(&answer).context("the answer cannot be read")?;
-    ensure!(answer.metadata.id == message.metadata.id, "the answer belongs to another question");
+    ensure!(
+        answer.metadata.id == message.metadata.id,
+        "the answer belongs to another question"
+    );
     Ok(answer)
 }
 
@@ -192,18 +260,30 @@ fn check(answer: &Message, dns: &DnsProbe) -> anyhow::Result<()> {
     ensure!(valid.contains(&code), "the server answers {}", rcode(code));
     for (section, records, check) in [
         ("answer", &answer.answers, &dns.validate_answer_rrs),
-        ("authority", &answer.authorities, &dns.validate_authority_rrs),
-        ("additional", &answer.additionals, &dns.validate_additional_rrs),
+        (
+            "authority",
+            &answer.authorities,
+            &dns.validate_authority_rrs,
+        ),
+        (
+            "additional",
+            &answer.additionals,
+            &dns.validate_additional_rrs,
+        ),
     ] {
         if let Some(check) = check {
-            check.records(records).with_context(|| format!("the {section} records"))?;
+            check
+                .records(records)
+                .with_context(|| format!("the {section} records"))?;
         }
     }
     Ok(())
 }
 
 fn rcode(code: u16) -> String {
-    RCODES.get(usize::from(code)).map_or_else(|| code.to_string(), |name| (*name).to_owned())
+    RCODES
+        .get(usize::from(code))
+        .map_or_else(|| code.to_string(), |name| (*name).to_owned())
 }
 
 impl RecordCheck {
@@ -214,16 +294,23 @@ impl RecordCheck {
             &self.fail_if_not_matches_regexp,
             &self.fail_if_none_matches_regexp,
         ];
-        let [matches, all_match, not_matches, none_matches] =
-            lists.map(|list| list.iter().flatten().map(|Pattern(expression)| expression).collect::<Vec<_>>());
+        let [matches, all_match, not_matches, none_matches] = lists.map(|list| {
+            list.iter()
+                .flatten()
+                .map(|Pattern(expression)| expression)
+                .collect::<Vec<_>>()
+        });
         ensure!(
             !records.is_empty() || not_matches.is_empty() && none_matches.is_empty(),
             "there are none, but a regular expression must match"
         );
         let texts: Vec<String> = records.iter().map(text).collect();
         let of = |expressions: &[&Regex], is_match: bool| {
-            let pairs =
-                texts.iter().flat_map(|text| expressions.iter().map(move |expression| (text, *expression)));
+            let pairs = texts.iter().flat_map(|text| {
+                expressions
+                    .iter()
+                    .map(move |expression| (text, *expression))
+            });
             pairs
                 .map(|(text, expression)| (text.clone(), expression.clone()))
                 .find(|(text, expression)| expression.is_match(text) == is_match)
@@ -235,8 +322,14 @@ impl RecordCheck {
             return Err(anyhow!("{text:?} does not match {expression}"));
         }
         // Despite its name, this option makes a probe fail if one of the records does not match.
-        ensure!(all_match.is_empty() || of(&all_match, false).is_none(), "not all match");
-        ensure!(none_matches.is_empty() || of(&none_matches, true).is_some(), "none matches");
+        ensure!(
+            all_match.is_empty() || of(&all_match, false).is_none(),
+            "not all match"
+        );
+        ensure!(
+            none_matches.is_empty() || of(&none_matches, true).is_some(),
+            "none matches"
+        );
         Ok(())
     }
 }
@@ -245,13 +338,26 @@ impl RecordCheck {
 /// form.
 fn text(record: &Record) -> String {
     let quoted = |text: &[u8]| {
-        let text = String::from_utf8_lossy(text).replace('\\', "\\\\").replace('"', "\\\"");
+        let text = String::from_utf8_lossy(text)
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"");
         format!("\"{text}\"")
     };
     let data = match &record.data {
-        RData::TXT(txt) => txt.txt_data.iter().map(|part| quoted(part)).collect::<Vec<_>>().join(" "),
+        RData::TXT(txt) => txt
+            .txt_data
+            .iter()
+            .map(|part| quoted(part))
+            .collect::<Vec<_>>()
+            .join(" "),
         RData::MX(mx) => format!("{} {}", mx.preference, mx.exchange.to_ascii()),
-        RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, srv.target.to_ascii()),
+        RData::SRV(srv) => format!(
+            "{} {} {} {}",
+            srv.priority,
+            srv.weight,
+            srv.port,
+            srv.target.to_ascii()
+        ),
         RData::SOA(soa) => format!(
             "{} {} {} {} {} {} {}",
             soa.mname.to_ascii(),
@@ -273,9 +379,15 @@ fn text(record: &Record) -> String {
         RData::Unknown { code, rdata } => match (code, &rdata.anything[..]) {
             (RecordType::DS | RecordType::CDS, [high, low, algorithm, kind, digest @ ..]) => {
                 let digest = alloy_formats::hex(digest).to_ascii_uppercase();
-                format!("{} {algorithm} {kind} {digest}", u16::from_be_bytes([*high, *low]))
+                format!(
+                    "{} {algorithm} {kind} {digest}",
+                    u16::from_be_bytes([*high, *low])
+                )
             }
-            (RecordType::DNSKEY | RecordType::CDNSKEY, [high, low, protocol, algorithm, key @ ..]) => {
+            (
+                RecordType::DNSKEY | RecordType::CDNSKEY,
+                [high, low, protocol, algorithm, key @ ..],
+            ) => {
                 format!(
                     "{} {protocol} {algorithm} {}",
                     u16::from_be_bytes([*high, *low]),

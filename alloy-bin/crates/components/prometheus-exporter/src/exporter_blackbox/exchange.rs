@@ -18,8 +18,10 @@ use url::Url;
 use super::connection::{self, Stream, lap};
 use super::metrics::{Gauge, ProbeMetrics};
 
-pub(super) const DURATION: Gauge =
-    ("probe_http_duration_seconds", "Seconds that each phase has taken, with those of redirects.");
+pub(super) const DURATION: Gauge = (
+    "probe_http_duration_seconds",
+    "Seconds that each phase has taken, with those of redirects.",
+);
 
 /// A request that is about to be sent.
 pub(super) struct Visit {
@@ -54,7 +56,12 @@ impl Visit {
     ) -> anyhow::Result<Answer> {
         let mut begun = Instant::now();
         let is_secure = self.url.scheme() == "https";
-        let uri: Uri = self.url.origin().ascii_serialization().parse().context("the URL")?;
+        let uri: Uri = self
+            .url
+            .origin()
+            .ascii_serialization()
+            .parse()
+            .context("the URL")?;
         let proxy = parts.proxy(&uri);
         let (by_host, by_port) = match &proxy {
             Some((proxy, _)) => {
@@ -66,7 +73,10 @@ impl Visit {
                 (self.url.host_str().unwrap_or_default().to_owned(), port)
             }
         };
-        let known = self.address.filter(|_| proxy.is_none()).map(|ip| vec![SocketAddr::new(ip, 0)]);
+        let known = self
+            .address
+            .filter(|_| proxy.is_none())
+            .map(|ip| vec![SocketAddr::new(ip, 0)]);
         let found = match known {
             Some(known) => known,
             None => {
@@ -84,9 +94,14 @@ impl Visit {
         figures.phase(DURATION, "connect", lap(&mut begun));
         let (mut is_http2, mut secure) = (false, None);
         if is_secure {
-            let protocols: &[&[u8]] = if parts.uses_http2() { &[b"h2", b"http/1.1"] } else { &[] };
+            let protocols: &[&[u8]] = if parts.uses_http2() {
+                &[b"h2", b"http/1.1"]
+            } else {
+                &[]
+            };
             let mut shown = ProbeMetrics::default();
-            let encrypted = connection::tls(stream, parts, &self.server_name, protocols, &mut shown).await?;
+            let encrypted =
+                connection::tls(stream, parts, &self.server_name, protocols, &mut shown).await?;
             figures.phase(DURATION, "tls", lap(&mut begun));
             is_http2 = encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
             secure = Some(shown);
@@ -97,7 +112,12 @@ impl Visit {
         let request = self.request(is_http2, proxy.as_ref())?;
         let (response, connection) = exchange(stream, request, is_http2).await?;
         figures.phase(DURATION, "processing", lap(&mut begun));
-        Ok(Answer { response, came: begun, secure, _connection: connection })
+        Ok(Answer {
+            response,
+            came: begun,
+            secure,
+            _connection: connection,
+        })
     }
 
     /// Returns the host and port for a proxy. A host that is already looked up is an address, as in
@@ -110,7 +130,11 @@ impl Visit {
         }
     }
 
-    fn request(self, is_http2: bool, proxy: Option<&Intercept>) -> anyhow::Result<Request<Full<Bytes>>> {
+    fn request(
+        self,
+        is_http2: bool,
+        proxy: Option<&Intercept>,
+    ) -> anyhow::Result<Request<Full<Bytes>>> {
         let path = match self.url.query() {
             Some(query) => format!("{}?{query}", self.url.path()),
             None => self.url.path().to_owned(),
@@ -120,22 +144,29 @@ impl Visit {
             Some(_) => format!("http://{}{path}", self.host),
             None => path,
         };
-        let needs_length =
-            self.body.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&self.method);
+        let needs_length = self.body.is_empty()
+            && [Method::POST, Method::PUT, Method::PATCH].contains(&self.method);
         let mut request = Request::new(Full::new(self.body));
         *request.method_mut() = self.method;
         *request.uri_mut() = uri.parse().context("the URL")?;
         *request.headers_mut() = self.headers;
         if needs_length {
-            request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(0));
+            request
+                .headers_mut()
+                .insert(header::CONTENT_LENGTH, HeaderValue::from(0));
         }
         if !is_http2 {
             let host = HeaderValue::from_str(&self.host).context("the header Host")?;
             request.headers_mut().insert(header::HOST, host);
-            request.headers_mut().entry(header::CONNECTION).or_insert(HeaderValue::from_static("close"));
+            request
+                .headers_mut()
+                .entry(header::CONNECTION)
+                .or_insert(HeaderValue::from_static("close"));
         }
         if let Some(password) = proxy.and_then(Intercept::basic_auth) {
-            request.headers_mut().insert(header::PROXY_AUTHORIZATION, password.clone());
+            request
+                .headers_mut()
+                .insert(header::PROXY_AUTHORIZATION, password.clone());
         }
         Ok(request)
     }
@@ -165,13 +196,27 @@ async fn exchange(
         let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(io).await?;
         // The reader of the answer gets the connection's errors.
         let connection =
-            AbortOnDropHandle::new(alloy_component::spawn(async move { drop(connection.await) }));
-        return Ok((sender.send_request(request).await.context("no answer")?, connection));
+            AbortOnDropHandle::new(alloy_component::spawn(
+                async move { drop(connection.await) },
+            ));
+        return Ok((
+            sender.send_request(request).await.context("no answer")?,
+            connection,
+        ));
     }
     // Some servers compare the names of headers exactly, and know them only as Go writes them.
-    let (mut sender, connection) = http1_client().title_case_headers(true).handshake(io).await?;
-    let connection = AbortOnDropHandle::new(alloy_component::spawn(async move { drop(connection.await) }));
-    Ok((sender.send_request(request).await.context("no answer")?, connection))
+    let (mut sender, connection) = http1_client()
+        .title_case_headers(true)
+        .handshake(io)
+        .await?;
+    let connection =
+        AbortOnDropHandle::new(alloy_component::spawn(
+            async move { drop(connection.await) },
+        ));
+    Ok((
+        sender.send_request(request).await.context("no answer")?,
+        connection,
+    ))
 }
 
 /// Asks a proxy for a tunnel to the server.
@@ -181,20 +226,34 @@ async fn tunnel(
     proxy: &Intercept,
     headers: &HeaderMap,
 ) -> anyhow::Result<Box<dyn Stream>> {
-    ensure!(proxy.uri().scheme_str() == Some("http"), "probes use only proxies with http:// here");
+    ensure!(
+        proxy.uri().scheme_str() == Some("http"),
+        "probes use only proxies with http:// here"
+    );
     let (mut sender, connection) = http1_client().handshake(TokioIo::new(stream)).await?;
     alloy_component::spawn(async move { drop(connection.with_upgrades().await) });
     let mut request = Request::new(Empty::<Bytes>::new());
     *request.method_mut() = Method::CONNECT;
     *request.uri_mut() = to.parse().context("the server's address")?;
     *request.headers_mut() = headers.clone();
-    request.headers_mut().insert(header::HOST, HeaderValue::from_str(to)?);
+    request
+        .headers_mut()
+        .insert(header::HOST, HeaderValue::from_str(to)?);
     if let Some(password) = proxy.basic_auth() {
-        request.headers_mut().insert(header::PROXY_AUTHORIZATION, password.clone());
+        request
+            .headers_mut()
+            .insert(header::PROXY_AUTHORIZATION, password.clone());
     }
-    let response = sender.send_request(request).await.context("the proxy does not answer")?;
+    let response = sender
+        .send_request(request)
+        .await
+        .context("the proxy does not answer")?;
     if !response.status().is_success() {
         bail!("the proxy answers {} to CONNECT", response.status());
     }
-    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await.context("the proxy's tunnel")?)))
+    Ok(Box::new(TokioIo::new(
+        hyper::upgrade::on(response)
+            .await
+            .context("the proxy's tunnel")?,
+    )))
 }

@@ -14,11 +14,19 @@ use super::connection::{self, Stream, lap};
 use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::GrpcProbe;
 
-const DURATION: Gauge = ("probe_grpc_duration_seconds", "Seconds that each phase of the call has taken.");
+const DURATION: Gauge = (
+    "probe_grpc_duration_seconds",
+    "Seconds that each phase of the call has taken.",
+);
 const IS_SECURE: Gauge = ("probe_grpc_ssl", "1 if the call has used TLS.");
-const STATUS: Gauge = ("probe_grpc_status_code", "The status with which the call has ended.");
-const HEALTH: Gauge =
-    ("probe_grpc_healthcheck_response", "1 for the serving status that the server has reported.");
+const STATUS: Gauge = (
+    "probe_grpc_status_code",
+    "The status with which the call has ended.",
+);
+const HEALTH: Gauge = (
+    "probe_grpc_healthcheck_response",
+    "1 for the serving status that the server has reported.",
+);
 
 /// The states of a service, by number.
 const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
@@ -51,9 +59,15 @@ pub(super) async fn probe(
         figures.set(gauge, 0.0);
     }
     let has_scheme = target.starts_with("http://") || target.starts_with("https://");
-    let url = if has_scheme { target.to_owned() } else { format!("http://{target}") };
+    let url = if has_scheme {
+        target.to_owned()
+    } else {
+        format!("http://{target}")
+    };
     let url = Url::parse(&url).with_context(|| format!("{target:?} is not HOST:PORT"))?;
-    let host = url.host_str().with_context(|| format!("{target:?} has no host"))?;
+    let host = url
+        .host_str()
+        .with_context(|| format!("{target:?} has no host"))?;
     let is_secure = grpc.tls == Some(true);
     let port = url.port().unwrap_or(if is_secure { 443 } else { 80 });
     let (ip, seconds) = choose(host, grpc.ip(), figures).await?;
@@ -80,7 +94,10 @@ pub(super) async fn probe(
     figures.phase(DURATION, "check", lap(&mut begun));
     let ((status, state), mut shown) = asked?;
     figures.set(STATUS, f64::from(status));
-    ensure!(status == 0, "the server answers with the gRPC status {status}");
+    ensure!(
+        status == 0,
+        "the server answers with the gRPC status {status}"
+    );
     if is_secure {
         figures.set(IS_SECURE, 1.0);
         shown.remove(CHAIN_EXPIRY);
@@ -93,14 +110,30 @@ pub(super) async fn probe(
 }
 
 /// Calls `grpc.health.v1.Health/Check`. Returns gRPC's status, and the state of the service.
-async fn ask(stream: Box<dyn Stream>, base: &str, grpc: &GrpcProbe) -> anyhow::Result<(u32, usize)> {
-    let message = HealthCheckRequest { service: grpc.service.clone().unwrap_or_default() };
-    let request = request(&format!("{base}/grpc.health.v1.Health/Check"), &message.encode_to_vec())?;
+async fn ask(
+    stream: Box<dyn Stream>,
+    base: &str,
+    grpc: &GrpcProbe,
+) -> anyhow::Result<(u32, usize)> {
+    let message = HealthCheckRequest {
+        service: grpc.service.clone().unwrap_or_default(),
+    };
+    let request = request(
+        &format!("{base}/grpc.health.v1.Health/Check"),
+        &message.encode_to_vec(),
+    )?;
     let reply = call(stream, request, ANSWER_BYTES_MAX).await?;
     let status = reply.code().context("the answer has no gRPC status")?;
     if status != 0 {
         return Ok((status, 0));
     }
-    let response = reply.message().and_then(|message| HealthCheckResponse::decode(message).ok());
-    Ok((status, response.context("the answer is not that of a health check")?.status as usize))
+    let response = reply
+        .message()
+        .and_then(|message| HealthCheckResponse::decode(message).ok());
+    Ok((
+        status,
+        response
+            .context("the answer is not that of a health check")?
+            .status as usize,
+    ))
 }

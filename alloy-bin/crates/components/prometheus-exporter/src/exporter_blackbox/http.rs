@@ -19,16 +19,28 @@ use super::exchange::{Answer, DURATION, Visit};
 use super::metrics::{FAILED_DUE_TO_REGEX, Gauge, ProbeMetrics};
 use super::modules::{HeaderMatch, HttpProbe, Pattern};
 
-const CONTENT_LENGTH: Gauge =
-    ("probe_http_content_length", "Bytes that the answer announces; -1 if it does not.");
-const BODY_LENGTH: Gauge =
-    ("probe_http_uncompressed_body_length", "Bytes of the answer's body after decompression.");
-const REDIRECTS: Gauge = ("probe_http_redirects", "Redirects that the probe has followed.");
+const CONTENT_LENGTH: Gauge = (
+    "probe_http_content_length",
+    "Bytes that the answer announces; -1 if it does not.",
+);
+const BODY_LENGTH: Gauge = (
+    "probe_http_uncompressed_body_length",
+    "Bytes of the answer's body after decompression.",
+);
+const REDIRECTS: Gauge = (
+    "probe_http_redirects",
+    "Redirects that the probe has followed.",
+);
 const IS_SECURE: Gauge = ("probe_http_ssl", "1 if the last request has used TLS.");
 const STATUS: Gauge = ("probe_http_status_code", "The status of the last answer.");
-const VERSION: Gauge = ("probe_http_version", "The version of HTTP in the last answer.");
-const LAST_MODIFIED: Gauge =
-    ("probe_http_last_modified_timestamp_seconds", "Unix time in the answer's Last-Modified.");
+const VERSION: Gauge = (
+    "probe_http_version",
+    "The version of HTTP in the last answer.",
+);
+const LAST_MODIFIED: Gauge = (
+    "probe_http_last_modified_timestamp_seconds",
+    "Unix time in the answer's Last-Modified.",
+);
 
 /// The most redirects that are followed, as in Go.
 const REDIRECTS_MAX: usize = 10;
@@ -42,7 +54,15 @@ pub(super) async fn probe(
     hostname: Option<&str>,
     figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
-    for gauge in [CONTENT_LENGTH, BODY_LENGTH, REDIRECTS, IS_SECURE, STATUS, VERSION, FAILED_DUE_TO_REGEX] {
+    for gauge in [
+        CONTENT_LENGTH,
+        BODY_LENGTH,
+        REDIRECTS,
+        IS_SECURE,
+        STATUS,
+        VERSION,
+        FAILED_DUE_TO_REGEX,
+    ] {
         figures.set(gauge, 0.0);
     }
     let mut visit = first(target, http, hostname).await?;
@@ -66,15 +86,21 @@ pub(super) async fn probe(
 
 /// Returns the first request.
 async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow::Result<Visit> {
-    let has_scheme =
-        |scheme: &str| target.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
+    let has_scheme = |scheme: &str| {
+        target
+            .get(..scheme.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+    };
     let url = if has_scheme("http://") || has_scheme("https://") {
         target.to_owned()
     } else {
         format!("http://{target}")
     };
     let mut url = Url::parse(&url).with_context(|| format!("{target:?} is not a URL"))?;
-    let name = url.host_str().with_context(|| format!("{target:?} has no host"))?.to_owned();
+    let name = url
+        .host_str()
+        .with_context(|| format!("{target:?} has no host"))?
+        .to_owned();
     let mut headers = HeaderMap::new();
     headers.insert(header::USER_AGENT, HeaderValue::from_static(USER_AGENT));
     let mut host = hostname.map(str::to_owned);
@@ -89,21 +115,39 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
         }
     }
     if let Some(authorization) = take_credentials(&mut url) {
-        headers.entry(header::AUTHORIZATION).or_insert(authorization);
+        headers
+            .entry(header::AUTHORIZATION)
+            .or_insert(authorization);
     }
-    let server_name =
-        host.as_deref().map_or(name, |host| host_and_port(host).map_or(host, |(name, _)| name).to_owned());
+    let server_name = host.as_deref().map_or(name, |host| {
+        host_and_port(host)
+            .map_or(host, |(name, _)| name)
+            .to_owned()
+    });
     let host = host.unwrap_or_else(|| authority(&url));
     let body = match &http.body_file {
         Some(path) => {
             let read = tokio::fs::read(path).await;
-            read.with_context(|| format!("body_file {}", path.display()))?.into()
+            read.with_context(|| format!("body_file {}", path.display()))?
+                .into()
         }
         None => Bytes::from(http.body.clone().unwrap_or_default()),
     };
-    let method = http.method.as_deref().filter(|method| !method.is_empty()).unwrap_or("GET");
+    let method = http
+        .method
+        .as_deref()
+        .filter(|method| !method.is_empty())
+        .unwrap_or("GET");
     let method = Method::from_bytes(method.as_bytes())?;
-    Ok(Visit { address: None, host, server_name, method, headers, body, url })
+    Ok(Visit {
+        address: None,
+        host,
+        server_name,
+        method,
+        headers,
+        body,
+        url,
+    })
 }
 
 /// Removes `user:password@` from the URL, and returns it as a header.
@@ -112,7 +156,9 @@ fn take_credentials(url: &mut Url) -> Option<HeaderValue> {
         return None;
     }
     let pair = format!("{}:{}", url.username(), url.password().unwrap_or_default());
-    url.set_password(None).and_then(|()| url.set_username("")).ok()?;
+    url.set_password(None)
+        .and_then(|()| url.set_username(""))
+        .ok()?;
     let pair: Vec<u8> = percent_encoding::percent_decode_str(&pair).collect();
     let mut value = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(pair))).ok()?;
     value.set_sensitive(true);
@@ -122,7 +168,8 @@ fn take_credentials(url: &mut Url) -> Option<HeaderValue> {
 /// Returns the host with the port, unless it is the scheme's own.
 fn authority(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
-    url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+    url.port()
+        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
 /// Sends the request and follows redirects. Returns the method of the last request and its answer.
@@ -132,7 +179,9 @@ async fn follow(
     parts: &ClientParts,
     figures: &mut ProbeMetrics,
 ) -> anyhow::Result<(Method, Answer)> {
-    let follows = http.no_follow_redirects.map_or(parts.follows_redirects(), |stays| !stays);
+    let follows = http
+        .no_follow_redirects
+        .map_or(parts.follows_redirects(), |stays| !stays);
     let mut cookies = Cookies::default();
     let origin = |url: &Url| url.origin().ascii_serialization().parse::<http::Uri>();
     let first = origin(&visit.url)?;
@@ -140,18 +189,28 @@ async fn follow(
         figures.set(REDIRECTS, redirects as f64);
         let (url, method) = (visit.url.clone(), visit.method.clone());
         let (headers, body) = (visit.headers.clone(), visit.body.clone());
-        let (address, host, server_name) = (visit.address, visit.host.clone(), visit.server_name.clone());
+        let (address, host, server_name) =
+            (visit.address, visit.host.clone(), visit.server_name.clone());
         let is_trusted = is_same_origin(&first, &origin(&url)?);
         if !is_trusted {
             remove_secret_headers(&mut visit.headers);
-            visit.headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+            visit
+                .headers
+                .entry(header::USER_AGENT)
+                .or_insert(HeaderValue::from_static(USER_AGENT));
         }
         if let Some(cookies) = cookies.added_to(&url, visit.headers.get(header::COOKIE)) {
             visit.headers.insert(header::COOKIE, cookies);
         }
-        let authorization = if is_trusted { parts.authorization().await? } else { None };
+        let authorization = if is_trusted {
+            parts.authorization().await?
+        } else {
+            None
+        };
         if let Some(authorization) = &authorization {
-            visit.headers.insert(header::AUTHORIZATION, authorization.clone());
+            visit
+                .headers
+                .insert(header::AUTHORIZATION, authorization.clone());
         }
         let answer = visit.send(parts, figures).await?;
         if let Some(authorization) =
@@ -160,20 +219,47 @@ async fn follow(
             parts.refused(&authorization).await;
         }
         cookies.keep(&url, answer.response.headers());
-        let Some((to, is_relative)) = location(&url, &answer.response)? else { return Ok((method, answer)) };
+        let Some((to, is_relative)) = location(&url, &answer.response)? else {
+            return Ok((method, answer));
+        };
         if !follows || redirects == REDIRECTS_MAX {
             figures.set(REDIRECTS, (redirects + 1) as f64);
             return Ok((method, answer));
         }
-        ensure!(matches!(to.scheme(), "http" | "https"), "a redirect leads to the scheme {:?}", to.scheme());
+        ensure!(
+            matches!(to.scheme(), "http" | "https"),
+            "a redirect leads to the scheme {:?}",
+            to.scheme()
+        );
         let keeps = matches!(answer.response.status().as_u16(), 307 | 308);
-        let method = if keeps || method == Method::HEAD { method } else { Method::GET };
+        let method = if keeps || method == Method::HEAD {
+            method
+        } else {
+            Method::GET
+        };
         let body = if keeps { body } else { Bytes::new() };
         visit = if is_relative {
-            Visit { url: to, address, host, server_name, method, headers, body }
+            Visit {
+                url: to,
+                address,
+                host,
+                server_name,
+                method,
+                headers,
+                body,
+            }
         } else {
-            let (host, server_name) = (authority(&to), to.host_str().unwrap_or_default().to_owned());
-            Visit { url: to, address: None, host, server_name, method, headers, body }
+            let (host, server_name) =
+                (authority(&to), to.host_str().unwrap_or_default().to_owned());
+            Visit {
+                url: to,
+                address: None,
+                host,
+                server_name,
+                method,
+                headers,
+                body,
+            }
         };
     }
     bail!("there is always a last redirect")
@@ -184,11 +270,16 @@ fn location(from: &Url, response: &Response<Incoming>) -> anyhow::Result<Option<
     if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
         return Ok(None);
     }
-    let Some(location) = response.headers().get(header::LOCATION) else { return Ok(None) };
+    let Some(location) = response.headers().get(header::LOCATION) else {
+        return Ok(None);
+    };
     let location = String::from_utf8_lossy(location.as_bytes());
-    let to = from.join(&location).with_context(|| format!("a redirect leads to {location:?}"))?;
-    let is_relative =
-        Url::parse(&location).is_err() && !location.starts_with("//") && to.origin() == from.origin();
+    let to = from
+        .join(&location)
+        .with_context(|| format!("a redirect leads to {location:?}"))?;
+    let is_relative = Url::parse(&location).is_err()
+        && !location.starts_with("//")
+        && to.origin() == from.origin();
     Ok(Some((to, is_relative)))
 }
 
@@ -197,7 +288,9 @@ fn content_length(response: &Response<Incoming>, method: &Method) -> f64 {
     let length = response.headers().get(header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.trim().parse::<u64>().ok());
     let is_empty = matches!(response.status().as_u16(), 204 | 304)
-        || response.version() == Version::HTTP_2 && response.body().is_end_stream() && method != Method::HEAD;
+        || response.version() == Version::HTTP_2
+            && response.body().is_end_stream()
+            && method != Method::HEAD;
     match length {
         Some(length) => length as f64,
         None if is_empty => 0.0,
@@ -207,7 +300,12 @@ fn content_length(response: &Response<Incoming>, method: &Method) -> f64 {
 
 /// Reads the body, and checks everything. The first problem is the reason for a failure.
 async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> anyhow::Result<()> {
-    let Answer { response, came, secure, _connection } = answer;
+    let Answer {
+        response,
+        came,
+        secure,
+        _connection,
+    } = answer;
     let (parts, stream) = response.into_parts();
     let status = parts.status.as_u16();
     let mut problem = match &http.valid_status_codes {
@@ -216,14 +314,22 @@ async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> 
         }
         _ => (!parts.status.is_success()).then(|| anyhow!("status {status} is not 2xx")),
     };
-    let looks_at_headers = http.fail_if_header_matches.is_some() || http.fail_if_header_not_matches.is_some();
+    let looks_at_headers =
+        http.fail_if_header_matches.is_some() || http.fail_if_header_not_matches.is_some();
     if problem.is_none() && looks_at_headers {
         problem = headers(&parts.headers, http).err();
         figures.set(FAILED_DUE_TO_REGEX, f64::from(problem.is_some()));
     }
-    let expressions = (&http.fail_if_body_matches_regexp, &http.fail_if_body_not_matches_regexp);
+    let expressions = (
+        &http.fail_if_body_matches_regexp,
+        &http.fail_if_body_not_matches_regexp,
+    );
     let looks_at_body = expressions.0.is_some() || expressions.1.is_some();
-    let limit = http.body_size_limit.as_ref().map(|size| size.0).filter(|size| *size > 0);
+    let limit = http
+        .body_size_limit
+        .as_ref()
+        .map(|size| size.0)
+        .filter(|size| *size > 0);
     let keeps = problem.is_none() && looks_at_body;
     match body::read(stream, http.compression, limit, keeps).await {
         (length, Ok(text)) => {
@@ -241,10 +347,19 @@ async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> 
             problem = problem.or_else(|| Some(error.context("the body cannot be read")));
         }
     }
-    figures.phase(DURATION, "transfer", Instant::now().duration_since(came).as_secs_f64());
-    let modified = parts.headers.get(header::LAST_MODIFIED).and_then(|time| time.to_str().ok());
+    figures.phase(
+        DURATION,
+        "transfer",
+        Instant::now().duration_since(came).as_secs_f64(),
+    );
+    let modified = parts
+        .headers
+        .get(header::LAST_MODIFIED)
+        .and_then(|time| time.to_str().ok());
     if let Some(time) = modified.and_then(|time| httpdate::parse_http_date(time).ok()) {
-        let time = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        let time = time
+            .duration_since(std::time::UNIX_EPOCH)
+            .unwrap_or_default();
         figures.set(LAST_MODIFIED, time.as_secs() as f64);
     }
     let (version, name) = match parts.version {
@@ -271,13 +386,27 @@ fn headers(headers: &HeaderMap, http: &HttpProbe) -> anyhow::Result<()> {
     let matches = |check: &HeaderMatch| -> anyhow::Result<Option<bool>> {
         let mut values = headers.get_all(&check.header).iter().peekable();
         if values.peek().is_none() {
-            ensure!(check.allow_missing == Some(true), "the header {:?} is missing", check.header);
+            ensure!(
+                check.allow_missing == Some(true),
+                "the header {:?} is missing",
+                check.header
+            );
             return Ok(None);
         }
-        Ok(Some(values.any(|value| check.regexp.0.is_match(&String::from_utf8_lossy(value.as_bytes())))))
+        Ok(Some(values.any(|value| {
+            check
+                .regexp
+                .0
+                .is_match(&String::from_utf8_lossy(value.as_bytes()))
+        })))
     };
     for check in http.fail_if_header_matches.iter().flatten() {
-        ensure!(matches(check)? != Some(true), "the header {:?} matches {}", check.header, check.regexp.0);
+        ensure!(
+            matches(check)? != Some(true),
+            "the header {:?} matches {}",
+            check.header,
+            check.regexp.0
+        );
     }
     for check in http.fail_if_header_not_matches.iter().flatten() {
         ensure!(
@@ -295,7 +424,10 @@ fn text(text: &str, http: &HttpProbe) -> anyhow::Result<()> {
         ensure!(!expression.is_match(text), "the body matches {expression}");
     }
     for Pattern(expression) in http.fail_if_body_not_matches_regexp.iter().flatten() {
-        ensure!(expression.is_match(text), "the body does not match {expression}");
+        ensure!(
+            expression.is_match(text),
+            "the body does not match {expression}"
+        );
     }
     Ok(())
 }

@@ -11,8 +11,8 @@ use std::time::Instant;
 use anyhow::{Context, bail};
 use nix::errno::Errno;
 use nix::sys::socket::{
-    self, AddressFamily, ControlMessageOwned, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage,
-    sockopt,
+    self, AddressFamily, ControlMessageOwned, MsgFlags, SockFlag, SockProtocol, SockType,
+    SockaddrStorage, sockopt,
 };
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use tokio::io::Interest;
@@ -23,15 +23,25 @@ use super::connection::lap;
 use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::IcmpProbe;
 
-const DURATION: Gauge = ("probe_icmp_duration_seconds", "Seconds that each phase of the ping has taken.");
-const HOP_LIMIT: Gauge = ("probe_icmp_reply_hop_limit", "Hops that the reply had left.");
+const DURATION: Gauge = (
+    "probe_icmp_duration_seconds",
+    "Seconds that each phase of the ping has taken.",
+);
+const HOP_LIMIT: Gauge = (
+    "probe_icmp_reply_hop_limit",
+    "Hops that the reply had left.",
+);
 
 /// The payload, which some firewalls know.
 const PAYLOAD: &[u8] = b"Prometheus Blackbox Exporter";
 /// The TTL of a request, unless another is configured.
 const TTL: u8 = 64;
 
-pub(super) async fn probe(target: &str, icmp: &IcmpProbe, figures: &mut ProbeMetrics) -> anyhow::Result<()> {
+pub(super) async fn probe(
+    target: &str,
+    icmp: &IcmpProbe,
+    figures: &mut ProbeMetrics,
+) -> anyhow::Result<()> {
     figures.phases(DURATION, &["resolve", "setup", "rtt"]);
     let (ip, seconds) = choose(target, icmp.ip(), figures).await?;
     figures.phase(DURATION, "resolve", seconds);
@@ -41,7 +51,11 @@ pub(super) async fn probe(target: &str, icmp: &IcmpProbe, figures: &mut ProbeMet
     if let Some(size) = icmp.payload_size.filter(|size| *size > 0) {
         data.resize(usize::from(size), 0);
     }
-    let request = Echo { id: rand::random(), sequence: rand::random(), data };
+    let request = Echo {
+        id: rand::random(),
+        sequence: rand::random(),
+        data,
+    };
     figures.phase(DURATION, "setup", lap(&mut begun));
     socket.send(&request.request(ip.is_ipv6())).await?;
     let hop_limit = socket.wait_for(&request).await?;
@@ -139,16 +153,25 @@ impl Socket {
             socket::bind(fd.as_raw_fd(), &source).context("source_ip_address")?;
         }
         // From now on, the kernel passes on only messages of this address.
-        socket::connect(fd.as_raw_fd(), &SockaddrStorage::from(SocketAddr::new(to, 0)))
-            .with_context(|| format!("cannot reach {to}"))?;
-        Ok(Socket { datagrams: UdpSocket::from_std(fd.into())?, is_ip6, is_raw })
+        socket::connect(
+            fd.as_raw_fd(),
+            &SockaddrStorage::from(SocketAddr::new(to, 0)),
+        )
+        .with_context(|| format!("cannot reach {to}"))?;
+        Ok(Socket {
+            datagrams: UdpSocket::from_std(fd.into())?,
+            is_ip6,
+            is_raw,
+        })
     }
 
     async fn send(&self, message: &[u8]) -> anyhow::Result<()> {
         match self.datagrams.send(message).await {
             Ok(_) => Ok(()),
             Err(error) if error.raw_os_error() == Some(Errno::EMSGSIZE as i32) => {
-                bail!("the message is larger than a packet on this network, and dont_fragment is set")
+                bail!(
+                    "the message is larger than a packet on this network, and dont_fragment is set"
+                )
             }
             Err(error) => Err(error).context("cannot send"),
         }
@@ -159,18 +182,22 @@ impl Socket {
         let mut buffer = vec![0; usize::from(u16::MAX)];
         loop {
             let receive = || receive(&self.datagrams, &mut buffer);
-            let (length, hop_limit) = match self.datagrams.async_io(Interest::READABLE, receive).await {
-                Ok(received) => received,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(error).context("no reply"),
-            };
+            let (length, hop_limit) =
+                match self.datagrams.async_io(Interest::READABLE, receive).await {
+                    Ok(received) => received,
+                    Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                    Err(error) => return Err(error).context("no reply"),
+                };
             let packet = &buffer[..length];
             // With a raw socket, IPv4's header comes first. Its length is in words of 32 bits.
             let header = match packet.first() {
                 Some(first) if self.is_raw && !self.is_ip6 => usize::from(first & 0xf) * 4,
                 _ => 0,
             };
-            if packet.get(header..).is_some_and(|message| request.is_answered_by(message, self)) {
+            if packet
+                .get(header..)
+                .is_some_and(|message| request.is_answered_by(message, self))
+            {
                 return Ok(hop_limit);
             }
         }
@@ -204,7 +231,12 @@ mod tests {
     #[test]
     fn the_checksum_makes_the_sum_zero() {
         for data in [b"even".to_vec(), b"odd".to_vec(), vec![0xff; 1001]] {
-            let request = Echo { id: 0xfffe, sequence: 7, data }.request(false);
+            let request = Echo {
+                id: 0xfffe,
+                sequence: 7,
+                data,
+            }
+            .request(false);
             assert_eq!(checksum(&request), 0, "{request:?}");
         }
     }

@@ -7,10 +7,18 @@ use alloy_formats::telemetry::Page;
 /// The name of a gauge, and its help.
 pub(super) type Gauge = (&'static str, &'static str);
 
-pub(super) const SUCCESS: Gauge = ("probe_success", "1 if the probe has passed, 0 if it has failed.");
-pub(super) const DURATION: Gauge = ("probe_duration_seconds", "Seconds that the whole probe has taken.");
-pub(super) const FAILED_DUE_TO_REGEX: Gauge =
-    ("probe_failed_due_to_regex", "1 if a regular expression has made the probe fail.");
+pub(super) const SUCCESS: Gauge = (
+    "probe_success",
+    "1 if the probe has passed, 0 if it has failed.",
+);
+pub(super) const DURATION: Gauge = (
+    "probe_duration_seconds",
+    "Seconds that the whole probe has taken.",
+);
+pub(super) const FAILED_DUE_TO_REGEX: Gauge = (
+    "probe_failed_due_to_regex",
+    "1 if a regular expression has made the probe fail.",
+);
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -48,14 +56,18 @@ impl ProbeMetrics {
 
     /// Adds the gauges of `other`.
     pub(super) fn extend(&mut self, other: &ProbeMetrics) {
-        self.0.extend(other.0.iter().map(|(key, value)| (key.clone(), *value)));
+        self.0
+            .extend(other.0.iter().map(|(key, value)| (key.clone(), *value)));
     }
 
     /// Returns the page with all gauges.
     pub(super) fn render(&self) -> String {
         let mut page = Page::default();
         for (((name, help), labels), value) in &self.0 {
-            let labels: Vec<_> = labels.iter().map(|(name, value)| (*name, value.as_str())).collect();
+            let labels: Vec<_> = labels
+                .iter()
+                .map(|(name, value)| (*name, value.as_str()))
+                .collect();
             page.gauge(name, help, &labels, *value);
         }
         page.render()
@@ -63,5 +75,11 @@ impl ProbeMetrics {
 }
 
 fn key(gauge: Gauge, labels: &[(&'static str, &str)]) -> (Gauge, Labels) {
-    (gauge, labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect())
+    (
+        gauge,
+        labels
+            .iter()
+            .map(|(name, value)| (*name, (*value).to_owned()))
+            .collect(),
+    )
 }

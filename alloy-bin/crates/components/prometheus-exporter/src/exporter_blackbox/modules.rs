@@ -102,7 +102,8 @@ impl ModuleFields {
             }
             Prober::Dns => {
                 let mut dns = self.dns.ok_or("the prober \"dns\" needs dns.query_name")?;
-                if dns.dns_over_tls == Some(true) && dns.transport_protocol != Some(Transport::Tcp) {
+                if dns.dns_over_tls == Some(true) && dns.transport_protocol != Some(Transport::Tcp)
+                {
                     return Err("dns_over_tls needs transport_protocol: tcp".to_owned());
                 }
                 let client = client::read([("tls_config", dns.tls_config.take())])?;
@@ -115,7 +116,10 @@ impl ModuleFields {
             }
             Prober::Icmp => Probe::Icmp(self.icmp.unwrap_or_default()),
         };
-        let timeout = self.timeout.map(|GoDuration(timeout)| timeout).filter(|timeout| !timeout.is_zero());
+        let timeout = self
+            .timeout
+            .map(|GoDuration(timeout)| timeout)
+            .filter(|timeout| !timeout.is_zero());
         Ok(Module { probe, timeout })
     }
 }
@@ -135,7 +139,10 @@ pub(super) enum IpProtocol {
 }
 
 fn ip_choice(preferred: Option<IpProtocol>, fallback: Option<bool>) -> IpChoice {
-    IpChoice { prefers_ip4: preferred == Some(IpProtocol::Ip4), has_fallback: fallback.unwrap_or(true) }
+    IpChoice {
+        prefers_ip4: preferred == Some(IpProtocol::Ip4),
+        has_fallback: fallback.unwrap_or(true),
+    }
 }
 
 #[derive(Deserialize, Default)]
@@ -224,16 +231,23 @@ impl HttpProbe {
             HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("http.headers: {name:?} is not a header's name"))?;
             HeaderValue::from_str(value.as_deref().unwrap_or_default()).map_err(|_| {
-                format!("http.headers: the value of {name:?} has characters that a header may not have")
+                format!(
+                    "http.headers: the value of {name:?} has characters that a header may not have"
+                )
             })?;
         }
         // A server only sends what the request accepts.
-        let accepted =
-            self.headers.iter().flatten().find(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
+        let accepted = self
+            .headers
+            .iter()
+            .flatten()
+            .find(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
         if let (Some(compression), Some((_, Some(accepted)))) = (self.compression, accepted)
             && !compression.is_accepted(accepted)
         {
-            return Err(format!("http.headers: Accept-Encoding {accepted:?} excludes http.compression"));
+            return Err(format!(
+                "http.headers: Accept-Encoding {accepted:?} excludes http.compression"
+            ));
         }
         Ok(())
     }
@@ -248,7 +262,11 @@ impl Compression {
         };
         let mut parts = accepted.split(',').map(|part| {
             let (encoding, quality) = part.split_once(';').unwrap_or((part, "q=1"));
-            let quality = quality.trim().trim_start_matches("q=").parse::<f64>().unwrap_or(0.0);
+            let quality = quality
+                .trim()
+                .trim_start_matches("q=")
+                .parse::<f64>()
+                .unwrap_or(0.0);
             (encoding.trim(), quality)
         });
         parts.any(|(encoding, quality)| (encoding == name || encoding == "*") && quality > 0.0)
@@ -373,7 +391,9 @@ impl<'de> Deserialize<'de> for GoDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let duration = parse_duration(&text);
-        duration.map(GoDuration).ok_or_else(|| D::Error::custom("is not a duration such as \"5s\""))
+        duration
+            .map(GoDuration)
+            .ok_or_else(|| D::Error::custom("is not a duration such as \"5s\""))
     }
 }
 
@@ -384,15 +404,23 @@ impl<'de> Deserialize<'de> for Size {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit =
-            match text[digits.len()..].to_ascii_uppercase().trim_end_matches("IB").trim_end_matches('B') {
-                "" => Some(1),
-                "K" => Some(1 << 10),
-                "M" => Some(1 << 20),
-                "G" => Some(1 << 30),
-                _ => None,
-            };
-        let bytes = digits.parse::<usize>().ok().and_then(|number| number.checked_mul(unit?));
-        bytes.map(Size).ok_or_else(|| D::Error::custom("is not a size such as \"10MB\""))
+        let unit = match text[digits.len()..]
+            .to_ascii_uppercase()
+            .trim_end_matches("IB")
+            .trim_end_matches('B')
+        {
+            "" => Some(1),
+            "K" => Some(1 << 10),
+            "M" => Some(1 << 20),
+            "G" => Some(1 << 30),
+            _ => None,
+        };
+        let bytes = digits
+            .parse::<usize>()
+            .ok()
+            .and_then(|number| number.checked_mul(unit?));
+        bytes
+            .map(Size)
+            .ok_or_else(|| D::Error::custom("is not a size such as \"10MB\""))
     }
 }

@@ -48,17 +48,24 @@ impl Prober {
                 .filter(|value| !value.is_empty())
         };
         let name = parameter("module").unwrap_or_else(|| DEFAULT_MODULE.to_owned());
-        let target = parameter("target").ok_or_else(|| refuse("Target parameter is missing".to_owned()))?;
+        let target =
+            parameter("target").ok_or_else(|| refuse("Target parameter is missing".to_owned()))?;
         let key = (target, name);
         if request.is_from_outside && !self.targets.contains(&key) {
-            let message =
-                "only the targets of the configuration can be probed through the agent's HTTP server";
+            let message = "only the targets of the configuration can be probed through the agent's HTTP server";
             return Err((StatusCode::FORBIDDEN, message.to_owned()));
         }
-        let module = self.modules.get(&key.1).ok_or_else(|| refuse(format!("Unknown module {:?}", key.1)))?;
+        let module = self
+            .modules
+            .get(&key.1)
+            .ok_or_else(|| refuse(format!("Unknown module {:?}", key.1)))?;
         let hostname = parameter("hostname");
         if let (Probe::Http(http, _), Some(hostname)) = (&module.probe, &hostname) {
-            let set = http.headers.iter().flatten().find(|(name, _)| name.eq_ignore_ascii_case("host"));
+            let set = http
+                .headers
+                .iter()
+                .flatten()
+                .find(|(name, _)| name.eq_ignore_ascii_case("host"));
             if let Some((_, Some(host))) = set.filter(|(_, host)| host.as_ref() != Some(hostname)) {
                 let message = format!(
                     "the module has the header Host {host:?}, and the parameter hostname is {hostname:?}"
@@ -70,14 +77,21 @@ impl Prober {
             .ok_or_else(|| refuse(format!("{TIMEOUT_HEADER} is not a number of seconds")))?;
 
         let (begun, mut figures) = (Instant::now(), ProbeMetrics::default());
-        let probe = tokio::time::timeout(timeout, probe(&key.0, module, hostname.as_deref(), &mut figures));
-        let outcome = probe.await.unwrap_or_else(|_| Err(anyhow!("not finished within {timeout:?}")));
+        let probe = tokio::time::timeout(
+            timeout,
+            probe(&key.0, module, hostname.as_deref(), &mut figures),
+        );
+        let outcome = probe
+            .await
+            .unwrap_or_else(|_| Err(anyhow!("not finished within {timeout:?}")));
         figures.set(DURATION, begun.elapsed().as_secs_f64());
         figures.set(SUCCESS, f64::from(outcome.is_ok()));
         self.tell(&key, &outcome);
         if parameter("debug").as_deref() == Some("true") {
-            let log_text = outcome
-                .map_or_else(|error| format!("Probe failed: {error:#}"), |()| "Probe succeeded".to_owned());
+            let log_text = outcome.map_or_else(
+                |error| format!("Probe failed: {error:#}"),
+                |()| "Probe succeeded".to_owned(),
+            );
             let page = figures.render();
             return Ok(format!(
                 "Logs for the probe:\n{log_text}\n\n\n\nMetrics that would have been returned:\n{page}"
@@ -101,11 +115,22 @@ impl Prober {
             }
             Err(error) if failing.insert(key.clone()) => {
                 let error = format!("{error:#}");
-                tracing::warn!(problem = false, target_address = target, module, error, "a probe fails");
+                tracing::warn!(
+                    problem = false,
+                    target_address = target,
+                    module,
+                    error,
+                    "a probe fails"
+                );
             }
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::debug!(target_address = target, module, error, "a probe still fails");
+                tracing::debug!(
+                    target_address = target,
+                    module,
+                    error,
+                    "a probe still fails"
+                );
             }
         }
     }
@@ -140,7 +165,10 @@ fn timeout(headers: &HeaderMap, module: Option<Duration>, offset: Duration) -> O
     };
     let scrape = if scrape.is_zero() { TIMEOUT } else { scrape };
     // An offset that leaves no time does not count.
-    let scrape = scrape.checked_sub(offset).filter(|rest| !rest.is_zero()).unwrap_or(scrape);
+    let scrape = scrape
+        .checked_sub(offset)
+        .filter(|rest| !rest.is_zero())
+        .unwrap_or(scrape);
     Some(module.map_or(scrape, |module| module.min(scrape)))
 }
 
@@ -153,10 +181,21 @@ mod tests {
         let check = |header: Option<&'static str>, module: Option<u64>, expected: Option<f64>| {
             let mut headers = HeaderMap::new();
             headers.extend(header.map(|value| {
-                (http::HeaderName::from_static(TIMEOUT_HEADER), http::HeaderValue::from_static(value))
+                (
+                    http::HeaderName::from_static(TIMEOUT_HEADER),
+                    http::HeaderValue::from_static(value),
+                )
             }));
-            let timeout = timeout(&headers, module.map(Duration::from_secs), Duration::from_millis(500));
-            assert_eq!(timeout.map(|timeout| timeout.as_secs_f64()), expected, "{header:?} {module:?}");
+            let timeout = timeout(
+                &headers,
+                module.map(Duration::from_secs),
+                Duration::from_millis(500),
+            );
+            assert_eq!(
+                timeout.map(|timeout| timeout.as_secs_f64()),
+                expected,
+                "{header:?} {module:?}"
+            );
         };
         check(Some("10"), None, Some(9.5));
         check(Some("10"), Some(5), Some(5.0));

@@ -22,12 +22,15 @@ pub(super) async fn probe(
     figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     figures.set(FAILED_DUE_TO_REGEX, 0.0);
-    let (host, port) = host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
+    let (host, port) =
+        host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
     let (ip, _) = choose(host, tcp.ip(), figures).await?;
     let stream = connection::tcp((ip, port).into(), tcp.source_ip_address).await?;
     let host = hostname.unwrap_or(host);
     let mut stream: BufReader<Box<dyn Stream>> = if tcp.tls == Some(true) {
-        BufReader::new(Box::new(Lenient::new(connection::tls(stream, parts, host, &[], figures).await?)))
+        BufReader::new(Box::new(Lenient::new(
+            connection::tls(stream, parts, host, &[], figures).await?,
+        )))
     } else {
         BufReader::new(Box::new(stream))
     };
@@ -72,7 +75,11 @@ pub(super) async fn probe(
 /// Reads a line without its end. Returns `None` if there is none.
 async fn line(stream: &mut BufReader<Box<dyn Stream>>) -> anyhow::Result<Option<String>> {
     let mut line = Vec::new();
-    let read = stream.take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await.context("cannot read")?;
+    let read = stream
+        .take(LINE_BYTES_MAX)
+        .read_until(b'\n', &mut line)
+        .await
+        .context("cannot read")?;
     if read as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
         bail!("a line is longer than {LINE_BYTES_MAX} bytes");
     }

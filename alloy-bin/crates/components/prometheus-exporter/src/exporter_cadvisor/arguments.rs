@@ -28,8 +28,15 @@ const OFF: [&str; 4] = ["hugetlb", "process", "tcp", "udp"];
 /// Kinds that have no values in Alloy without settings that it does not offer, or only zeros.
 const EMPTY: [&str; 3] = ["app", "cpuLoad", "perf_event"];
 /// Kinds that only cAdvisor has.
-const ELSEWHERE: [&str; 7] =
-    ["advtcp", "cpu_topology", "cpuset", "memory_numa", "referenced_memory", "resctrl", "sched"];
+const ELSEWHERE: [&str; 7] = [
+    "advtcp",
+    "cpu_topology",
+    "cpuset",
+    "memory_numa",
+    "referenced_memory",
+    "resctrl",
+    "sched",
+];
 
 /// The decoded block.
 pub struct Arguments {
@@ -60,13 +67,17 @@ impl Decode for Arguments {
             &[
                 ("perf_events_config", "there are no metrics of perf events"),
                 ("resctrl_interval", "there are no metrics of resctrl"),
-                ("storage_duration", "values are read when they are scraped, and not kept"),
+                (
+                    "storage_duration",
+                    "values are read when they are scraped, and not kept",
+                ),
             ],
         );
         let stores_labels = body.optional("store_container_labels", true);
         let mut allowed = texts(body, "allowlisted_container_labels");
         if stores_labels && !allowed.is_empty() {
-            let message = "allowlisted_container_labels has no effect while store_container_labels is true";
+            let message =
+                "allowlisted_container_labels has no effect while store_container_labels is true";
             body.warn_at("allowlisted_container_labels", message);
             allowed.clear();
         }
@@ -76,8 +87,10 @@ impl Decode for Arguments {
             (false, true) => Raw::All,
             (_, false) => Raw::BeginningWith(prefixes),
         };
-        let containerd: String =
-            body.optional("containerd_host", "/run/containerd/containerd.sock".to_owned());
+        let containerd: String = body.optional(
+            "containerd_host",
+            "/run/containerd/containerd.sock".to_owned(),
+        );
         let containerd = containerd.strip_prefix("unix://").unwrap_or(&containerd);
         Arguments {
             kinds: kinds(body),
@@ -104,11 +117,17 @@ fn kinds(body: &mut Body<'_>) -> BTreeSet<&'static str> {
     let is_given = body.has("disabled_metrics");
     let disabled = texts(body, "disabled_metrics");
     let enabled = texts(body, "enabled_metrics");
-    for (list, names) in [("disabled_metrics", &disabled), ("enabled_metrics", &enabled)] {
+    for (list, names) in [
+        ("disabled_metrics", &disabled),
+        ("enabled_metrics", &enabled),
+    ] {
         for name in names {
             let is = |kinds: &[&str]| kinds.contains(&name.as_str());
             if is(&EMPTY) && list == "enabled_metrics" {
-                body.warn_at(list, format!("{name:?} has no effect here: there are no such metrics"));
+                body.warn_at(
+                    list,
+                    format!("{name:?} has no effect here: there are no such metrics"),
+                );
             } else if is(&ELSEWHERE) && list == "enabled_metrics" {
                 let message = format!(
                     "the metrics {name:?} are not here; leave them out, or scrape a cAdvisor that has them"
@@ -116,7 +135,9 @@ fn kinds(body: &mut Body<'_>) -> BTreeSet<&'static str> {
                 body.error_at(list, message);
             } else if !is(&KINDS) && !is(&EMPTY) && !is(&ELSEWHERE) {
                 let all = KINDS.into_iter().chain(EMPTY).chain(ELSEWHERE);
-                let hint = did_you_mean(name, all).map(|hint| format!("; {hint}")).unwrap_or_default();
+                let hint = did_you_mean(name, all)
+                    .map(|hint| format!("; {hint}"))
+                    .unwrap_or_default();
                 body.error_at(list, format!("there are no metrics {name:?}{hint}"));
             }
         }
@@ -142,12 +163,17 @@ fn docker(body: &mut Body<'_>) -> Option<Access> {
     if host.is_empty() {
         return None;
     }
-    let address = host.split_once("://").filter(|(scheme, _)| matches!(*scheme, "tcp" | "http" | "https"));
+    let address = host
+        .split_once("://")
+        .filter(|(scheme, _)| matches!(*scheme, "tcp" | "http" | "https"));
     let access = match address {
         Some((_, address)) if is_secure => {
             let fields = json!({ "tls_config": tls });
             let options = fields.as_object().map(|fields| decode_foreign(fields, &[]));
-            Access::parse(&format!("https://{address}"), options.and_then(Result::ok).unwrap_or_default())
+            Access::parse(
+                &format!("https://{address}"),
+                options.and_then(Result::ok).unwrap_or_default(),
+            )
         }
         _ => Access::parse(&host, HttpClientOptions::default()),
     };

@@ -7,7 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The controllers of version 1 that have metrics. A group may exist in some of their hierarchies only.
-const CONTROLLERS: [&str; 7] = ["blkio", "cpu", "cpuacct", "cpuset", "hugetlb", "memory", "pids"];
+const CONTROLLERS: [&str; 7] = [
+    "blkio", "cpu", "cpuacct", "cpuset", "hugetlb", "memory", "pids",
+];
 /// The most groups that are shown. A machine has some hundreds.
 const GROUPS_MAX: usize = 20_000;
 
@@ -26,15 +28,22 @@ impl Hierarchies {
         let mut separate = BTreeMap::new();
         let mut unified = None;
         for line in mounts.lines() {
-            let Some((before, after)) = line.split_once(" - ") else { continue };
-            let Some(mount_point) = before.split(' ').nth(4) else { continue };
+            let Some((before, after)) = line.split_once(" - ") else {
+                continue;
+            };
+            let Some(mount_point) = before.split(' ').nth(4) else {
+                continue;
+            };
             let mut after = after.split(' ');
             match after.next() {
                 Some("cgroup") => {
                     let controllers = after.nth(1).unwrap_or_default().split(',');
                     for controller in controllers {
-                        if let Some(known) = CONTROLLERS.iter().find(|known| **known == controller) {
-                            separate.entry(*known).or_insert_with(|| PathBuf::from(mount_point));
+                        if let Some(known) = CONTROLLERS.iter().find(|known| **known == controller)
+                        {
+                            separate
+                                .entry(*known)
+                                .or_insert_with(|| PathBuf::from(mount_point));
                         }
                     }
                 }
@@ -70,9 +79,12 @@ impl Hierarchies {
         let inside = |root: &PathBuf| root.join(name.trim_start_matches('/'));
         match self {
             Hierarchies::Unified(root) => Group::Unified(inside(root)),
-            Hierarchies::Separate(roots) => {
-                Group::Separate(roots.iter().map(|(controller, root)| (*controller, inside(root))).collect())
-            }
+            Hierarchies::Separate(roots) => Group::Separate(
+                roots
+                    .iter()
+                    .map(|(controller, root)| (*controller, inside(root)))
+                    .collect(),
+            ),
         }
     }
 }
@@ -112,7 +124,9 @@ impl Group {
 
     /// Returns a number that differs between two groups that had the same name one after the other.
     pub(super) fn identity(&self) -> u64 {
-        let folders = ["memory", "cpu", "pids"].iter().filter_map(|controller| self.folder(controller));
+        let folders = ["memory", "cpu", "pids"]
+            .iter()
+            .filter_map(|controller| self.folder(controller));
         folders
             .filter_map(|folder| std::fs::metadata(folder).ok())
             .map(|folder| folder.ino())
@@ -127,14 +141,22 @@ impl Group {
             Group::Unified(folder) => (vec![folder], "cgroup.events"),
             Group::Separate(folders) => (folders.values().collect(), "cgroup.clone_children"),
         };
-        let paths = folders.iter().flat_map(|folder| [(*folder).clone(), folder.join(file)]);
-        paths.filter_map(|path| std::fs::metadata(path).ok()).map(|found| found.mtime()).min()
+        let paths = folders
+            .iter()
+            .flat_map(|folder| [(*folder).clone(), folder.join(file)]);
+        paths
+            .filter_map(|path| std::fs::metadata(path).ok())
+            .map(|found| found.mtime())
+            .min()
     }
 
     /// Returns the processes of the group itself.
     pub(super) fn processes(&self) -> Vec<u32> {
-        let folders = ["pids", "memory", "cpu"].iter().filter_map(|controller| self.folder(controller));
-        let texts = folders.filter_map(|folder| std::fs::read_to_string(folder.join("cgroup.procs")).ok());
+        let folders = ["pids", "memory", "cpu"]
+            .iter()
+            .filter_map(|controller| self.folder(controller));
+        let texts =
+            folders.filter_map(|folder| std::fs::read_to_string(folder.join("cgroup.procs")).ok());
         let first = texts.into_iter().next().unwrap_or_default();
         first.lines().filter_map(|pid| pid.parse().ok()).collect()
     }
@@ -165,8 +187,12 @@ mod tests {
 
     #[test]
     fn both_versions_are_found() {
-        let two = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-        assert_eq!(Hierarchies::parse(two), Some(Hierarchies::Unified("/sys/fs/cgroup".into())));
+        let two =
+            "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+        assert_eq!(
+            Hierarchies::parse(two),
+            Some(Hierarchies::Unified("/sys/fs/cgroup".into()))
+        );
         let one = "32 23 0:29 / /sys/fs/cgroup rw - tmpfs tmpfs rw\n\
                    33 32 0:30 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
                    36 32 0:33 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n\
@@ -176,7 +202,13 @@ mod tests {
             ("cpuacct", "/sys/fs/cgroup/cpu,cpuacct".into()),
             ("memory", "/sys/fs/cgroup/memory".into()),
         ];
-        assert_eq!(Hierarchies::parse(one), Some(Hierarchies::Separate(expected.into())));
-        assert_eq!(Hierarchies::parse("28 1 254:0 / / rw - ext4 /dev/vda rw\n"), None);
+        assert_eq!(
+            Hierarchies::parse(one),
+            Some(Hierarchies::Separate(expected.into()))
+        );
+        assert_eq!(
+            Hierarchies::parse("28 1 254:0 / / rw - ext4 /dev/vda rw\n"),
+            None
+        );
     }
 }

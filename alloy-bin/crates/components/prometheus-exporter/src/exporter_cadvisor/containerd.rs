@@ -69,11 +69,17 @@ impl Containerd {
 
     /// Asks for a container.
     pub(super) async fn container(&self, id: &str) -> anyhow::Result<Container> {
-        let stream = UnixStream::connect(&self.socket).await.context("cannot connect")?;
+        let stream = UnixStream::connect(&self.socket)
+            .await
+            .context("cannot connect")?;
         let message = GetContainerRequest { id: id.to_owned() }.encode_to_vec();
-        let mut request =
-            grpc::request("http://containerd/containerd.services.containers.v1.Containers/Get", &message)?;
-        request.headers_mut().insert("containerd-namespace", self.namespace.parse()?);
+        let mut request = grpc::request(
+            "http://containerd/containerd.services.containers.v1.Containers/Get",
+            &message,
+        )?;
+        request
+            .headers_mut()
+            .insert("containerd-namespace", self.namespace.parse()?);
         let reply = grpc::call(stream, request, ANSWER_BYTES_MAX).await?;
         let code = reply.code().context("the answer has no gRPC status")?;
         ensure!(code == 0, "gRPC status {code}: {}", reply.description());
@@ -84,15 +90,31 @@ impl Containerd {
 
 /// Reads the message `GetContainerResponse`.
 fn parse(id: &str, message: &[u8]) -> Option<Container> {
-    let ContainerMessage { labels, image, spec } = GetContainerResponse::decode(message).ok()?.container?;
+    let ContainerMessage {
+        labels,
+        image,
+        spec,
+    } = GetContainerResponse::decode(message).ok()?.container?;
     let mut variables = Vec::new();
     if let Some(spec) = spec {
         let specification: Specification = serde_json::from_slice(&spec.value).ok()?;
-        variables = specification.process.map(|process| process.env).unwrap_or_default();
+        variables = specification
+            .process
+            .map(|process| process.env)
+            .unwrap_or_default();
     }
     // The containers of a pod share the network of its sandbox.
-    let has_network = labels.get("io.cri-containerd.kind").is_some_and(|kind| kind == "sandbox");
-    Some(Container { name: id.to_owned(), image, labels, variables, has_network, ..Container::default() })
+    let has_network = labels
+        .get("io.cri-containerd.kind")
+        .is_some_and(|kind| kind == "sandbox");
+    Some(Container {
+        name: id.to_owned(),
+        image,
+        labels,
+        variables,
+        has_network,
+        ..Container::default()
+    })
 }
 
 #[cfg(test)]
@@ -107,7 +129,11 @@ mod tests {
     #[test]
     fn a_container_has_its_labels_and_variables() {
         let label = [field(1, b"io.kubernetes.pod.name"), field(2, b"web-1")].concat();
-        let specification = [field(1, b"type"), field(2, br#"{"process":{"env":["A=1"]}}"#)].concat();
+        let specification = [
+            field(1, b"type"),
+            field(2, br#"{"process":{"env":["A=1"]}}"#),
+        ]
+        .concat();
         // Field 9 is a number, which is skipped.
         let container = [
             field(1, b"id"),
@@ -118,7 +144,10 @@ mod tests {
         ];
         let found = parse("id", &field(1, &container.concat())).unwrap();
         assert_eq!(found.labels["io.kubernetes.pod.name"], "web-1");
-        assert_eq!((found.name.as_str(), found.image.as_str(), found.has_network), ("id", "nginx:1", false));
+        assert_eq!(
+            (found.name.as_str(), found.image.as_str(), found.has_network),
+            ("id", "nginx:1", false)
+        );
         assert_eq!(found.variables, ["A=1"]);
         assert_eq!(parse("id", &[0x0a, 5, 1]), None, "a length beyond the end");
     }

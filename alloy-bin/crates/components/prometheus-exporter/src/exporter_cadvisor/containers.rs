@@ -60,10 +60,9 @@ impl Containers {
         Containers {
             docker: arguments.docker.as_ref().map(engine),
             crio: engine(&Access::at_socket(CRIO.into())),
-            containerd: arguments
-                .containerd
-                .as_ref()
-                .map(|socket| Containerd::new(socket.clone(), arguments.containerd_namespace.clone())),
+            containerd: arguments.containerd.as_ref().map(|socket| {
+                Containerd::new(socket.clone(), arguments.containerd_namespace.clone())
+            }),
             known: Mutex::default(),
         }
     }
@@ -75,7 +74,9 @@ impl Containers {
         let mut known = std::mem::take(&mut *self.known());
         let mut kept = HashMap::new();
         for (group, identity) in groups {
-            let Some(id) = container_id(group) else { continue };
+            let Some(id) = container_id(group) else {
+                continue;
+            };
             let before = known.remove(group).filter(|known| {
                 known.identity == *identity
                     && (known.container.is_some() || known.asked.elapsed() < ASK_AGAIN)
@@ -84,10 +85,18 @@ impl Containers {
                 Some(before) => before,
                 None => {
                     let container = self.ask(group, id).await.map(Arc::new);
-                    CachedContainer { identity: *identity, asked: Instant::now(), container }
+                    CachedContainer {
+                        identity: *identity,
+                        asked: Instant::now(),
+                        container,
+                    }
                 }
             };
-            found.extend(now.container.clone().map(|container| (group.clone(), container)));
+            found.extend(
+                now.container
+                    .clone()
+                    .map(|container| (group.clone(), container)),
+            );
             kept.insert(group.clone(), now);
         }
         *self.known() = kept;
@@ -100,19 +109,35 @@ impl Containers {
 
     /// Asks the engines for a container. An engine that does not answer does not know it.
     async fn ask(&self, group: &str, id: &str) -> Option<Container> {
-        if group.rsplit('/').next().is_some_and(|name| name.starts_with("crio-")) {
+        if group
+            .rsplit('/')
+            .next()
+            .is_some_and(|name| name.starts_with("crio-"))
+        {
             let path = format!("/containers/{id}");
-            return Some(self.crio.get::<CrioContainer>(&path, TIMEOUT).await.ok()?.into());
+            return Some(
+                self.crio
+                    .get::<CrioContainer>(&path, TIMEOUT)
+                    .await
+                    .ok()?
+                    .into(),
+            );
         }
         if let Some(docker) = &self.docker {
-            match docker.get::<DockerContainer>(&format!("/containers/{id}/json"), TIMEOUT).await {
+            match docker
+                .get::<DockerContainer>(&format!("/containers/{id}/json"), TIMEOUT)
+                .await
+            {
                 Ok(container) => return Some(container.into()),
                 Err(error) => {
                     tracing::debug!(id, %error, "Docker does not tell of a container")
                 }
             }
         }
-        match tokio::time::timeout(TIMEOUT, self.containerd.as_ref()?.container(id)).await.ok()? {
+        match tokio::time::timeout(TIMEOUT, self.containerd.as_ref()?.container(id))
+            .await
+            .ok()?
+        {
             Ok(container) => Some(container),
             Err(error) => {
                 tracing::debug!(id, error = %format!("{error:#}"), "containerd does not tell of a container");
@@ -123,7 +148,14 @@ impl Containers {
 
     /// Returns the version of the Docker engine.
     pub(super) async fn docker_version(&self) -> Option<String> {
-        Some(self.docker.as_ref()?.get::<DockerVersion>("/version", TIMEOUT).await.ok()?.version)
+        Some(
+            self.docker
+                .as_ref()?
+                .get::<DockerVersion>("/version", TIMEOUT)
+                .await
+                .ok()?
+                .version,
+        )
     }
 }
 
@@ -135,7 +167,9 @@ pub(super) fn container_id(group: &str) -> Option<&str> {
         return None;
     }
     let parts = name.split(|c: char| !c.is_ascii_alphanumeric());
-    parts.into_iter().find(|part| part.len() == 64 && part.chars().all(|c| c.is_ascii_hexdigit()))
+    parts
+        .into_iter()
+        .find(|part| part.len() == 64 && part.chars().all(|c| c.is_ascii_hexdigit()))
 }
 
 fn engine(access: &Access) -> Engine {
@@ -211,10 +245,16 @@ impl From<DockerContainer> for Container {
         if docker.restart_count > 0 {
             labels.insert("restartcount".to_owned(), docker.restart_count.to_string());
         }
-        let layer =
-            docker.graph_driver.data.get("UpperDir").and_then(|folder| folder.as_str().map(PathBuf::from));
+        let layer = docker
+            .graph_driver
+            .data
+            .get("UpperDir")
+            .and_then(|folder| folder.as_str().map(PathBuf::from));
         let logs = PathBuf::from(docker.log_path);
-        let logs = logs.parent().filter(|folder| folder.is_absolute()).map(PathBuf::from);
+        let logs = logs
+            .parent()
+            .filter(|folder| folder.is_absolute())
+            .map(PathBuf::from);
         // An engine without a health check says nothing, "" or "none".
         let health = docker.state.health.map(|health| health.status);
         Container {
@@ -223,7 +263,11 @@ impl From<DockerContainer> for Container {
             labels,
             variables: docker.config.env,
             process: Some(docker.state.pid).filter(|pid| *pid > 0),
-            made: docker.created.parse::<jiff::Timestamp>().ok().map(|time| time.as_second()),
+            made: docker
+                .created
+                .parse::<jiff::Timestamp>()
+                .ok()
+                .map(|time| time.as_second()),
             has_network: !docker.host_config.network_mode.starts_with("container:"),
             is_healthy: health
                 .filter(|status| !matches!(status.as_str(), "" | "none"))
@@ -258,7 +302,9 @@ impl From<CrioContainer> for Container {
         Container {
             name: crio.name,
             image: crio.image,
-            has_network: labels.get("io.kubernetes.container.name").is_some_and(|name| name == "POD"),
+            has_network: labels
+                .get("io.kubernetes.container.name")
+                .is_some_and(|name| name == "POD"),
             labels,
             process: Some(crio.pid).filter(|pid| *pid > 0),
             ..Container::default()

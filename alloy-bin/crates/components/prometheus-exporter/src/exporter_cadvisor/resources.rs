@@ -10,11 +10,22 @@ use crate::metric::{Metric, counter, gauge};
 const NANOS: f64 = 1e-9;
 const MICROS: f64 = 1e-6;
 
-const USER: Metric = counter("container_cpu_user_seconds_total", "CPU seconds in user mode.");
-const SYSTEM: Metric = counter("container_cpu_system_seconds_total", "CPU seconds in the kernel.");
-const USAGE: Metric = counter("container_cpu_usage_seconds_total", "CPU seconds in all modes.");
-const PERIODS: Metric =
-    counter("container_cpu_cfs_periods_total", "Periods of the CPU quota in which the container ran.");
+const USER: Metric = counter(
+    "container_cpu_user_seconds_total",
+    "CPU seconds in user mode.",
+);
+const SYSTEM: Metric = counter(
+    "container_cpu_system_seconds_total",
+    "CPU seconds in the kernel.",
+);
+const USAGE: Metric = counter(
+    "container_cpu_usage_seconds_total",
+    "CPU seconds in all modes.",
+);
+const PERIODS: Metric = counter(
+    "container_cpu_cfs_periods_total",
+    "Periods of the CPU quota in which the container ran.",
+);
 const THROTTLED: Metric = counter(
     "container_cpu_cfs_throttled_periods_total",
     "Periods in which the container used its CPU quota up.",
@@ -31,8 +42,12 @@ pub(super) fn cpu(group: &Group, by_cpu: bool, page: &mut Page) {
             USAGE.put(page, &[("cpu", "total")], seconds);
         }
     };
-    let Some(folder) = group.folder("cpu") else { return };
-    let Some(stat) = numbers(folder, "cpu.stat") else { return };
+    let Some(folder) = group.folder("cpu") else {
+        return;
+    };
+    let Some(stat) = numbers(folder, "cpu.stat") else {
+        return;
+    };
     let of = |name: &str| stat.get(name).copied().unwrap_or(0) as f64;
     let is_limited = quota(group).is_some();
     let limits = |page: &mut Page, throttled: f64| {
@@ -49,7 +64,9 @@ pub(super) fn cpu(group: &Group, by_cpu: bool, page: &mut Page) {
         return limits(page, of("throttled_usec") / 1e6);
     }
     limits(page, of("throttled_time") / 1e9);
-    let Some(folder) = group.folder("cpuacct") else { return };
+    let Some(folder) = group.folder("cpuacct") else {
+        return;
+    };
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     if let Some(stat) = numbers(folder, "cpuacct.stat") {
         let of = |name: &str| stat.get(name).copied().unwrap_or(0) as f64 / ticks;
@@ -57,12 +74,24 @@ pub(super) fn cpu(group: &Group, by_cpu: bool, page: &mut Page) {
         SYSTEM.put(page, &[], of("system"));
     }
     let each = std::fs::read_to_string(folder.join("cpuacct.usage_percpu")).unwrap_or_default();
-    let each: Vec<f64> = each.split_ascii_whitespace().filter_map(|nanos| nanos.parse().ok()).collect();
+    let each: Vec<f64> = each
+        .split_ascii_whitespace()
+        .filter_map(|nanos| nanos.parse().ok())
+        .collect();
     if !by_cpu || each.is_empty() {
-        return total(page, number(folder, "cpuacct.usage").unwrap_or(0) as f64 / 1e9);
+        return total(
+            page,
+            number(folder, "cpuacct.usage").unwrap_or(0) as f64 / 1e9,
+        );
     }
-    for (cpu, nanos) in each.into_iter().enumerate().filter(|(_, nanos)| *nanos > 0.0) {
-        USAGE.times(NANOS).put(page, &[("cpu", &format!("cpu{cpu:02}"))], nanos);
+    for (cpu, nanos) in each
+        .into_iter()
+        .enumerate()
+        .filter(|(_, nanos)| *nanos > 0.0)
+    {
+        USAGE
+            .times(NANOS)
+            .put(page, &[("cpu", &format!("cpu{cpu:02}"))], nanos);
     }
 }
 
@@ -70,23 +99,36 @@ pub(super) fn cpu(group: &Group, by_cpu: bool, page: &mut Page) {
 fn quota(group: &Group) -> Option<f64> {
     let folder = group.folder("cpu")?;
     match group {
-        Group::Unified(_) => {
-            std::fs::read_to_string(folder.join("cpu.max")).ok()?.split(' ').next()?.parse().ok()
-        }
+        Group::Unified(_) => std::fs::read_to_string(folder.join("cpu.max"))
+            .ok()?
+            .split(' ')
+            .next()?
+            .parse()
+            .ok(),
         Group::Separate(_) => number(folder, "cpu.cfs_quota_us").map(|quota| quota as f64),
     }
 }
 
-const SPEC_PERIOD: Metric =
-    gauge("container_spec_cpu_period", "Microseconds after which the CPU quota is renewed.");
-const SPEC_QUOTA: Metric =
-    gauge("container_spec_cpu_quota", "Microseconds of CPU time that each period allows.");
-const SPEC_SHARES: Metric =
-    gauge("container_spec_cpu_shares", "The container's weight when CPUs are contended.");
-const SPEC_LIMIT: Metric =
-    gauge("container_spec_memory_limit_bytes", "Bytes of memory that the container may use.");
-const SPEC_SWAP: Metric =
-    gauge("container_spec_memory_swap_limit_bytes", "The container's limit for swapping, in bytes.");
+const SPEC_PERIOD: Metric = gauge(
+    "container_spec_cpu_period",
+    "Microseconds after which the CPU quota is renewed.",
+);
+const SPEC_QUOTA: Metric = gauge(
+    "container_spec_cpu_quota",
+    "Microseconds of CPU time that each period allows.",
+);
+const SPEC_SHARES: Metric = gauge(
+    "container_spec_cpu_shares",
+    "The container's weight when CPUs are contended.",
+);
+const SPEC_LIMIT: Metric = gauge(
+    "container_spec_memory_limit_bytes",
+    "Bytes of memory that the container may use.",
+);
+const SPEC_SWAP: Metric = gauge(
+    "container_spec_memory_swap_limit_bytes",
+    "The container's limit for swapping, in bytes.",
+);
 const SPEC_RESERVATION: Metric = gauge(
     "container_spec_memory_reservation_limit_bytes",
     "Bytes of memory that are reserved for the container.",
@@ -98,14 +140,21 @@ pub(super) fn limits(group: &Group, machine: Option<(f64, f64)>, page: &mut Page
         let (period, shares) = match group {
             Group::Unified(_) => {
                 let max = std::fs::read_to_string(folder.join("cpu.max")).unwrap_or_default();
-                let period = max.trim().split_once(' ').and_then(|(_, period)| period.parse().ok());
+                let period = max
+                    .trim()
+                    .split_once(' ')
+                    .and_then(|(_, period)| period.parse().ok());
                 // A weight of 1 to 10000 corresponds to 2 to 262144 shares.
                 let weight = number(folder, "cpu.weight").filter(|weight| *weight > 0);
-                (period.unwrap_or(0), weight.map_or(0, |weight| 2 + (weight - 1) * 262_142 / 9999))
+                (
+                    period.unwrap_or(0),
+                    weight.map_or(0, |weight| 2 + (weight - 1) * 262_142 / 9999),
+                )
             }
-            Group::Separate(_) => {
-                (number(folder, "cpu.cfs_period_us").unwrap_or(0), number(folder, "cpu.shares").unwrap_or(0))
-            }
+            Group::Separate(_) => (
+                number(folder, "cpu.cfs_period_us").unwrap_or(0),
+                number(folder, "cpu.shares").unwrap_or(0),
+            ),
         };
         SPEC_PERIOD.put(page, &[], period as f64);
         SPEC_SHARES.put(page, &[], shares as f64);
@@ -115,14 +164,21 @@ pub(super) fn limits(group: &Group, machine: Option<(f64, f64)>, page: &mut Page
     }
     let files = match group {
         Group::Unified(_) => ["memory.max", "memory.swap.max", "memory.min"],
-        Group::Separate(_) => {
-            ["memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "memory.soft_limit_in_bytes"]
-        }
+        Group::Separate(_) => [
+            "memory.limit_in_bytes",
+            "memory.memsw.limit_in_bytes",
+            "memory.soft_limit_in_bytes",
+        ],
     };
-    let folder = group.folder("memory").filter(|folder| folder.join(files[0]).exists());
+    let folder = group
+        .folder("memory")
+        .filter(|folder| folder.join(files[0]).exists());
     // No limit is written as 0.
     let limit = |file: &str| {
-        folder.and_then(|folder| number(folder, file)).filter(|bytes| *bytes <= 1 << 62).unwrap_or(0) as f64
+        folder
+            .and_then(|folder| number(folder, file))
+            .filter(|bytes| *bytes <= 1 << 62)
+            .unwrap_or(0) as f64
     };
     if folder.is_some() || machine.is_some() {
         let (memory, swap) = machine.unwrap_or_else(|| (limit(files[0]), limit(files[1])));
@@ -132,40 +188,80 @@ pub(super) fn limits(group: &Group, machine: Option<(f64, f64)>, page: &mut Page
     }
 }
 
-const CACHE: Metric = gauge("container_memory_cache", "Bytes of files that are cached for the container.");
-const RSS: Metric = gauge("container_memory_rss", "Bytes of anonymous memory that are resident.");
-const KERNEL: Metric =
-    gauge("container_memory_kernel_usage", "Bytes that the kernel uses for the container.");
-const MAPPED: Metric =
-    gauge("container_memory_mapped_file", "Bytes of cached files that processes have mapped.");
+const CACHE: Metric = gauge(
+    "container_memory_cache",
+    "Bytes of files that are cached for the container.",
+);
+const RSS: Metric = gauge(
+    "container_memory_rss",
+    "Bytes of anonymous memory that are resident.",
+);
+const KERNEL: Metric = gauge(
+    "container_memory_kernel_usage",
+    "Bytes that the kernel uses for the container.",
+);
+const MAPPED: Metric = gauge(
+    "container_memory_mapped_file",
+    "Bytes of cached files that processes have mapped.",
+);
 const SWAP: Metric = gauge("container_memory_swap", "Bytes that are swapped out.");
-const FAILURES: Metric =
-    counter("container_memory_failcnt", "Times that the container has reached its memory limit.");
-const MEMORY: Metric =
-    gauge("container_memory_usage_bytes", "Bytes of memory that are charged to the container, with caches.");
-const MAX: Metric =
-    gauge("container_memory_max_usage_bytes", "The most bytes that were ever charged to the container.");
-const WORKING_SET: Metric =
-    gauge("container_memory_working_set_bytes", "Bytes of memory in use, without inactive cached files.");
-const ACTIVE_FILE: Metric =
-    gauge("container_memory_total_active_file_bytes", "Bytes of cached files that were used lately.");
-const INACTIVE_FILE: Metric =
-    gauge("container_memory_total_inactive_file_bytes", "Bytes of cached files that were not used lately.");
-const FAULTS: Metric = counter("container_memory_failures_total", "Page faults, by type and scope.");
+const FAILURES: Metric = counter(
+    "container_memory_failcnt",
+    "Times that the container has reached its memory limit.",
+);
+const MEMORY: Metric = gauge(
+    "container_memory_usage_bytes",
+    "Bytes of memory that are charged to the container, with caches.",
+);
+const MAX: Metric = gauge(
+    "container_memory_max_usage_bytes",
+    "The most bytes that were ever charged to the container.",
+);
+const WORKING_SET: Metric = gauge(
+    "container_memory_working_set_bytes",
+    "Bytes of memory in use, without inactive cached files.",
+);
+const ACTIVE_FILE: Metric = gauge(
+    "container_memory_total_active_file_bytes",
+    "Bytes of cached files that were used lately.",
+);
+const INACTIVE_FILE: Metric = gauge(
+    "container_memory_total_inactive_file_bytes",
+    "Bytes of cached files that were not used lately.",
+);
+const FAULTS: Metric = counter(
+    "container_memory_failures_total",
+    "Page faults, by type and scope.",
+);
 
 /// Writes the usage of memory.
 pub(super) fn memory(group: &Group, page: &mut Page) {
-    let Some(folder) = group.folder("memory") else { return };
-    let Some(stat) = numbers(folder, "memory.stat") else { return };
+    let Some(folder) = group.folder("memory") else {
+        return;
+    };
+    let Some(stat) = numbers(folder, "memory.stat") else {
+        return;
+    };
     let of = |name: &str| stat.get(name).copied().unwrap_or(0);
     let file = |name: &str| number(folder, name);
     let [cache, rss, mapped, active, inactive] = match group {
-        Group::Unified(_) => ["file", "anon", "file_mapped", "active_file", "inactive_file"].map(of),
+        Group::Unified(_) => [
+            "file",
+            "anon",
+            "file_mapped",
+            "active_file",
+            "inactive_file",
+        ]
+        .map(of),
         // Those of the whole subtree.
-        Group::Separate(_) => {
-            ["total_cache", "total_rss", "total_mapped_file", "total_active_file", "total_inactive_file"]
-                .map(of)
-        }
+        Group::Separate(_) => [
+            "total_cache",
+            "total_rss",
+            "total_mapped_file",
+            "total_active_file",
+            "total_inactive_file",
+        ]
+        .map(of),
     };
     let (usage, max, swap) = match group {
         Group::Unified(_) => (
@@ -198,17 +294,30 @@ pub(super) fn memory(group: &Group, page: &mut Page) {
     }
     for fault in ["pgfault", "pgmajfault"] {
         for scope in ["container", "hierarchy"] {
-            FAULTS.put(page, &[("failure_type", fault), ("scope", scope)], of(fault) as f64);
+            FAULTS.put(
+                page,
+                &[("failure_type", fault), ("scope", scope)],
+                of(fault) as f64,
+            );
         }
     }
 }
 
-const OOM: Metric = counter("container_oom_events_total", "Times that the container has run out of memory.");
+const OOM: Metric = counter(
+    "container_oom_events_total",
+    "Times that the container has run out of memory.",
+);
 
 /// Writes the number of processes that the kernel has killed because the memory was used up.
 pub(super) fn oom(group: &Group, page: &mut Page) {
-    let Some(folder) = group.folder("memory") else { return };
-    let file = if matches!(group, Group::Unified(_)) { "memory.events" } else { "memory.oom_control" };
+    let Some(folder) = group.folder("memory") else {
+        return;
+    };
+    let file = if matches!(group, Group::Unified(_)) {
+        "memory.events"
+    } else {
+        "memory.oom_control"
+    };
     if let Some(killed) = numbers(folder, file).and_then(|events| events.get("oom_kill").copied()) {
         OOM.put(page, &[], killed as f64);
     }
@@ -244,17 +353,26 @@ const PRESSURES: [(&str, Metric, Metric); 3] = [
             "container_pressure_io_stalled_seconds_total",
             "Seconds in which all active tasks waited for I/O.",
         ),
-        counter("container_pressure_io_waiting_seconds_total", "Seconds in which some tasks waited for I/O."),
+        counter(
+            "container_pressure_io_waiting_seconds_total",
+            "Seconds in which some tasks waited for I/O.",
+        ),
     ),
 ];
 
 /// Writes the time that processes have waited for resources. Only version 2 has it.
 pub(super) fn pressure(group: &Group, page: &mut Page) {
-    let Group::Unified(folder) = group else { return };
+    let Group::Unified(folder) = group else {
+        return;
+    };
     for (file, full, some) in PRESSURES {
-        let Ok(text) = std::fs::read_to_string(folder.join(file)) else { continue };
+        let Ok(text) = std::fs::read_to_string(folder.join(file)) else {
+            continue;
+        };
         for line in text.lines() {
-            let total = line.rsplit_once("total=").and_then(|(_, micros)| micros.parse().ok());
+            let total = line
+                .rsplit_once("total=")
+                .and_then(|(_, micros)| micros.parse().ok());
             let metric = if line.starts_with("full") { full } else { some };
             if let Some(micros) = total {
                 metric.times(MICROS).put(page, &[], micros);
@@ -267,12 +385,18 @@ const HUGE: [(&str, &str, Metric); 3] = [
     (
         "failcnt",
         "events",
-        counter("container_hugetlb_failcnt", "Times that the container has reached its limit of huge pages."),
+        counter(
+            "container_hugetlb_failcnt",
+            "Times that the container has reached its limit of huge pages.",
+        ),
     ),
     (
         "usage_in_bytes",
         "current",
-        gauge("container_hugetlb_usage_bytes", "Bytes in the container's huge pages."),
+        gauge(
+            "container_hugetlb_usage_bytes",
+            "Bytes in the container's huge pages.",
+        ),
     ),
     (
         "max_usage_in_bytes",
@@ -286,13 +410,17 @@ const HUGE: [(&str, &str, Metric); 3] = [
 
 /// Writes the usage of huge pages, for each size.
 pub(super) fn hugetlb(group: &Group, page: &mut Page) {
-    let Some(folder) = group.folder("hugetlb") else { return };
+    let Some(folder) = group.folder("hugetlb") else {
+        return;
+    };
     for size in sizes(folder) {
         for (one, two, metric) in HUGE {
             let value = match group {
                 Group::Separate(_) => number(folder, &format!("hugetlb.{size}.{one}")),
-                Group::Unified(_) if two == "events" => numbers(folder, &format!("hugetlb.{size}.events"))
-                    .and_then(|events| events.get("max").copied()),
+                Group::Unified(_) if two == "events" => {
+                    numbers(folder, &format!("hugetlb.{size}.events"))
+                        .and_then(|events| events.get("max").copied())
+                }
                 Group::Unified(_) => number(folder, &format!("hugetlb.{size}.{two}")),
             };
             if let Some(value) = value {

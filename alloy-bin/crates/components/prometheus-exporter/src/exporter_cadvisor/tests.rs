@@ -6,9 +6,14 @@ fn decode(body: &str) -> Result<Arguments, String> {
     use alloy_config::syntax::{Sources, ast::Statement, parse};
     use alloy_config::{Scope, decode_block};
     let mut sources = Sources::default();
-    let id = sources.add("test.alloy", format!("prometheus.exporter.cadvisor \"x\" {{\n{body}\n}}\n"));
+    let id = sources.add(
+        "test.alloy",
+        format!("prometheus.exporter.cadvisor \"x\" {{\n{body}\n}}\n"),
+    );
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     decode_block(block, &Scope::default()).map_err(|errors| errors.render(&sources))
 }
 
@@ -18,34 +23,62 @@ fn the_lists_choose_metrics_as_alloy_does() {
         let arguments = decode(body).unwrap_or_else(|error| panic!("{body}: {error}"));
         arguments.kinds.into_iter().collect::<Vec<_>>().join(" ")
     };
-    assert_eq!(kinds(""), "cpu disk diskIO memory network oom_event percpu pressure");
+    assert_eq!(
+        kinds(""),
+        "cpu disk diskIO memory network oom_event percpu pressure"
+    );
     assert_eq!(kinds(r#"enabled_metrics = ["cpu", "tcp"]"#), "cpu tcp");
     // A list replaces the default one, so what was off by default is on.
     let others = "cpu disk diskIO hugetlb memory network oom_event pressure process tcp udp";
     assert_eq!(kinds(r#"disabled_metrics = ["percpu"]"#), others);
-    assert_eq!(kinds("disabled_metrics = [\"cpu\"]\nenabled_metrics = [\"cpu\"]"), "cpu");
+    assert_eq!(
+        kinds("disabled_metrics = [\"cpu\"]\nenabled_metrics = [\"cpu\"]"),
+        "cpu"
+    );
     assert_eq!(kinds(r#"enabled_metrics = ["cpu", "cpuLoad"]"#), "cpu");
 }
 
 #[test]
 fn errors_say_what_to_do() {
     let check = |body: &str, expected: &str| {
-        let error = decode(body).err().unwrap_or_else(|| panic!("{body} is taken"));
+        let error = decode(body)
+            .err()
+            .unwrap_or_else(|| panic!("{body} is taken"));
         assert!(error.contains(expected), "{body}: {error}");
     };
     check(r#"enabled_metrics = ["memry"]"#, "did you mean \"memory\"?");
     check(r#"enabled_metrics = ["sched"]"#, "scrape a cAdvisor");
-    check(r#"docker_host = "localhost""#, "unix:///var/run/docker.sock");
+    check(
+        r#"docker_host = "localhost""#,
+        "unix:///var/run/docker.sock",
+    );
 }
 
 #[test]
 fn the_address_of_docker_follows_use_docker_tls() {
     let check = |body: &str, expected: Option<&str>| {
-        assert_eq!(decode(body).unwrap().docker.as_ref().map(|access| access.host()), expected, "{body}");
+        assert_eq!(
+            decode(body)
+                .unwrap()
+                .docker
+                .as_ref()
+                .map(|access| access.host()),
+            expected,
+            "{body}"
+        );
     };
-    check(r#"docker_host = "tcp://engine:2375""#, Some("tcp://engine:2375"));
-    check("docker_host = \"tcp://engine:2376\"\nuse_docker_tls = true", Some("https://engine:2376"));
-    check("docker_host = \"unix:///a.sock\"\nuse_docker_tls = true", Some("unix:///a.sock"));
+    check(
+        r#"docker_host = "tcp://engine:2375""#,
+        Some("tcp://engine:2375"),
+    );
+    check(
+        "docker_host = \"tcp://engine:2376\"\nuse_docker_tls = true",
+        Some("https://engine:2376"),
+    );
+    check(
+        "docker_host = \"unix:///a.sock\"\nuse_docker_tls = true",
+        Some("unix:///a.sock"),
+    );
     check(r#"docker_host = """#, None);
     check(r#"docker_host = "tcp://""#, None);
 }
@@ -66,7 +99,10 @@ fn lines(hierarchies: &Hierarchies, container: Option<Container>, body: &str) ->
 
 fn check(page: &str, expected: &[&str]) {
     for line in expected {
-        assert!(page.lines().any(|other| other == *line), "{line} is missing\n{page}");
+        assert!(
+            page.lines().any(|other| other == *line),
+            "{line} is missing\n{page}"
+        );
     }
 }
 
@@ -119,7 +155,11 @@ fn a_group_of_version_1_is_read_from_each_hierarchy() {
     let at = |controller: &str| root.path().join(controller).join("app");
     files(
         &at("cpu"),
-        &[("cpu.stat", "nr_periods 0\n"), ("cpu.cfs_quota_us", "-1\n"), ("cpu.shares", "512\n")],
+        &[
+            ("cpu.stat", "nr_periods 0\n"),
+            ("cpu.cfs_quota_us", "-1\n"),
+            ("cpu.shares", "512\n"),
+        ],
     );
     let usage = [
         ("cpuacct.stat", "user 100\nsystem 50\n"),
@@ -136,9 +176,17 @@ fn a_group_of_version_1_is_read_from_each_hierarchy() {
         ("memory.limit_in_bytes", "9223372036854771712\n"),
     ];
     files(&at("memory"), &memory);
-    let roots = ["cpu", "cpuacct", "memory"].map(|controller| (controller, root.path().join(controller)));
+    let roots =
+        ["cpu", "cpuacct", "memory"].map(|controller| (controller, root.path().join(controller)));
     let hierarchies = Hierarchies::Separate(roots.into());
-    assert_eq!(hierarchies.groups().unwrap().into_iter().collect::<Vec<_>>(), ["/", "/app"]);
+    assert_eq!(
+        hierarchies
+            .groups()
+            .unwrap()
+            .into_iter()
+            .collect::<Vec<_>>(),
+        ["/", "/app"]
+    );
     let page = lines(&hierarchies, None, "");
     check(
         &page,
@@ -152,9 +200,15 @@ fn a_group_of_version_1_is_read_from_each_hierarchy() {
             r#"container_memory_working_set_bytes{id="/app"} 15000"#,
         ],
     );
-    assert!(!page.contains("cpu01") && !page.contains("cfs_periods"), "{page}");
+    assert!(
+        !page.contains("cpu01") && !page.contains("cfs_periods"),
+        "{page}"
+    );
     let total = lines(&hierarchies, None, r#"enabled_metrics = ["cpu"]"#);
-    check(&total, &[r#"container_cpu_usage_seconds_total{id="/app",cpu="total"} 1.6"#]);
+    check(
+        &total,
+        &[r#"container_cpu_usage_seconds_total{id="/app",cpu="total"} 1.6"#],
+    );
 }
 
 #[test]
@@ -165,15 +219,21 @@ fn the_engines_labels_are_chosen() {
     let container = || Container {
         name: "web".to_owned(),
         image: "nginx:1".to_owned(),
-        labels: [("com.example/team".to_owned(), "a".to_owned()), ("secret".to_owned(), "b".to_owned())]
-            .into(),
+        labels: [
+            ("com.example/team".to_owned(), "a".to_owned()),
+            ("secret".to_owned(), "b".to_owned()),
+        ]
+        .into(),
         variables: vec!["REGION=eu".to_owned(), "PASSWORD=x".to_owned()],
         made: Some(1_700_000_000),
         ..Container::default()
     };
     let made = |body: &str| {
         let page = lines(&hierarchies, Some(container()), body);
-        page.lines().find(|line| line.starts_with("container_start_time_seconds{")).unwrap().to_owned()
+        page.lines()
+            .find(|line| line.starts_with("container_start_time_seconds{"))
+            .unwrap()
+            .to_owned()
     };
     assert_eq!(
         made(r#"env_metadata_allowlist = ["REG"]"#),
@@ -181,7 +241,9 @@ fn the_engines_labels_are_chosen() {
          container_label_secret=\"b\",id=\"/app\",image=\"nginx:1\",name=\"web\"} 1700000000"
     );
     assert_eq!(
-        made("store_container_labels = false\nallowlisted_container_labels = [\"com.example/team\"]"),
+        made(
+            "store_container_labels = false\nallowlisted_container_labels = [\"com.example/team\"]"
+        ),
         "container_start_time_seconds{container_label_com_example_team=\"a\",id=\"/app\",image=\"nginx:1\",name=\"web\"} 1700000000"
     );
 }

@@ -66,10 +66,16 @@ impl Decode for Arguments {
         let limits_locks = body.optional("enable_lock_wait_timeout", true);
         let lock_wait_timeout: u64 = body.optional("lock_wait_timeout", 2);
         if limits_locks {
-            variables.push(("lock_wait_timeout".to_owned(), lock_wait_timeout.to_string()));
+            variables.push((
+                "lock_wait_timeout".to_owned(),
+                lock_wait_timeout.to_string(),
+            ));
         }
         if body.optional("log_slow_filter", false) {
-            variables.push(("log_slow_filter".to_owned(), "'tmp_table_on_disk,filesort_on_disk'".to_owned()));
+            variables.push((
+                "log_slow_filter".to_owned(),
+                "'tmp_table_on_disk,filesort_on_disk'".to_owned(),
+            ));
         }
         Arguments {
             source,
@@ -91,12 +97,15 @@ impl Decode for Arguments {
                     let listed = databases.split(',').map(|name| name.trim().to_owned());
                     (databases != "*").then(|| listed.collect())
                 }),
-                privileges: body.block_or_empty("mysql.user", |body| body.optional("privileges", false)),
-                statements: body.block_or_empty("perf_schema.eventsstatements", |body| Statements {
-                    limit: body.optional("limit", 250),
-                    time_limit: body.optional("time_limit", 86_400),
-                    text_limit: body.optional("text_limit", 120),
-                    exclude_schemas: body.optional("exclude_schemas", Vec::new()),
+                privileges: body
+                    .block_or_empty("mysql.user", |body| body.optional("privileges", false)),
+                statements: body.block_or_empty("perf_schema.eventsstatements", |body| {
+                    Statements {
+                        limit: body.optional("limit", 250),
+                        time_limit: body.optional("time_limit", 86_400),
+                        text_limit: body.optional("text_limit", 120),
+                        exclude_schemas: body.optional("exclude_schemas", Vec::new()),
+                    }
                 }),
                 files: body.block_or_empty("perf_schema.file_instances", |body| Files {
                     filter: body.optional("filter", ".*".to_owned()),
@@ -117,7 +126,10 @@ fn source(body: &mut Body<'_>) -> DataSource {
         _ => name,
     };
     if name.is_empty() {
-        body.error_at("data_source_name", format!("data_source_name or the variable {VARIABLE} must be set"));
+        body.error_at(
+            "data_source_name",
+            format!("data_source_name or the variable {VARIABLE} must be set"),
+        );
         return DataSource::default();
     }
     let source = DataSource::parse(name.expose()).unwrap_or_else(|error| {
@@ -125,8 +137,7 @@ fn source(body: &mut Body<'_>) -> DataSource {
         DataSource::default()
     });
     if source.has_bare_address {
-        let message =
-            "has an address without tcp(...), which Alloy refuses; write user:password@tcp(host:3306)/";
+        let message = "has an address without tcp(...), which Alloy refuses; write user:password@tcp(host:3306)/";
         body.warn_at("data_source_name", message);
     }
     source

@@ -35,11 +35,21 @@ enum Source {
 }
 
 const fn by_default(name: &'static str, since: (u32, u32), source: Source) -> Collector {
-    Collector { name, by_default: true, since, source }
+    Collector {
+        name,
+        by_default: true,
+        since,
+        source,
+    }
 }
 
 const fn by_choice(name: &'static str, since: (u32, u32), source: Source) -> Collector {
-    Collector { name, by_default: false, since, source }
+    Collector {
+        name,
+        by_default: false,
+        since,
+        source,
+    }
 }
 
 const COLLECTORS: &[Collector] = &[
@@ -47,15 +57,27 @@ const COLLECTORS: &[Collector] = &[
     by_default("global_variables", (5, 1), Source::GlobalVariables),
     by_choice("heartbeat", (5, 1), Source::Heartbeat),
     by_default("info_schema.innodb_cmp", (5, 5), Source::InnodbCompression),
-    by_default("info_schema.innodb_cmpmem", (5, 5), Source::InnodbCompressionMemory),
+    by_default(
+        "info_schema.innodb_cmpmem",
+        (5, 5),
+        Source::InnodbCompressionMemory,
+    ),
     by_choice("info_schema.processlist", (5, 1), Source::Processlist),
-    by_default("info_schema.query_response_time", (5, 5), Source::QueryResponseTime),
+    by_default(
+        "info_schema.query_response_time",
+        (5, 5),
+        Source::QueryResponseTime,
+    ),
     by_choice("info_schema.tables", (5, 1), Source::Tables),
     by_choice("mysql.user", (5, 1), Source::Users),
     by_choice("perf_schema.eventsstatements", (5, 6), Source::Statements),
     by_choice("perf_schema.file_instances", (5, 5), Source::FileInstances),
     by_choice("perf_schema.memory_events", (5, 7), Source::MemoryEvents),
-    by_choice("perf_schema.replication_group_members", (5, 7), Source::GroupMembers),
+    by_choice(
+        "perf_schema.replication_group_members",
+        (5, 7),
+        Source::GroupMembers,
+    ),
     by_default("slave_status", (5, 1), Source::ReplicaStatus),
 ];
 
@@ -69,10 +91,20 @@ const ELSEWHERE: &str = "auto_increment.columns binlog_size engine_innodb_status
 
 /// Selects the collectors that run.
 pub(super) fn decode(body: &mut Body<'_>) -> Vec<&'static Collector> {
-    let here = COLLECTORS.iter().map(|collector| (collector.name, collector.by_default));
+    let here = COLLECTORS
+        .iter()
+        .map(|collector| (collector.name, collector.by_default));
     let program = |name: &str| format!("a mysqld_exporter with the flag --collect.{name}");
-    let selected = Names { here: here.collect(), elsewhere: ELSEWHERE, program }.select(body);
-    COLLECTORS.iter().filter(|collector| selected.contains(&collector.name)).collect()
+    let selected = Names {
+        here: here.collect(),
+        elsewhere: ELSEWHERE,
+        program,
+    }
+    .select(body);
+    COLLECTORS
+        .iter()
+        .filter(|collector| selected.contains(&collector.name))
+        .collect()
 }
 
 impl Collector {
@@ -95,13 +127,19 @@ impl Collector {
             Source::Heartbeat => replication::heartbeat(server, &options.heartbeat, page).await,
             Source::InnodbCompression => info_schema::innodb_cmp(server, page).await,
             Source::InnodbCompressionMemory => info_schema::innodb_cmpmem(server, page).await,
-            Source::Processlist => info_schema::processlist(server, &options.processlist, page).await,
+            Source::Processlist => {
+                info_schema::processlist(server, &options.processlist, page).await
+            }
             Source::QueryResponseTime => info_schema::query_response_time(server, page).await,
             Source::Tables => info_schema::tables(server, options.databases.as_deref(), page).await,
             Source::Users => users::users(server, options.privileges, page).await,
             Source::Statements => perf_schema::statements(server, &options.statements, page).await,
-            Source::FileInstances => perf_schema::file_instances(server, &options.files, page).await,
-            Source::MemoryEvents => perf_schema::memory_events(server, &options.memory_prefix, page).await,
+            Source::FileInstances => {
+                perf_schema::file_instances(server, &options.files, page).await
+            }
+            Source::MemoryEvents => {
+                perf_schema::memory_events(server, &options.memory_prefix, page).await
+            }
             Source::GroupMembers => replication::group_members(server, page).await,
             Source::ReplicaStatus => replication::status(server, page).await,
         }

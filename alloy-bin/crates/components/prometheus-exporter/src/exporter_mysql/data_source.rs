@@ -65,7 +65,9 @@ impl DataSource {
     /// may stand anywhere in it.
     pub(super) fn parse(text: &str) -> Result<DataSource, String> {
         // A password may contain slashes.
-        let (server, rest) = text.rsplit_once('/').ok_or_else(|| format!("has no slash; {SHAPE}"))?;
+        let (server, rest) = text
+            .rsplit_once('/')
+            .ok_or_else(|| format!("has no slash; {SHAPE}"))?;
         let (account, place) = server.rsplit_once('@').unwrap_or(("", server));
         let (user, password) = account.split_once(':').unwrap_or((account, ""));
         let (database, parameters) = rest.split_once('?').unwrap_or((rest, ""));
@@ -86,7 +88,9 @@ impl DataSource {
     pub(super) fn instance(&self) -> String {
         let database = &self.database;
         match &self.address {
-            Address::Tcp(host, port) if host.contains(':') => format!("tcp([{host}]:{port})/{database}"),
+            Address::Tcp(host, port) if host.contains(':') => {
+                format!("tcp([{host}]:{port})/{database}")
+            }
             Address::Tcp(host, port) => format!("tcp({host}:{port})/{database}"),
             Address::Unix(path) => format!("unix({path})/{database}"),
         }
@@ -98,7 +102,9 @@ impl DataSource {
                 let address = address.strip_suffix(')');
                 (
                     network,
-                    address.ok_or_else(|| format!("has an address without a closing bracket; {SHAPE}"))?,
+                    address.ok_or_else(|| {
+                        format!("has an address without a closing bracket; {SHAPE}")
+                    })?,
                 )
             }
             None => (place, ""),
@@ -122,11 +128,16 @@ impl DataSource {
         let boolean = || match value {
             "1" | "true" | "TRUE" | "True" => Ok(true),
             "0" | "false" | "FALSE" | "False" => Ok(false),
-            _ => Err(format!("has the parameter {name}, which must be true or false")),
+            _ => Err(format!(
+                "has the parameter {name}, which must be true or false"
+            )),
         };
         let duration = || {
-            let duration = parse_duration(value).map(|limit| Some(limit).filter(|limit| !limit.is_zero()));
-            duration.ok_or_else(|| format!("has the parameter {name}, which must be a duration such as 5s"))
+            let duration =
+                parse_duration(value).map(|limit| Some(limit).filter(|limit| !limit.is_zero()));
+            duration.ok_or_else(|| {
+                format!("has the parameter {name}, which must be a duration such as 5s")
+            })
         };
         match name {
             "tls" => match value {
@@ -147,20 +158,31 @@ impl DataSource {
             "readTimeout" => self.read_timeout = duration()?,
             "charset" if !value.split(',').any(|name| name.starts_with("utf8")) => {
                 return Err(
-                    "has the parameter charset, which must be utf8mb4: metrics are in UTF-8".to_owned()
+                    "has the parameter charset, which must be utf8mb4: metrics are in UTF-8"
+                        .to_owned(),
                 );
             }
             "serverPubKey" => {
-                return Err("has the parameter serverPubKey, which only programs in Go can use".to_owned());
+                return Err(
+                    "has the parameter serverPubKey, which only programs in Go can use".to_owned(),
+                );
             }
             "charset" => {}
-            _ if WITHOUT_EFFECT.split_ascii_whitespace().any(|known| known == name) => {}
+            _ if WITHOUT_EFFECT
+                .split_ascii_whitespace()
+                .any(|known| known == name) => {}
             _ if !name.is_empty()
-                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') =>
+                && name
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') =>
             {
                 self.variables.push((name.to_owned(), value.to_owned()));
             }
-            _ => return Err("has a parameter whose name is not that of a system variable".to_owned()),
+            _ => {
+                return Err(
+                    "has a parameter whose name is not that of a system variable".to_owned(),
+                );
+            }
         }
         Ok(())
     }
@@ -168,12 +190,19 @@ impl DataSource {
 
 /// Reads `HOST`, `HOST:PORT`, `[IPV6]` and `[IPV6]:PORT`.
 fn tcp(address: &str) -> Result<Address, String> {
-    let (host, port) = match address.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+    let (host, port) = match address
+        .strip_prefix('[')
+        .and_then(|rest| rest.split_once(']'))
+    {
         Some((host, port)) => (host, port.strip_prefix(':')),
-        None => address.rsplit_once(':').map_or((address, None), |(host, port)| (host, Some(port))),
+        None => address
+            .rsplit_once(':')
+            .map_or((address, None), |(host, port)| (host, Some(port))),
     };
     let port = match port {
-        Some(port) => port.parse().map_err(|_| format!("has a port that is not a number; {SHAPE}"))?,
+        Some(port) => port
+            .parse()
+            .map_err(|_| format!("has a port that is not a number; {SHAPE}"))?,
         None => PORT,
     };
     // Go's driver takes an empty host for this machine.
@@ -184,7 +213,10 @@ fn tcp(address: &str) -> Result<Address, String> {
 /// Decodes `%2F` and the like. A plus sign stays.
 fn unescaped(text: &str) -> String {
     let text = text.replace('+', "%2B").replace('&', "%26");
-    form_urlencoded::parse(text.as_bytes()).next().map(|(name, _)| name.into_owned()).unwrap_or_default()
+    form_urlencoded::parse(text.as_bytes())
+        .next()
+        .map(|(name, _)| name.into_owned())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -195,32 +227,56 @@ mod tests {
     fn names_are_read_as_by_gos_driver() {
         let check = |text: &str, user: &str, password: &str, instance: &str| {
             let source = DataSource::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
-            assert_eq!((source.user.as_str(), source.password.expose()), (user, password), "{text}");
+            assert_eq!(
+                (source.user.as_str(), source.password.expose()),
+                (user, password),
+                "{text}"
+            );
             assert_eq!(source.instance(), instance, "{text}");
         };
         check("root@(server-a:3306)/", "root", "", "tcp(server-a:3306)/");
-        check("root:secret@tcp(db:3307)/shop?tls=true", "root", "secret", "tcp(db:3307)/shop");
+        check(
+            "root:secret@tcp(db:3307)/shop?tls=true",
+            "root",
+            "secret",
+            "tcp(db:3307)/shop",
+        );
         check("u:p:a/s@s(@tcp(db)/", "u", "p:a/s@s(", "tcp(db:3306)/");
         check("(db:3306)/", "", "", "tcp(db:3306)/");
         check("/", "", "", "tcp(127.0.0.1:3306)/");
         check("u@/d%2Fb", "u", "", "tcp(127.0.0.1:3306)/d/b");
-        check("u@unix(/run/mysqld/mysqld.sock)/", "u", "", "unix(/run/mysqld/mysqld.sock)/");
+        check(
+            "u@unix(/run/mysqld/mysqld.sock)/",
+            "u",
+            "",
+            "unix(/run/mysqld/mysqld.sock)/",
+        );
         check("u@tcp([::1]:3306)/", "u", "", "tcp([::1]:3306)/");
         check("u@tcp([::1])/", "u", "", "tcp([::1]:3306)/");
-        check("root:password@database.dev.svc:3306/", "root", "password", "tcp(database.dev.svc:3306)/");
+        check(
+            "root:password@database.dev.svc:3306/",
+            "root",
+            "password",
+            "tcp(database.dev.svc:3306)/",
+        );
     }
 
     #[test]
     fn parameters_have_their_effect() {
-        let parse = |text: &str| DataSource::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
-        let source = parse("/?tls=preferred&timeout=5s&readTimeout=1m&parseTime=true&charset=utf8mb4,utf8");
+        let parse =
+            |text: &str| DataSource::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let source =
+            parse("/?tls=preferred&timeout=5s&readTimeout=1m&parseTime=true&charset=utf8mb4,utf8");
         assert_eq!((source.tls, source.may_be_plain), (Tls::Unverified, true));
         assert_eq!(source.timeout, Some(Duration::from_secs(5)));
         assert_eq!(source.read_timeout, Some(Duration::from_secs(60)));
         assert!(source.variables.is_empty());
         let source = parse("/?tls=false&sql_mode=%27ANSI%27&timeout=0");
         assert_eq!((source.tls, source.timeout), (Tls::Off, None));
-        assert_eq!(source.variables, [("sql_mode".to_owned(), "'ANSI'".to_owned())]);
+        assert_eq!(
+            source.variables,
+            [("sql_mode".to_owned(), "'ANSI'".to_owned())]
+        );
         assert_eq!(parse("/?tls=true").tls, Tls::Verified);
     }
 

@@ -10,16 +10,36 @@ use crate::metric::{Metric, counter, gauge};
 
 /// The groups of status variables whose names end in a label: the prefix, the metric and the label.
 const GROUPS: [(&str, Metric, &str); 5] = [
-    ("com_", counter("mysql_global_status_commands_total", "Statements by command."), "command"),
-    ("handler_", counter("mysql_global_status_handlers_total", "Requests to storage engines."), "handler"),
+    (
+        "com_",
+        counter(
+            "mysql_global_status_commands_total",
+            "Statements by command.",
+        ),
+        "command",
+    ),
+    (
+        "handler_",
+        counter(
+            "mysql_global_status_handlers_total",
+            "Requests to storage engines.",
+        ),
+        "handler",
+    ),
     (
         "connection_errors_",
-        counter("mysql_global_status_connection_errors_total", "Connections that were refused."),
+        counter(
+            "mysql_global_status_connection_errors_total",
+            "Connections that were refused.",
+        ),
         "error",
     ),
     (
         "innodb_rows_",
-        counter("mysql_global_status_innodb_row_ops_total", "Operations on rows of InnoDB."),
+        counter(
+            "mysql_global_status_innodb_row_ops_total",
+            "Operations on rows of InnoDB.",
+        ),
         "operation",
     ),
     (
@@ -31,44 +51,87 @@ const GROUPS: [(&str, Metric, &str); 5] = [
         "instrumentation",
     ),
 ];
-const POOL_PAGE_CHANGES: Metric =
-    counter("mysql_global_status_buffer_pool_page_changes_total", "Changes of pages in the buffer pool.");
-const POOL_PAGES: Metric =
-    gauge("mysql_global_status_buffer_pool_pages", "Pages in the buffer pool by state.");
+const POOL_PAGE_CHANGES: Metric = counter(
+    "mysql_global_status_buffer_pool_page_changes_total",
+    "Changes of pages in the buffer pool.",
+);
+const POOL_PAGES: Metric = gauge(
+    "mysql_global_status_buffer_pool_pages",
+    "Pages in the buffer pool by state.",
+);
 const POOL_PAGES_DIRTY: Metric = gauge(
     "mysql_global_status_buffer_pool_dirty_pages",
     "Pages in the buffer pool that are not on disk yet.",
 );
 
-const GALERA_STATUS: Metric =
-    gauge("mysql_galera_status_info", "The state of this node of a Galera cluster, as labels.");
+const GALERA_STATUS: Metric = gauge(
+    "mysql_galera_status_info",
+    "The state of this node of a Galera cluster, as labels.",
+);
 /// The latency of messages in a Galera cluster, in the order of `wsrep_evs_repl_latency`.
 const GALERA_LATENCY: [Metric; 5] = [
-    gauge("mysql_galera_evs_repl_latency_min_seconds", "The shortest latency between the nodes."),
-    gauge("mysql_galera_evs_repl_latency_avg_seconds", "The average latency between the nodes."),
-    gauge("mysql_galera_evs_repl_latency_max_seconds", "The longest latency between the nodes."),
-    gauge("mysql_galera_evs_repl_latency_stdev", "The standard deviation of the latency between the nodes."),
-    gauge("mysql_galera_evs_repl_latency_sample_size", "The number of messages with a known latency."),
+    gauge(
+        "mysql_galera_evs_repl_latency_min_seconds",
+        "The shortest latency between the nodes.",
+    ),
+    gauge(
+        "mysql_galera_evs_repl_latency_avg_seconds",
+        "The average latency between the nodes.",
+    ),
+    gauge(
+        "mysql_galera_evs_repl_latency_max_seconds",
+        "The longest latency between the nodes.",
+    ),
+    gauge(
+        "mysql_galera_evs_repl_latency_stdev",
+        "The standard deviation of the latency between the nodes.",
+    ),
+    gauge(
+        "mysql_galera_evs_repl_latency_sample_size",
+        "The number of messages with a known latency.",
+    ),
 ];
 
-const VERSION: Metric = gauge("mysql_version_info", "The version of the server, as labels.");
-const GALERA_VARIABLES: Metric =
-    gauge("mysql_galera_variables_info", "The name of the Galera cluster, as a label.");
-const GALERA_CACHE: Metric = gauge("mysql_galera_gcache_size_bytes", "The size of Galera's write-set cache.");
-const ISOLATION: Metric =
-    gauge("mysql_transaction_isolation", "The isolation level of transactions, as a label.");
+const VERSION: Metric = gauge(
+    "mysql_version_info",
+    "The version of the server, as labels.",
+);
+const GALERA_VARIABLES: Metric = gauge(
+    "mysql_galera_variables_info",
+    "The name of the Galera cluster, as a label.",
+);
+const GALERA_CACHE: Metric = gauge(
+    "mysql_galera_gcache_size_bytes",
+    "The size of Galera's write-set cache.",
+);
+const ISOLATION: Metric = gauge(
+    "mysql_transaction_isolation",
+    "The isolation level of transactions, as a label.",
+);
 
 pub(super) async fn status(server: &mut Server, page: &mut Page) -> anyhow::Result<()> {
-    let texts = numbers(server, "SHOW GLOBAL STATUS", |name, value| put_status(page, name, value)).await?;
+    let texts = numbers(server, "SHOW GLOBAL STATUS", |name, value| {
+        put_status(page, name, value)
+    })
+    .await?;
     let text = |name: &str| texts.get(name).map(String::as_str).unwrap_or_default();
-    let names = ["wsrep_local_state_uuid", "wsrep_cluster_state_uuid", "wsrep_provider_version"];
+    let names = [
+        "wsrep_local_state_uuid",
+        "wsrep_cluster_state_uuid",
+        "wsrep_provider_version",
+    ];
     if !text(names[0]).is_empty() {
         GALERA_STATUS.put(page, &names.map(|name| (name, text(name))), 1.0);
     }
-    let latency: Vec<f64> =
-        text("wsrep_evs_repl_latency").split('/').map_while(|part| part.parse().ok()).collect();
+    let latency: Vec<f64> = text("wsrep_evs_repl_latency")
+        .split('/')
+        .map_while(|part| part.parse().ok())
+        .collect();
     if latency.len() == GALERA_LATENCY.len() {
-        GALERA_LATENCY.iter().zip(latency).for_each(|(metric, value)| metric.put(page, &[], value));
+        GALERA_LATENCY
+            .iter()
+            .zip(latency)
+            .for_each(|(metric, value)| metric.put(page, &[], value));
     }
     Ok(())
 }
@@ -89,13 +152,23 @@ fn put_status(page: &mut Page, name: &str, value: f64) {
         }
     }
     let metric = format!("mysql_global_status_{name}");
-    page.sample((&metric, ""), ("untyped", "A number of SHOW GLOBAL STATUS."), &[], value);
+    page.sample(
+        (&metric, ""),
+        ("untyped", "A number of SHOW GLOBAL STATUS."),
+        &[],
+        value,
+    );
 }
 
 pub(super) async fn variables(server: &mut Server, page: &mut Page) -> anyhow::Result<()> {
     let texts = numbers(server, "SHOW GLOBAL VARIABLES", |name, value| {
         let metric = format!("mysql_global_variables_{name}");
-        page.sample((&metric, ""), ("gauge", "A number of SHOW GLOBAL VARIABLES."), &[], value);
+        page.sample(
+            (&metric, ""),
+            ("gauge", "A number of SHOW GLOBAL VARIABLES."),
+            &[],
+            value,
+        );
     })
     .await?;
     let text = |name: &str| texts.get(name).map(String::as_str).unwrap_or_default();
@@ -124,7 +197,13 @@ async fn numbers(
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let mut texts = BTreeMap::new();
     let rows = server.each_row(query, |row| {
-        let allowed = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
+        let allowed = |c: char| {
+            if c.is_ascii_alphanumeric() {
+                c.to_ascii_lowercase()
+            } else {
+                '_'
+            }
+        };
         let name: String = row.text(0).chars().map(allowed).collect();
         let value = row.text(1);
         match number_of(&value) {
@@ -139,11 +218,15 @@ async fn numbers(
 
 /// Returns the size in `...; gcache.size = 128M; ...` in bytes, or 0.
 fn cache_size(options: &str) -> f64 {
-    let size = options.split(';').find_map(|option| option.trim().strip_prefix("gcache.size = "));
+    let size = options
+        .split(';')
+        .find_map(|option| option.trim().strip_prefix("gcache.size = "));
     let size = size.unwrap_or_default();
     let (digits, factor) = match size.strip_suffix('M') {
         Some(digits) => (digits, 1024.0 * 1024.0),
-        None => size.strip_suffix('G').map_or((size, 1.0), |digits| (digits, 1024.0 * 1024.0 * 1024.0)),
+        None => size
+            .strip_suffix('G')
+            .map_or((size, 1.0), |digits| (digits, 1024.0 * 1024.0 * 1024.0)),
     };
     digits.parse::<f64>().unwrap_or_default() * factor
 }
@@ -154,8 +237,12 @@ mod tests {
 
     #[test]
     fn the_size_of_galeras_cache_has_a_unit() {
-        let check = |options: &str, expected: f64| assert_eq!(cache_size(options), expected, "{options}");
-        check("base_port = 4567; gcache.size = 128M; gcs.fc_limit = 16", 134_217_728.0);
+        let check =
+            |options: &str, expected: f64| assert_eq!(cache_size(options), expected, "{options}");
+        check(
+            "base_port = 4567; gcache.size = 128M; gcs.fc_limit = 16",
+            134_217_728.0,
+        );
         check("gcache.size = 2G;", 2_147_483_648.0);
         check("gcache.size = 1024;", 1024.0);
         check("gcache.name = /x;", 0.0);
@@ -169,15 +256,30 @@ mod tests {
             let text = page.render();
             assert_eq!(text.lines().last().unwrap_or_default(), expected, "{name}");
         };
-        check("com_select", "mysql_global_status_commands_total{command=\"select\"} 7");
-        check("innodb_buffer_pool_pages_free", "mysql_global_status_buffer_pool_pages{state=\"free\"} 7");
-        check("innodb_buffer_pool_pages_dirty", "mysql_global_status_buffer_pool_dirty_pages 7");
+        check(
+            "com_select",
+            "mysql_global_status_commands_total{command=\"select\"} 7",
+        );
+        check(
+            "innodb_buffer_pool_pages_free",
+            "mysql_global_status_buffer_pool_pages{state=\"free\"} 7",
+        );
+        check(
+            "innodb_buffer_pool_pages_dirty",
+            "mysql_global_status_buffer_pool_dirty_pages 7",
+        );
         check("innodb_buffer_pool_pages_total", "");
         check(
             "innodb_buffer_pool_pages_flushed",
             "mysql_global_status_buffer_pool_page_changes_total{operation=\"flushed\"} 7",
         );
-        check("innodb_rows_read", "mysql_global_status_innodb_row_ops_total{operation=\"read\"} 7");
-        check("threads_connected", "mysql_global_status_threads_connected 7");
+        check(
+            "innodb_rows_read",
+            "mysql_global_status_innodb_row_ops_total{operation=\"read\"} 7",
+        );
+        check(
+            "threads_connected",
+            "mysql_global_status_threads_connected 7",
+        );
     }
 }

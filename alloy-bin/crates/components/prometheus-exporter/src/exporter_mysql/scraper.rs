@@ -33,9 +33,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const TIMEOUT_OFFSET: Duration = Duration::from_millis(250);
 
 const UP: Metric = gauge("mysql_up", "Whether the server answers.");
-const SUCCESS: Metric = gauge("mysql_exporter_collector_success", "Whether the collector succeeded.");
-const DURATION: Metric =
-    gauge("mysql_exporter_collector_duration_seconds", "The time of the collector, or of the connection.");
+const SUCCESS: Metric = gauge(
+    "mysql_exporter_collector_success",
+    "Whether the collector succeeded.",
+);
+const DURATION: Metric = gauge(
+    "mysql_exporter_collector_duration_seconds",
+    "The time of the collector, or of the connection.",
+);
 
 /// The part of the component that is replaced by new arguments.
 pub(super) struct Scraper {
@@ -67,12 +72,20 @@ impl Scraper {
         let late = || anyhow!("no answer within {limit:?}");
         let mut page = Page::default();
 
-        let connection = timeout_at(end, self.connector.connect()).await.unwrap_or_else(|_| Err(late()));
+        let connection = timeout_at(end, self.connector.connect())
+            .await
+            .unwrap_or_else(|_| Err(late()));
         UP.put(&mut page, &[], f64::from(connection.is_ok()));
         let connection = connection.map_err(|error| self.tell("connection", Err(error)));
-        let Ok(mut server) = connection else { return page.render() };
+        let Ok(mut server) = connection else {
+            return page.render();
+        };
         self.tell("connection", Ok(()));
-        DURATION.put(&mut page, &[("collector", "connection")], begun.elapsed().as_secs_f64());
+        DURATION.put(
+            &mut page,
+            &[("collector", "connection")],
+            begun.elapsed().as_secs_f64(),
+        );
 
         for collector in &self.collectors {
             if !collector.fits(&server) {
@@ -98,7 +111,11 @@ impl Scraper {
         let server = self.server.as_str();
         match (collector, outcome) {
             (_, Err(error)) => {
-                let fault = if collector == "connection" { &SERVER_FAILS } else { &COLLECTOR_FAILS };
+                let fault = if collector == "connection" {
+                    &SERVER_FAILS
+                } else {
+                    &COLLECTOR_FAILS
+                };
                 failing
                     .entry(collector)
                     .or_default()
@@ -124,9 +141,18 @@ pub(super) fn down() -> String {
 
 /// Returns the time for a scrape.
 fn limit(request: &PageRequest) -> Duration {
-    let header = request.headers.get(TIMEOUT_HEADER).and_then(|header| header.to_str().ok());
-    let timeout = header.and_then(|seconds| Duration::try_from_secs_f64(seconds.parse().ok()?).ok());
-    let timeout = timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(TIMEOUT);
+    let header = request
+        .headers
+        .get(TIMEOUT_HEADER)
+        .and_then(|header| header.to_str().ok());
+    let timeout =
+        header.and_then(|seconds| Duration::try_from_secs_f64(seconds.parse().ok()?).ok());
+    let timeout = timeout
+        .filter(|timeout| !timeout.is_zero())
+        .unwrap_or(TIMEOUT);
     // An offset that leaves no time does not count.
-    timeout.checked_sub(TIMEOUT_OFFSET).filter(|rest| !rest.is_zero()).unwrap_or(timeout)
+    timeout
+        .checked_sub(TIMEOUT_OFFSET)
+        .filter(|rest| !rest.is_zero())
+        .unwrap_or(timeout)
 }

@@ -52,11 +52,20 @@ impl Connector {
         let plain = Opts::from(builder.clone());
         // A unix socket is never encrypted.
         let is_plain = source.tls == Tls::Off || matches!(source.address, Address::Unix(_));
-        let options =
-            if is_plain { plain.clone() } else { Opts::from(builder.ssl_opts(Some(tls(source.tls)?))) };
-        let variables: Vec<_> = variables.iter().map(|(name, value)| format!("{name} = {value}")).collect();
-        let setup =
-            if variables.is_empty() { String::new() } else { format!("SET {}", variables.join(", ")) };
+        let options = if is_plain {
+            plain.clone()
+        } else {
+            Opts::from(builder.ssl_opts(Some(tls(source.tls)?)))
+        };
+        let variables: Vec<_> = variables
+            .iter()
+            .map(|(name, value)| format!("{name} = {value}"))
+            .collect();
+        let setup = if variables.is_empty() {
+            String::new()
+        } else {
+            format!("SET {}", variables.join(", "))
+        };
         Ok(Connector {
             options,
             plain: Some(plain).filter(|_| source.may_be_plain && !is_plain),
@@ -76,9 +85,17 @@ impl Connector {
                 (connection, _) => connection,
             }
         };
-        let connection = limited(self.timeout, connection).await?.map_err(explained)?;
+        let connection = limited(self.timeout, connection)
+            .await?
+            .map_err(explained)?;
         let (read_timeout, version) = (self.read_timeout, (0, 0, 0));
-        let mut server = Server { connection, read_timeout, is_waiting: false, version, is_mariadb: false };
+        let mut server = Server {
+            connection,
+            read_timeout,
+            is_waiting: false,
+            version,
+            is_mariadb: false,
+        };
         if let Err(error) = server.prepare(&self.setup).await {
             server.close().await;
             return Err(error);
@@ -101,7 +118,9 @@ pub(super) struct Server {
 impl Server {
     async fn prepare(&mut self, setup: &str) -> anyhow::Result<()> {
         if !setup.is_empty() {
-            self.each_row(setup, |_| Ok(())).await.with_context(|| setup.to_owned())?;
+            self.each_row(setup, |_| Ok(()))
+                .await
+                .with_context(|| setup.to_owned())?;
         }
         let mut text = String::new();
         self.each_row("SELECT @@version", |row| {
@@ -114,8 +133,8 @@ impl Server {
         let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
         let mut number = || numbers.next()?.ok();
         let version = (|| Some((number()?, number()?, number()?)))();
-        self.version =
-            version.with_context(|| format!("the server has the version {text:?}, not a number"))?;
+        self.version = version
+            .with_context(|| format!("the server has the version {text:?}, not a number"))?;
         Ok(())
     }
 
@@ -126,7 +145,10 @@ impl Server {
         query: &str,
         mut take: impl FnMut(&Row) -> anyhow::Result<()> + Send,
     ) -> anyhow::Result<()> {
-        ensure!(!self.is_waiting, "the server has not answered an earlier query");
+        ensure!(
+            !self.is_waiting,
+            "the server has not answered an earlier query"
+        );
         self.is_waiting = true;
         let mut outcome = Ok(());
         let mut count = 0;
@@ -144,7 +166,10 @@ impl Server {
         let answer = limited(self.read_timeout, rows).await?;
         self.is_waiting = false;
         answer.map_err(explained)?;
-        ensure!(count <= ROWS_MAX, "the answer has {count} rows; the limit is {ROWS_MAX}");
+        ensure!(
+            count <= ROWS_MAX,
+            "the answer has {count} rows; the limit is {ROWS_MAX}"
+        );
         outcome
     }
 
@@ -166,11 +191,18 @@ impl Row {
 
     /// Returns the value of a column as a number. NULL is 0.
     pub(super) fn number(&self, column: usize) -> anyhow::Result<f64> {
-        let Some(bytes) = self.bytes(column) else { return Ok(0.0) };
-        let number = std::str::from_utf8(bytes).ok().and_then(|text| text.trim().parse().ok());
+        let Some(bytes) = self.bytes(column) else {
+            return Ok(0.0);
+        };
+        let number = std::str::from_utf8(bytes)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
         number.with_context(|| {
             let name = self.columns().nth(column).unwrap_or_default();
-            format!("the column {name} has {:?}, which is not a number", self.text(column))
+            format!(
+                "the column {name} has {:?}, which is not a number",
+                self.text(column)
+            )
         })
     }
 
@@ -181,7 +213,10 @@ impl Row {
 
     /// Returns the value of the column with this name as text, or an empty text.
     pub(super) fn named(&self, name: &str) -> Cow<'_, str> {
-        self.columns().position(|column| column == name).map(|column| self.text(column)).unwrap_or_default()
+        self.columns()
+            .position(|column| column == name)
+            .map(|column| self.text(column))
+            .unwrap_or_default()
     }
 
     fn bytes(&self, column: usize) -> Option<&[u8]> {
@@ -200,7 +235,9 @@ pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
 
 /// Returns true if the server does not know the syntax of a query.
 pub(super) fn is_syntax_error(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ServerError>().is_some_and(|error| error.code == 1064)
+    error
+        .downcast_ref::<ServerError>()
+        .is_some_and(|error| error.code == 1064)
 }
 
 /// Writes a text so that SQL reads the same text, whatever the server's rules for escapes are.
@@ -211,7 +248,9 @@ pub(super) fn quoted(text: &str) -> String {
 
 async fn limited<T>(limit: Option<Duration>, work: impl Future<Output = T>) -> anyhow::Result<T> {
     match limit {
-        Some(limit) => timeout(limit, work).await.map_err(|_| anyhow!("no answer within {limit:?}")),
+        Some(limit) => timeout(limit, work)
+            .await
+            .map_err(|_| anyhow!("no answer within {limit:?}")),
         None => Ok(work.await),
     }
 }
@@ -242,10 +281,16 @@ fn tls(tls: Tls) -> anyhow::Result<SslOpts> {
     }
     // The certificates that the system trusts. The library refuses all if one of them is malformed.
     let found = rustls_native_certs::load_native_certs().certs;
-    let usable = found.into_iter().filter(|found| RootCertStore::empty().add(found.clone()).is_ok());
+    let usable = found
+        .into_iter()
+        .filter(|found| RootCertStore::empty().add(found.clone()).is_ok());
     let roots: Vec<_> = usable.map(|found| found.to_vec().into()).collect();
     if roots.is_empty() {
-        bail!("this system has no CA certificates; install them, or use tls=skip-verify in data_source_name");
+        bail!(
+            "this system has no CA certificates; install them, or use tls=skip-verify in data_source_name"
+        );
     }
-    Ok(SslOpts::default().with_root_certs(roots).with_disable_built_in_roots(true))
+    Ok(SslOpts::default()
+        .with_root_certs(roots)
+        .with_disable_built_in_roots(true))
 }

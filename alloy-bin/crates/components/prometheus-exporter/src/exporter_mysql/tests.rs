@@ -11,9 +11,14 @@ fn decode(body: &str) -> Result<Arguments, String> {
     use alloy_config::syntax::{Sources, ast::Statement, parse};
     use alloy_config::{Scope, decode_block};
     let mut sources = Sources::default();
-    let id = sources.add("test.alloy", format!("prometheus.exporter.mysql \"x\" {{\n{body}\n}}\n"));
+    let id = sources.add(
+        "test.alloy",
+        format!("prometheus.exporter.mysql \"x\" {{\n{body}\n}}\n"),
+    );
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     decode_block(block, &Scope::default()).map_err(|errors| errors.render(&sources))
 }
 
@@ -22,7 +27,14 @@ fn collectors_are_chosen_by_name() {
     let check = |body: &str, expected: &[&str]| {
         let arguments = decode(&format!("data_source_name = \"/\"\n{body}"));
         let arguments = arguments.unwrap_or_else(|error| panic!("{body}: {error}"));
-        assert_eq!(arguments.collectors.iter().map(|collector| collector.name).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            arguments
+                .collectors
+                .iter()
+                .map(|collector| collector.name)
+                .collect::<Vec<_>>(),
+            expected
+        );
     };
     let defaults = [
         "global_status",
@@ -34,24 +46,39 @@ fn collectors_are_chosen_by_name() {
     ];
     check("", &defaults);
     check(r#"disable_collectors = ["binlog_size"]"#, &defaults);
-    check(r#"set_collectors = ["mysql.user", "heartbeat"]"#, &["heartbeat", "mysql.user"]);
+    check(
+        r#"set_collectors = ["mysql.user", "heartbeat"]"#,
+        &["heartbeat", "mysql.user"],
+    );
 }
 
 #[test]
 fn errors_say_what_to_do() {
     let check = |body: &str, expected: &str| {
-        let error = decode(body).err().unwrap_or_else(|| panic!("{body} is taken"));
+        let error = decode(body)
+            .err()
+            .unwrap_or_else(|| panic!("{body} is taken"));
         assert!(error.contains(expected), "{body}: {error}");
     };
     check("", "MYSQLD_EXPORTER_DATA_SOURCE_NAME must be set");
     check("data_source_name = \"root@db\"", "has no slash");
-    check("data_source_name = \"/\"\nenable_collectors = [\"binlog_size\"]", "--collect.binlog_size");
-    check("data_source_name = \"/\"\nenable_collectors = [\"mysql.users\"]", "did you mean \"mysql.user\"?");
+    check(
+        "data_source_name = \"/\"\nenable_collectors = [\"binlog_size\"]",
+        "--collect.binlog_size",
+    );
+    check(
+        "data_source_name = \"/\"\nenable_collectors = [\"mysql.users\"]",
+        "did you mean \"mysql.user\"?",
+    );
 }
 
 /// The answers of the server: the beginning of a query, the columns, and the rows. A query without
 /// columns gets no answer at all; other queries are refused.
-type Answers = &'static [(&'static str, &'static [&'static str], &'static [&'static [&'static str]])];
+type Answers = &'static [(
+    &'static str,
+    &'static [&'static str],
+    &'static [&'static [&'static str]],
+)];
 
 fn packet(number: u8, payload: &[u8]) -> Vec<u8> {
     let length = (payload.len() as u32).to_le_bytes();
@@ -80,7 +107,10 @@ async fn converse(mut stream: TcpStream, answers: Answers) -> Option<()> {
         &[0; 10],
         b"ijklmnopqrst\0mysql_native_password\0",
     ];
-    stream.write_all(&packet(0, &greeting.concat())).await.ok()?;
+    stream
+        .write_all(&packet(0, &greeting.concat()))
+        .await
+        .ok()?;
     read(&mut stream).await?;
     stream.write_all(&packet(2, &DONE)).await.ok()?;
     while let Some(query) = read(&mut stream).await {
@@ -89,8 +119,12 @@ async fn converse(mut stream: TcpStream, answers: Answers) -> Option<()> {
             stream.write_all(&packet(1, &DONE)).await.ok()?;
             continue;
         }
-        let Some((_, columns, rows)) = answers.iter().find(|(begin, ..)| query.starts_with(begin)) else {
-            stream.write_all(&packet(1, b"\xff\x28\x04#42000no such query")).await.ok()?;
+        let Some((_, columns, rows)) = answers.iter().find(|(begin, ..)| query.starts_with(begin))
+        else {
+            stream
+                .write_all(&packet(1, b"\xff\x28\x04#42000no such query"))
+                .await
+                .ok()?;
             continue;
         };
         if columns.is_empty() {
@@ -102,9 +136,15 @@ async fn converse(mut stream: TcpStream, answers: Answers) -> Option<()> {
             [&names[..], b"\x0c\x2d\0\0\x01\0\0\xfd\0\0\0\0\0"].concat()
         }));
         packets.push(END_OF_ROWS.to_vec());
-        packets.extend(rows.iter().map(|row| row.iter().flat_map(|value| text(value)).collect()));
+        packets.extend(
+            rows.iter()
+                .map(|row| row.iter().flat_map(|value| text(value)).collect()),
+        );
         packets.push(END_OF_ROWS.to_vec());
-        let packets = packets.iter().zip(1..).flat_map(|(payload, number)| packet(number, payload));
+        let packets = packets
+            .iter()
+            .zip(1..)
+            .flat_map(|(payload, number)| packet(number, payload));
         stream.write_all(&packets.collect::<Vec<u8>>()).await.ok()?;
     }
     Some(())
@@ -112,7 +152,9 @@ async fn converse(mut stream: TcpStream, answers: Answers) -> Option<()> {
 
 /// Scrapes a server with these answers, with a limit of half a second.
 async fn scrape(body: &str, answers: Option<Answers>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
+    let listener = TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("loopback has a free port");
     let address = listener.local_addr().expect("it is bound");
     let server = tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -128,28 +170,42 @@ async fn scrape(body: &str, answers: Option<Answers>) -> String {
 }
 
 async fn page_of(body: &str, address: &str) -> String {
-    let arguments = decode(&format!("data_source_name = \"me:secret@tcp({address})/\"\n{body}"));
-    let scraper = Scraper::new(arguments.expect("the arguments are valid")).expect("it connects later");
+    let arguments = decode(&format!(
+        "data_source_name = \"me:secret@tcp({address})/\"\n{body}"
+    ));
+    let scraper =
+        Scraper::new(arguments.expect("the arguments are valid")).expect("it connects later");
     let mut request = PageRequest::default();
     let seconds = "0.75".parse().expect("it is a header's value");
-    request.headers.insert("x-prometheus-scrape-timeout-seconds", seconds);
+    request
+        .headers
+        .insert("x-prometheus-scrape-timeout-seconds", seconds);
     let begun = Instant::now();
     let page = scraper.page(&request).await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    assert!(
+        begun.elapsed() < Duration::from_secs(5),
+        "{:?}",
+        begun.elapsed()
+    );
     page
 }
 
 /// Returns the samples of a page without those about durations.
 fn samples(page: &str) -> Vec<&str> {
-    page.lines().filter(|line| !line.starts_with('#') && !line.contains("duration_seconds")).collect()
+    page.lines()
+        .filter(|line| !line.starts_with('#') && !line.contains("duration_seconds"))
+        .collect()
 }
 
-const VERSION: (&str, &[&str], &[&[&str]]) = ("SELECT @@version", &["@@version"], &[&["8.0.36-28.1"]]);
+const VERSION: (&str, &[&str], &[&[&str]]) =
+    ("SELECT @@version", &["@@version"], &[&["8.0.36-28.1"]]);
 
 #[tokio::test]
 async fn a_server_that_is_down_or_silent_is_not_up() {
     assert_eq!(samples(&scrape("", None).await), ["mysql_up 0"]);
-    let closed = TcpListener::bind("127.0.0.1:0").await.and_then(|listener| listener.local_addr());
+    let closed = TcpListener::bind("127.0.0.1:0")
+        .await
+        .and_then(|listener| listener.local_addr());
     let closed = closed.expect("loopback has a free port").to_string();
     assert_eq!(samples(&page_of("", &closed).await), ["mysql_up 0"]);
 }
@@ -158,7 +214,11 @@ async fn a_server_that_is_down_or_silent_is_not_up() {
 async fn a_collector_that_gets_no_answer_fails_alone() {
     const ANSWERS: Answers = &[
         VERSION,
-        ("SHOW GLOBAL STATUS", &["Variable_name", "Value"], &[&["Com_select", "3"], &["Ssl_cipher", ""]]),
+        (
+            "SHOW GLOBAL STATUS",
+            &["Variable_name", "Value"],
+            &[&["Com_select", "3"], &["Ssl_cipher", ""]],
+        ),
         ("SHOW GLOBAL VARIABLES", &[], &[]),
     ];
     let collectors = r#"set_collectors = ["global_status", "global_variables", "slave_status"]"#;
@@ -181,8 +241,8 @@ async fn what_only_mysql_has_is_shown() {
         (
             "SELECT SCHEMA_NAME, DIGEST, LEFT(DIGEST_TEXT, 120), COUNT_STAR, SUM_TIMER_WAIT, SUM_LOCK_TIME, SUM_CPU_TIME",
             &[
-                "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r",
-                "s", "t",
+                "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p",
+                "q", "r", "s", "t",
             ],
             &[&[
                 "shop",

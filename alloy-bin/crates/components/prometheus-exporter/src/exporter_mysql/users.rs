@@ -6,15 +6,33 @@ use super::server::Server;
 use crate::metric::{Metric, gauge};
 
 const LIMITS: [(&str, Metric); 4] = [
-    ("max_questions", gauge("mysql_mysql_max_questions", "The most statements of the account per hour.")),
-    ("max_updates", gauge("mysql_mysql_max_updates", "The most updates of the account per hour.")),
+    (
+        "max_questions",
+        gauge(
+            "mysql_mysql_max_questions",
+            "The most statements of the account per hour.",
+        ),
+    ),
+    (
+        "max_updates",
+        gauge(
+            "mysql_mysql_max_updates",
+            "The most updates of the account per hour.",
+        ),
+    ),
     (
         "max_connections",
-        gauge("mysql_mysql_max_connections", "The most connections of the account per hour."),
+        gauge(
+            "mysql_mysql_max_connections",
+            "The most connections of the account per hour.",
+        ),
     ),
     (
         "max_user_connections",
-        gauge("mysql_mysql_max_user_connections", "The most connections of the account at a time."),
+        gauge(
+            "mysql_mysql_max_user_connections",
+            "The most connections of the account at a time.",
+        ),
     ),
 ];
 
@@ -51,10 +69,16 @@ const PRIVILEGES: [&str; 29] = [
     "create_tablespace",
 ];
 
-pub(super) async fn users(server: &mut Server, privileges: bool, page: &mut Page) -> anyhow::Result<()> {
+pub(super) async fn users(
+    server: &mut Server,
+    privileges: bool,
+    page: &mut Page,
+) -> anyhow::Result<()> {
     let privileges = if privileges { &PRIVILEGES[..] } else { &[] };
     let limits = LIMITS.iter().map(|(column, _)| (*column).to_owned());
-    let columns: Vec<_> = limits.chain(privileges.iter().map(|name| format!("{name}_priv"))).collect();
+    let columns: Vec<_> = limits
+        .chain(privileges.iter().map(|name| format!("{name}_priv")))
+        .collect();
     let query = format!("SELECT user, host, {} FROM mysql.user", columns.join(", "));
     let rows = server.each_row(&query, |row| {
         let labels = [("mysql_user", &*row.text(0)), ("hostmask", &*row.text(1))];
@@ -68,7 +92,12 @@ pub(super) async fn users(server: &mut Server, privileges: bool, page: &mut Page
                 _ => continue,
             };
             let metric = format!("mysql_mysql_{name}_priv");
-            page.sample((&metric, ""), ("gauge", "Whether the account has the privilege."), &labels, value);
+            page.sample(
+                (&metric, ""),
+                ("gauge", "Whether the account has the privilege."),
+                &labels,
+                value,
+            );
         }
         Ok(())
     });

@@ -10,7 +10,9 @@ pub(super) fn number_of(value: &str) -> Option<f64> {
     match value.to_ascii_lowercase().as_str() {
         "yes" | "on" | "primary" => return Some(1.0),
         // A replica that is connecting does not run.
-        "no" | "off" | "disabled" | "connecting" | "non-primary" | "disconnected" => return Some(0.0),
+        "no" | "off" | "disabled" | "connecting" | "non-primary" | "disconnected" => {
+            return Some(0.0);
+        }
         _ => {}
     }
     // Most values are numbers. A number that is too large for a float is none.
@@ -19,11 +21,12 @@ pub(super) fn number_of(value: &str) -> Option<f64> {
             .filter(|number| number.is_finite() || !value.bytes().any(|c| c.is_ascii_digit()));
     }
     // `2026-12-23 17:00:00`, or `Dec 23 17:00:00 2026 GMT` for certificates.
-    let time =
-        strtime::parse("%Y-%m-%d %H:%M:%S%.f", value).or_else(|error| match value.strip_suffix(" GMT") {
+    let time = strtime::parse("%Y-%m-%d %H:%M:%S%.f", value).or_else(|error| {
+        match value.strip_suffix(" GMT") {
             Some(value) => strtime::parse("%b %e %H:%M:%S %Y", value),
             None => Err(error),
-        });
+        }
+    });
     let time: DateTime = time.ok()?.to_datetime().ok()?;
     Some(TimeZone::UTC.to_timestamp(time).ok()?.as_second() as f64)
 }
@@ -34,7 +37,9 @@ mod tests {
 
     #[test]
     fn texts_that_stand_for_numbers_are_found() {
-        let check = |value: &str, expected: Option<f64>| assert_eq!(number_of(value), expected, "{value:?}");
+        let check = |value: &str, expected: Option<f64>| {
+            assert_eq!(number_of(value), expected, "{value:?}")
+        };
         check("ON", Some(1.0));
         check("Connecting", Some(0.0));
         check("non-Primary", Some(0.0));

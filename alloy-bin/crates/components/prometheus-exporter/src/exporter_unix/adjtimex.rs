@@ -13,5 +13,9 @@ pub(super) fn read_clock() -> io::Result<(libc::c_int, libc::timex)> {
     // SAFETY: The call needs a valid `timex` that it may write to, and does not keep the pointer. `modes` is zero, so
     // the kernel only reports: the clock is not adjusted even if the agent has the right to do so.
     let state = unsafe { libc::adjtimex(&raw mut clock) };
-    if state < 0 { Err(io::Error::last_os_error()) } else { Ok((state, clock)) }
+    if state < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok((state, clock))
+    }
 }

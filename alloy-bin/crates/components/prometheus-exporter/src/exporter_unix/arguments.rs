@@ -104,8 +104,13 @@ pub struct Netdev {
 
 impl Filter {
     pub fn shows(&self, name: &str) -> bool {
-        self.include.as_ref().is_none_or(|include| include.is_match(name))
-            && !self.exclude.as_ref().is_some_and(|exclude| exclude.is_match(name))
+        self.include
+            .as_ref()
+            .is_none_or(|include| include.is_match(name))
+            && !self
+                .exclude
+                .as_ref()
+                .is_some_and(|exclude| exclude.is_match(name))
     }
 
     /// Reads the two attributes, of which only one may be set. If `include` is set, the default of
@@ -122,11 +127,17 @@ impl Filter {
     }
 
     fn only_included(body: &mut Body<'_>, name: &str, default: &str) -> Self {
-        Filter { include: pattern(body, name, default), exclude: None }
+        Filter {
+            include: pattern(body, name, default),
+            exclude: None,
+        }
     }
 
     fn all_but(body: &mut Body<'_>, name: &str, default: &str) -> Self {
-        Filter { include: None, exclude: pattern(body, name, default) }
+        Filter {
+            include: None,
+            exclude: pattern(body, name, default),
+        }
     }
 }
 
@@ -150,7 +161,8 @@ fn pattern(body: &mut Body<'_>, name: &str, default: &str) -> Option<Regex> {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let mut path = |name: &str, default: &str| PathBuf::from(body.optional(name, default.to_owned()));
+        let mut path =
+            |name: &str, default: &str| PathBuf::from(body.optional(name, default.to_owned()));
         let procfs_path = path("procfs_path", "/proc");
         let sysfs_path = path("sysfs_path", "/sys");
         let rootfs_path = path("rootfs_path", "/");
@@ -159,7 +171,16 @@ impl Decode for Arguments {
         alloy_config::always(body, "include_exporter_metrics", false, own);
         // Whoever enables one of these collectors gets an error for the list that names it.
         let none = "there is no such collector here";
-        let collectors = ["bcache", "ethtool", "ipvs", "ntp", "perf", "runit", "supervisord", "sysctl"];
+        let collectors = [
+            "bcache",
+            "ethtool",
+            "ipvs",
+            "ntp",
+            "perf",
+            "runit",
+            "supervisord",
+            "sysctl",
+        ];
         alloy_config::ignore_with_warning(body, &collectors.map(|name| (name, none)));
         Arguments {
             procfs_path,
@@ -168,14 +189,26 @@ impl Decode for Arguments {
             udev_data_path,
             collectors: collectors::decode(body),
             arp: body.block_or_empty("arp", |body| {
-                alloy_config::always(body, "netlink", false, "the entries are read from /proc/net/arp");
+                alloy_config::always(
+                    body,
+                    "netlink",
+                    false,
+                    "the entries are read from /proc/net/arp",
+                );
                 Filter::decode(body, "device_include", "device_exclude", "")
             }),
             cpu: body.block_or_empty("cpu", |body| {
                 let bugs_include = pattern(body, "bugs_include", "");
                 let flags_include = pattern(body, "flags_include", "");
-                let info = body.optional("info", false) || bugs_include.is_some() || flags_include.is_some();
-                Cpu { guest: body.optional("guest", false), info, bugs_include, flags_include }
+                let info = body.optional("info", false)
+                    || bugs_include.is_some()
+                    || flags_include.is_some();
+                Cpu {
+                    guest: body.optional("guest", false),
+                    info,
+                    bugs_include,
+                    flags_include,
+                }
             }),
             disk: body.block_or_empty("disk", |body| {
                 Filter::decode(body, "device_include", "device_exclude", DISKS_EXCLUDE)
@@ -187,12 +220,17 @@ impl Decode for Arguments {
                 }
                 Filesystem {
                     fs_types: Filter::all_but(body, "fs_types_exclude", FS_TYPES_EXCLUDE),
-                    mount_points: Filter::all_but(body, "mount_points_exclude", MOUNT_POINTS_EXCLUDE),
+                    mount_points: Filter::all_but(
+                        body,
+                        "mount_points_exclude",
+                        MOUNT_POINTS_EXCLUDE,
+                    ),
                     mount_timeout,
                 }
             }),
-            hwmon: body
-                .block_or_empty("hwmon", |body| Filter::decode(body, "chip_include", "chip_exclude", "")),
+            hwmon: body.block_or_empty("hwmon", |body| {
+                Filter::decode(body, "chip_include", "chip_exclude", "")
+            }),
             netclass: body.block_or_empty("netclass", |body| Netclass {
                 devices: Filter::all_but(body, "ignored_devices", "^$"),
                 ignore_invalid_speed: body.optional("ignore_invalid_speed_device", false),
@@ -201,10 +239,12 @@ impl Decode for Arguments {
                 devices: Filter::decode(body, "device_include", "device_exclude", ""),
                 address_info: body.optional("address_info", false),
             }),
-            netstat: body
-                .block_or_empty("netstat", |body| Filter::only_included(body, "fields", NETSTAT_FIELDS)),
-            powersupply: body
-                .block_or_empty("powersupply", |body| Filter::all_but(body, "ignored_supplies", "^$")),
+            netstat: body.block_or_empty("netstat", |body| {
+                Filter::only_included(body, "fields", NETSTAT_FIELDS)
+            }),
+            powersupply: body.block_or_empty("powersupply", |body| {
+                Filter::all_but(body, "ignored_supplies", "^$")
+            }),
             systemd: body.block_or_empty("systemd", |body| Systemd {
                 enable_restarts: body.optional("enable_restarts", false),
                 start_time: body.optional("start_time", false),
@@ -214,13 +254,16 @@ impl Decode for Arguments {
                     exclude: whole(body, "unit_exclude", UNITS_EXCLUDE),
                 },
             }),
-            tapestats: body
-                .block_or_empty("tapestats", |body| Filter::all_but(body, "ignored_devices", "^$")),
-            textfile_directory: body.block_or_empty("textfile", |body| {
-                Some(body.optional("directory", String::new())).filter(|directory| !directory.is_empty())
+            tapestats: body.block_or_empty("tapestats", |body| {
+                Filter::all_but(body, "ignored_devices", "^$")
             }),
-            vmstat: body
-                .block_or_empty("vmstat", |body| Filter::only_included(body, "fields", VMSTAT_FIELDS)),
+            textfile_directory: body.block_or_empty("textfile", |body| {
+                Some(body.optional("directory", String::new()))
+                    .filter(|directory| !directory.is_empty())
+            }),
+            vmstat: body.block_or_empty("vmstat", |body| {
+                Filter::only_included(body, "fields", VMSTAT_FIELDS)
+            }),
         }
     }
 }

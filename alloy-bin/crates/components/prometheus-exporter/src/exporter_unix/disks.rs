@@ -37,20 +37,38 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
         ("ID_ATA_WRITE_CACHE_ENABLED", gauge("node_disk_ata_write_cache_enabled", "1 if the ATA drive caches writes.")),
         ("ID_ATA_ROTATION_RATE_RPM", gauge("node_disk_ata_rotation_rate_rpm", "Revolutions per minute of the ATA drive; 0 if nothing rotates.")),
     ];
-    let info = gauge("node_disk_info", "Always 1; the labels identify the block device.");
-    let filesystem =
-        gauge("node_disk_filesystem_info", "Always 1; the labels describe the file system on the device.");
-    let mapper = gauge("node_disk_device_mapper_info", "Always 1; the labels describe the mapped device.");
+    let info = gauge(
+        "node_disk_info",
+        "Always 1; the labels identify the block device.",
+    );
+    let filesystem = gauge(
+        "node_disk_filesystem_info",
+        "Always 1; the labels describe the file system on the device.",
+    );
+    let mapper = gauge(
+        "node_disk_device_mapper_info",
+        "Always 1; the labels describe the mapped device.",
+    );
     for line in read(&host.proc("diskstats"))?.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         // Kernels before 2.6.33 have fewer fields for partitions, with other meanings.
-        let [major, minor, device, figures @ ..] = &fields[..] else { return Err(malformed(line)) };
+        let [major, minor, device, figures @ ..] = &fields[..] else {
+            return Err(malformed(line));
+        };
         if figures.len() < 11 || !host.arguments.disk.shows(device) {
             continue;
         }
-        let udev = read(&host.arguments.udev_data_path.join(format!("b{major}:{minor}"))).unwrap_or_default();
-        let udev: BTreeMap<&str, &str> =
-            udev.lines().filter_map(|line| line.strip_prefix("E:")?.split_once('=')).collect();
+        let udev = read(
+            &host
+                .arguments
+                .udev_data_path
+                .join(format!("b{major}:{minor}")),
+        )
+        .unwrap_or_default();
+        let udev: BTreeMap<&str, &str> = udev
+            .lines()
+            .filter_map(|line| line.strip_prefix("E:")?.split_once('='))
+            .collect();
         let known = |name: &str| udev.get(name).copied().unwrap_or_default();
         let labels = [
             ("device", *device),
@@ -102,11 +120,20 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
         ("resync", "resync"),
         ("check", "check"),
     ];
-    let state = gauge("node_md_state", "1 for the state that the RAID array is in.");
+    let state = gauge(
+        "node_md_state",
+        "1 for the state that the RAID array is in.",
+    );
     let disks = gauge("node_md_disks", "Members of the RAID array, by state.");
-    let required = gauge("node_md_disks_required", "Members that the complete RAID array has.");
+    let required = gauge(
+        "node_md_disks_required",
+        "Members that the complete RAID array has.",
+    );
     let blocks = gauge("node_md_blocks", "Size of the RAID array in blocks.");
-    let synced = gauge("node_md_blocks_synced", "Blocks of the RAID array that are in sync.");
+    let synced = gauge(
+        "node_md_blocks_synced",
+        "Blocks of the RAID array that are in sync.",
+    );
     let file = read(&host.proc("mdstat"))?;
     let lines: Vec<&str> = file.lines().collect();
     for (index, line) in lines.iter().enumerate() {
@@ -121,11 +148,15 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
         //       248896 blocks [2/1] [U_]
         //       [=>...]  recovery = 8.5% (16775552/195310144) finish=17.0min speed=259783K/sec
         let mut fields = line.split_ascii_whitespace();
-        let (Some(device), _, Some(activity)) = (fields.next(), fields.next(), fields.next()) else {
+        let (Some(device), _, Some(activity)) = (fields.next(), fields.next(), fields.next())
+        else {
             return Err(malformed(line));
         };
-        let rest: Vec<&str> =
-            lines[index + 1..].iter().take_while(|line| line.starts_with(' ')).copied().collect();
+        let rest: Vec<&str> = lines[index + 1..]
+            .iter()
+            .take_while(|line| line.starts_with(' '))
+            .copied()
+            .collect();
         let status = rest.first().copied().unwrap_or_default();
         let size: f64 = parse(status.split_ascii_whitespace().next().unwrap_or_default())?;
         let (active, total) = if line.contains("raid0") || line.contains("linear") {
@@ -134,17 +165,29 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
         } else if activity == "inactive" {
             (0.0, 0.0)
         } else {
-            let counts = status.split('[').filter_map(|part| part.split(']').next()?.split_once('/')).next();
+            let counts = status
+                .split('[')
+                .filter_map(|part| part.split(']').next()?.split_once('/'))
+                .next();
             let (total, active) = counts.ok_or_else(|| malformed(status))?;
             (parse(active)?, parse(total)?)
         };
-        let sync = rest[1..].iter().find(|line| !line.contains("bitmap")).copied().unwrap_or_default();
-        let doing = STATES[2..].iter().find(|(_, word)| sync.contains(word)).map(|(state, _)| *state);
+        let sync = rest[1..]
+            .iter()
+            .find(|line| !line.contains("bitmap"))
+            .copied()
+            .unwrap_or_default();
+        let doing = STATES[2..]
+            .iter()
+            .find(|(_, word)| sync.contains(word))
+            .map(|(state, _)| *state);
         let done = match doing {
             None => size,
             Some(_) if sync.contains("PENDING") || sync.contains("DELAYED") => 0.0,
             Some(_) => {
-                let done = sync.split_once('(').and_then(|(_, counts)| counts.split_once('/'));
+                let done = sync
+                    .split_once('(')
+                    .and_then(|(_, counts)| counts.split_once('/'));
                 parse(done.ok_or_else(|| malformed(sync))?.0)?
             }
         };
@@ -166,7 +209,10 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn nvme(host: &Host, page: &mut Page) -> io::Result<()> {
-    let info = gauge("node_nvme_info", "Always 1; the labels describe the NVMe controller.");
+    let info = gauge(
+        "node_nvme_info",
+        "Always 1; the labels describe the NVMe controller.",
+    );
     for (device, folder) in folders(&host.sys("class/nvme"), "")? {
         let [firmware, model, serial, state] = ["firmware_rev", "model", "serial", "state"]
             .map(|file| text(&folder.join(file)).unwrap_or_default());
@@ -229,19 +275,32 @@ pub(super) fn fibrechannel(host: &Host, page: &mut Page) -> io::Result<()> {
         "speed", "port_state", "port_type", "port_id", "port_name", "fabric_name", "symbolic_name", "supported_classes",
         "supported_speeds", "dev_loss_tmo",
     ];
-    let info = gauge("node_fibrechannel_info", "Always 1; the labels describe the Fibre Channel port.");
+    let info = gauge(
+        "node_fibrechannel_info",
+        "Always 1; the labels describe the Fibre Channel port.",
+    );
     for (name, folder) in folders(&host.sys("class/fc_host"), "")? {
         let texts = TEXTS.map(|file| {
             let text = text(&folder.join(file)).unwrap_or_default();
             let is_id = ["port_id", "port_name", "fabric_name"].contains(&file);
-            (file, text.strip_prefix("0x").filter(|_| is_id).unwrap_or(&text).to_owned())
+            (
+                file,
+                text.strip_prefix("0x")
+                    .filter(|_| is_id)
+                    .unwrap_or(&text)
+                    .to_owned(),
+            )
         });
         let labels = texts.iter().map(|(file, text)| (*file, text.as_str()));
-        let labels: Vec<_> = [("fc_host", name.as_str())].into_iter().chain(labels).collect();
+        let labels: Vec<_> = [("fc_host", name.as_str())]
+            .into_iter()
+            .chain(labels)
+            .collect();
         info.put(page, &labels, 1.0);
         // A value with all bits set means that the driver does not support the counter.
         let counts = |file: &str| {
-            figure(&folder.join("statistics").join(file)).is_some_and(|value| value < u64::MAX as f64)
+            figure(&folder.join("statistics").join(file))
+                .is_some_and(|value| value < u64::MAX as f64)
         };
         let counted: Vec<_> = TABLE.into_iter().filter(|(file, _)| counts(file)).collect();
         files(page, &folder.join("statistics"), &labels[..1], &counted);

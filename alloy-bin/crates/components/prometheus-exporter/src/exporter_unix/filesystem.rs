@@ -30,7 +30,13 @@ pub(super) fn filesystem(host: &Host, page: &mut Page) -> io::Result<()> {
     let timeout = host.arguments.filesystem.mount_timeout;
     let root = host.arguments.rootfs_path.clone();
     let ask = move |point: &str| statfs(root.join(point.trim_start_matches('/'))).ok();
-    ask_all(mounts(host)?, &host.stuck, timeout, Arc::new(ask), |mount, stats| put(page, mount, stats))
+    ask_all(
+        mounts(host)?,
+        &host.stuck,
+        timeout,
+        Arc::new(ask),
+        |mount, stats| put(page, mount, stats),
+    )
 }
 
 /// Reads the usage of all mounts with one thread. If the thread hangs, it is left behind with that
@@ -49,27 +55,31 @@ fn ask_all(
     while !left.is_empty() {
         let (answer, answers) = mpsc::channel();
         let (ask, stuck_too, points) = (ask.clone(), stuck.clone(), left.clone());
-        thread::Builder::new().name("statfs".to_owned()).spawn(move || {
-            for mount in points {
-                let stats = ask(&mount.point);
-                // The lock is held while sending, so that both threads agree on whether the mount
-                // has timed out.
-                let mut stuck = lock(&stuck_too);
-                if stuck.remove(&mount.point) {
-                    tracing::info!(mountpoint = mount.point, "a file system answers again");
-                    return;
+        thread::Builder::new()
+            .name("statfs".to_owned())
+            .spawn(move || {
+                for mount in points {
+                    let stats = ask(&mount.point);
+                    // The lock is held while sending, so that both threads agree on whether the mount
+                    // has timed out.
+                    let mut stuck = lock(&stuck_too);
+                    if stuck.remove(&mount.point) {
+                        tracing::info!(mountpoint = mount.point, "a file system answers again");
+                        return;
+                    }
+                    if answer.send(stats).is_err() {
+                        return;
+                    }
                 }
-                if answer.send(stats).is_err() {
-                    return;
-                }
-            }
-        })?;
+            })?;
         let mut answered = 0;
         for mount in &left {
             answered += 1;
             match answers.recv_timeout(timeout) {
                 Ok(stats) => take(mount, stats),
-                Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("the thread is gone")),
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Err(io::Error::other("the thread is gone"));
+                }
                 Err(RecvTimeoutError::Timeout) => {
                     let mut stuck = lock(stuck);
                     if let Ok(stats) = answers.try_recv() {
@@ -98,7 +108,12 @@ fn mounts(host: &Host) -> io::Result<Vec<Mount>> {
     let options = &host.arguments.filesystem;
     let file = match read(&host.proc("1/mounts")) {
         // The init process may be hidden.
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::PermissionDenied
+            ) =>
+        {
             read(&host.proc("mounts"))
         }
         file => file,
@@ -107,7 +122,9 @@ fn mounts(host: &Host) -> io::Result<Vec<Mount>> {
     let (mut mounts, mut seen) = (Vec::new(), BTreeSet::new());
     for line in file.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        let [device, point, fs_type, flags, ..] = fields[..] else { return Err(malformed(line)) };
+        let [device, point, fs_type, flags, ..] = fields[..] else {
+            return Err(malformed(line));
+        };
         let point = point.replace("\\040", " ").replace("\\011", "\t");
         let point = match point.strip_prefix(root.trim_end_matches('/')) {
             Some("") => "/".to_owned(),
@@ -129,9 +146,15 @@ fn mounts(host: &Host) -> io::Result<Vec<Mount>> {
 }
 
 fn put(page: &mut Page, mount: &Mount, stats: Option<StatFs>) {
-    let labels =
-        [("device", mount.device.as_str()), ("mountpoint", &mount.point), ("fstype", &mount.fs_type)];
-    let error = gauge("node_filesystem_device_error", "1 if the file system's usage could not be read.");
+    let labels = [
+        ("device", mount.device.as_str()),
+        ("mountpoint", &mount.point),
+        ("fstype", &mount.fs_type),
+    ];
+    let error = gauge(
+        "node_filesystem_device_error",
+        "1 if the file system's usage could not be read.",
+    );
     error.put(page, &labels, f64::from(stats.is_none()));
     let Some(stats) = stats else { return };
     let block = stats.f_bsize as f64;
@@ -176,12 +199,20 @@ mod tests {
         let stuck = Stuck::default();
         let answered = |timeout| {
             let mut seen = Vec::new();
-            ask_all(mounts.clone(), &stuck, timeout, ask.clone(), |mount, stats| {
-                seen.push((mount.point.clone(), stats.is_some()));
-            })
+            ask_all(
+                mounts.clone(),
+                &stuck,
+                timeout,
+                ask.clone(),
+                |mount, stats| {
+                    seen.push((mount.point.clone(), stats.is_some()));
+                },
+            )
             .unwrap();
             seen.sort();
-            seen.into_iter().map(|(_, is_there)| is_there).collect::<Vec<_>>()
+            seen.into_iter()
+                .map(|(_, is_there)| is_there)
+                .collect::<Vec<_>>()
         };
         assert_eq!(answered(Duration::from_millis(200)), [true, false, true]);
         // The mount that hangs is skipped, so this timeout is never reached.

@@ -18,12 +18,26 @@ pub(super) fn dmi(host: &Host, page: &mut Page) -> io::Result<()> {
         "sys_vendor",
     ];
     let folder = host.sys("class/dmi/id");
-    let info = gauge("node_dmi_info", "Always 1; the labels describe firmware, board, chassis and product.");
+    let info = gauge(
+        "node_dmi_info",
+        "Always 1; the labels describe firmware, board, chassis and product.",
+    );
     // Only root can read the serial numbers.
-    let texts: Vec<_> =
-        FILES.iter().filter_map(|file| Some((*file, text(&folder.join(file)).ok()?))).collect();
-    let label = |file| if file == "sys_vendor" { "system_vendor" } else { file };
-    let labels: Vec<_> = texts.iter().map(|(file, text)| (label(*file), text.as_str())).collect();
+    let texts: Vec<_> = FILES
+        .iter()
+        .filter_map(|file| Some((*file, text(&folder.join(file)).ok()?)))
+        .collect();
+    let label = |file| {
+        if file == "sys_vendor" {
+            "system_vendor"
+        } else {
+            file
+        }
+    };
+    let labels: Vec<_> = texts
+        .iter()
+        .map(|(file, text)| (label(*file), text.as_str()))
+        .collect();
     if labels.is_empty() {
         return Err(nothing());
     }
@@ -91,7 +105,10 @@ pub(super) fn powersupplyclass(host: &Host, page: &mut Page) -> io::Result<()> {
         "capacity_level", "charge_type", "health", "manufacturer", "model_name", "scope", "serial_number", "status",
         "technology", "type", "usb_type",
     ];
-    let info = gauge("node_power_supply_info", "Always 1; the labels describe the power supply.");
+    let info = gauge(
+        "node_power_supply_info",
+        "Always 1; the labels describe the power supply.",
+    );
     for (name, folder) in folders(&host.sys("class/power_supply"), "")? {
         if !host.arguments.powersupply.shows(&name) {
             continue;
@@ -100,9 +117,15 @@ pub(super) fn powersupplyclass(host: &Host, page: &mut Page) -> io::Result<()> {
         let help: fn(&str) -> String = |name| format!("The power supply's property {name}.");
         properties(page, &folder, &supply, ("node_power_supply_", help), &TABLE);
         let texts = TEXTS.map(|file| (file, text(&folder.join(file)).unwrap_or_default()));
-        let labels =
-            texts.iter().filter(|(_, text)| !text.is_empty()).map(|(file, text)| (*file, text.as_str()));
-        info.put(page, &supply.into_iter().chain(labels).collect::<Vec<_>>(), 1.0);
+        let labels = texts
+            .iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(file, text)| (*file, text.as_str()));
+        info.put(
+            page,
+            &supply.into_iter().chain(labels).collect::<Vec<_>>(),
+            1.0,
+        );
     }
     Ok(())
 }
@@ -110,9 +133,14 @@ pub(super) fn powersupplyclass(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn rapl(host: &Host, page: &mut Page) -> io::Result<()> {
     let mut used: BTreeMap<String, u32> = BTreeMap::new();
     for (zone, folder) in folders(&host.sys("class/powercap"), "")? {
-        let Ok(name) = text(&folder.join("name")) else { continue };
+        let Ok(name) = text(&folder.join("name")) else {
+            continue;
+        };
         // The name `package-0` contains its index; zones with equal names, such as `dram`, are numbered here.
-        let (index, name) = match name.split_once('-').map(|(name, index)| (name, index.parse())) {
+        let (index, name) = match name
+            .split_once('-')
+            .map(|(name, index)| (name, index.parse()))
+        {
             Some((name, Ok(index))) => (index, name.to_owned()),
             _ => (used.get(&name).copied().unwrap_or_default(), name),
         };
@@ -123,23 +151,50 @@ pub(super) fn rapl(host: &Host, page: &mut Page) -> io::Result<()> {
             energy => energy?,
         };
         let path = host.sys("class/powercap").join(zone);
-        let metric: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
-        let labels = [("index", &*index.to_string()), ("path", &*path.to_string_lossy())];
+        let metric: String = name
+            .chars()
+            .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+            .collect();
+        let labels = [
+            ("index", &*index.to_string()),
+            ("path", &*path.to_string_lossy()),
+        ];
         let help = format!("Joules that the RAPL domain {name} has used.");
-        named(page, "counter", &format!("node_rapl_{metric}_joules_total"), help, &labels, energy / 1e6);
+        named(
+            page,
+            "counter",
+            &format!("node_rapl_{metric}_joules_total"),
+            help,
+            &labels,
+            energy / 1e6,
+        );
     }
     Ok(())
 }
 
 pub(super) fn thermal_zone(host: &Host, page: &mut Page) -> io::Result<()> {
-    let temperature = gauge("node_thermal_zone_temp", "Degrees Celsius in the thermal zone.").times(1e-3);
-    let current = gauge("node_cooling_device_cur_state", "Level at which the cooling device works.");
-    let most = gauge("node_cooling_device_max_state", "Highest level of the cooling device.");
+    let temperature = gauge(
+        "node_thermal_zone_temp",
+        "Degrees Celsius in the thermal zone.",
+    )
+    .times(1e-3);
+    let current = gauge(
+        "node_cooling_device_cur_state",
+        "Level at which the cooling device works.",
+    );
+    let most = gauge(
+        "node_cooling_device_max_state",
+        "Highest level of the cooling device.",
+    );
     let folder = host.sys("class/thermal");
     for (zone, folder) in numbered(&folder, "thermal_zone")? {
         // A zone that is switched off has no temperature.
         if let Some(value) = figure(&folder.join("temp")) {
-            temperature.put(page, &[("zone", &zone), ("type", &text(&folder.join("type"))?)], value);
+            temperature.put(
+                page,
+                &[("zone", &zone), ("type", &text(&folder.join("type"))?)],
+                value,
+            );
         }
     }
     for (name, folder) in numbered(&folder, "cooling_device")? {

@@ -36,7 +36,9 @@ impl Host {
 
     /// Returns the path of a host's file; `path` is absolute on the host.
     pub(super) fn root(&self, path: &str) -> PathBuf {
-        self.arguments.rootfs_path.join(path.trim_start_matches('/'))
+        self.arguments
+            .rootfs_path
+            .join(path.trim_start_matches('/'))
     }
 }
 
@@ -53,7 +55,12 @@ pub(super) fn named(
 }
 
 /// Writes a sample for each file of the folder that exists and contains a number.
-pub(super) fn files(page: &mut Page, folder: &Path, labels: &[(&str, &str)], table: &[(&str, Metric)]) {
+pub(super) fn files(
+    page: &mut Page,
+    folder: &Path,
+    labels: &[(&str, &str)],
+    table: &[(&str, Metric)],
+) {
     for (file, metric) in table {
         if let Some(value) = figure(&folder.join(file)) {
             metric.put(page, labels, value);
@@ -72,8 +79,19 @@ pub(super) fn properties(
 ) {
     for (file, name, factor) in table {
         if let Some(value) = figure(&folder.join(file)) {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            named(page, kind, &format!("{prefix}{name}"), help(name), labels, scaled(value, *factor));
+            let kind = if name.ends_with("_total") {
+                "counter"
+            } else {
+                "gauge"
+            };
+            named(
+                page,
+                kind,
+                &format!("{prefix}{name}"),
+                help(name),
+                labels,
+                scaled(value, *factor),
+            );
         }
     }
 }
@@ -130,7 +148,9 @@ pub(super) fn parse<T: FromStr>(text: &str) -> io::Result<T> {
 }
 
 pub(super) fn hex(text: &str) -> io::Result<f64> {
-    u64::from_str_radix(text, 16).map(|value| value as f64).map_err(|_| malformed(text))
+    u64::from_str_radix(text, 16)
+        .map(|value| value as f64)
+        .map_err(|_| malformed(text))
 }
 
 pub(super) fn malformed(text: &str) -> io::Error {

@@ -38,22 +38,46 @@ fn one_chip(host: &Host, folder: &Path, page: &mut Page) -> io::Result<()> {
     if device.exists() {
         read_sensors(&device, &mut sensors)?;
     }
-    let name = text(&folder.join("name")).map(|name| clean(&name)).unwrap_or_default();
+    let name = text(&folder.join("name"))
+        .map(|name| clean(&name))
+        .unwrap_or_default();
     if !name.is_empty() {
-        let names = gauge("node_hwmon_chip_names", "Always 1; the labels give the chip's readable name.");
+        let names = gauge(
+            "node_hwmon_chip_names",
+            "Always 1; the labels give the chip's readable name.",
+        );
         names.put(page, &[("chip", &chip), ("chip_name", &name)], 1.0);
     }
-    let labelled = gauge("node_hwmon_sensor_label", "Always 1; the labels give the sensor's readable name.");
+    let labelled = gauge(
+        "node_hwmon_sensor_label",
+        "Always 1; the labels give the sensor's readable name.",
+    );
     for ((sensor, kind), properties) in &sensors {
         let labels = [("chip", chip.as_str()), ("sensor", sensor)];
         if let Some(label) = properties.get("label") {
             labelled.put(page, &[labels[0], labels[1], ("label", label)], 1.0);
         }
-        for (property, text) in properties.iter().filter(|(property, _)| *property != "label") {
-            let Ok(value) = text.parse::<f64>() else { continue };
+        for (property, text) in properties
+            .iter()
+            .filter(|(property, _)| *property != "label")
+        {
+            let Ok(value) = text.parse::<f64>() else {
+                continue;
+            };
             let (name, help, value) = metric(kind, property, properties.contains_key(""), value);
-            let kind = if *kind == "energy" { "counter" } else { "gauge" };
-            named(page, kind, &format!("node_hwmon_{name}"), help, &labels, value);
+            let kind = if *kind == "energy" {
+                "counter"
+            } else {
+                "gauge"
+            };
+            named(
+                page,
+                kind,
+                &format!("node_hwmon_{name}"),
+                help,
+                &labels,
+                value,
+            );
         }
     }
     Ok(())
@@ -78,7 +102,11 @@ fn metric(kind: &str, property: &str, has_bare: bool, value: f64) -> (String, St
         }
         "update_interval" => {
             let help = "Seconds between two readings of the chip.";
-            return ("update_interval_seconds".to_owned(), help.to_owned(), value * 1e-3);
+            return (
+                "update_interval_seconds".to_owned(),
+                help.to_owned(),
+                value * 1e-3,
+            );
         }
         _ => {}
     }
@@ -89,25 +117,55 @@ fn metric(kind: &str, property: &str, has_bare: bool, value: f64) -> (String, St
         property => format!("{kind}_{}", clean(property)),
     };
     let (unit, help, factor) = match (kind, property) {
-        (_, "fault" | "alarm") => ("", format!("The flag {property} of a sensor of type {kind}."), 1.0),
+        (_, "fault" | "alarm") => (
+            "",
+            format!("The flag {property} of a sensor of type {kind}."),
+            1.0,
+        ),
         (_, "beep") => ("_enabled", "1 if the sensor's alarm beeps.".to_owned(), 1.0),
         ("in" | "cpu", _) => ("_volts", format!("Volts at the sensor: {property}."), 1e-3),
         ("temp", property) if property != "type" => {
-            let property = if property.is_empty() { "input" } else { property };
-            ("_celsius", format!("Degrees Celsius at the sensor: {property}."), 1e-3)
+            let property = if property.is_empty() {
+                "input"
+            } else {
+                property
+            };
+            (
+                "_celsius",
+                format!("Degrees Celsius at the sensor: {property}."),
+                1e-3,
+            )
         }
         ("curr", _) => ("_amps", format!("Amperes at the sensor: {property}."), 1e-3),
-        ("energy", _) => ("_joule_total", format!("Joules that the sensor has counted: {property}."), 1e-6),
-        ("power", "accuracy") => ("", "Relative accuracy of the power sensor.".to_owned(), 1e-6),
-        ("power", "average_interval" | "average_interval_min" | "average_interval_max") => {
-            ("_seconds", format!("Seconds over which the sensor averages power: {property}."), 1e-3)
-        }
+        ("energy", _) => (
+            "_joule_total",
+            format!("Joules that the sensor has counted: {property}."),
+            1e-6,
+        ),
+        ("power", "accuracy") => (
+            "",
+            "Relative accuracy of the power sensor.".to_owned(),
+            1e-6,
+        ),
+        ("power", "average_interval" | "average_interval_min" | "average_interval_max") => (
+            "_seconds",
+            format!("Seconds over which the sensor averages power: {property}."),
+            1e-3,
+        ),
         ("power", _) => ("_watt", format!("Watts at the sensor: {property}."), 1e-6),
-        ("humidity", _) => ("", format!("Relative humidity at the sensor: {property}."), 1e-6),
+        ("humidity", _) => (
+            "",
+            format!("Relative humidity at the sensor: {property}."),
+            1e-6,
+        ),
         ("fan", "input" | "min" | "max" | "target") => {
             ("_rpm", format!("Speed of the fan in rpm: {property}."), 1.0)
         }
-        _ => ("", format!("The property {property} of a sensor of type {kind}."), 1.0),
+        _ => (
+            "",
+            format!("The property {property} of a sensor of type {kind}."),
+            1.0,
+        ),
     };
     (name + unit, help, scaled(value, factor))
 }
@@ -116,8 +174,12 @@ fn metric(kind: &str, property: &str, has_bare: bool, value: f64) -> (String, St
 fn read_sensors(folder: &Path, sensors: &mut Sensors) -> io::Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let kind_end = name.find(|c: char| c.is_ascii_digit()).unwrap_or(name.len());
-        let Some(kind) = TYPES.into_iter().find(|kind| *kind == &name[..kind_end]) else { continue };
+        let kind_end = name
+            .find(|c: char| c.is_ascii_digit())
+            .unwrap_or(name.len());
+        let Some(kind) = TYPES.into_iter().find(|kind| *kind == &name[..kind_end]) else {
+            continue;
+        };
         let rest = name[kind_end..].trim_start_matches(|c: char| c.is_ascii_digit());
         let number = &name[kind_end..name.len() - rest.len()];
         let property = match rest.strip_prefix('_') {
@@ -139,7 +201,9 @@ fn read_sensors(folder: &Path, sensors: &mut Sensors) -> io::Result<()> {
 /// Returns the name of a chip: that of its device, otherwise its own, otherwise that of its folder.
 fn chip(folder: &Path) -> io::Result<String> {
     let part = |path: Option<&Path>| {
-        path.and_then(Path::file_name).map(|name| clean(&name.to_string_lossy())).unwrap_or_default()
+        path.and_then(Path::file_name)
+            .map(|name| clean(&name.to_string_lossy()))
+            .unwrap_or_default()
     };
     if let Ok(device) = folder.join("device").canonicalize() {
         let (bus, name) = (part(device.parent()), part(Some(&device)));
@@ -149,13 +213,28 @@ fn chip(folder: &Path) -> io::Result<String> {
             _ => {}
         }
     }
-    let own = text(&folder.join("name")).map(|name| clean(&name)).unwrap_or_default();
-    let name = if own.is_empty() { part(Some(&folder.canonicalize()?)) } else { own };
-    if name.is_empty() { Err(malformed(&folder.to_string_lossy())) } else { Ok(name) }
+    let own = text(&folder.join("name"))
+        .map(|name| clean(&name))
+        .unwrap_or_default();
+    let name = if own.is_empty() {
+        part(Some(&folder.canonicalize()?))
+    } else {
+        own
+    };
+    if name.is_empty() {
+        Err(malformed(&folder.to_string_lossy()))
+    } else {
+        Ok(name)
+    }
 }
 
 fn clean(name: &str) -> String {
     let is_kept = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == ':' || c == '_';
-    let name: String = name.trim().to_lowercase().chars().map(|c| if is_kept(c) { c } else { '_' }).collect();
+    let name: String = name
+        .trim()
+        .to_lowercase()
+        .chars()
+        .map(|c| if is_kept(c) { c } else { '_' })
+        .collect();
     name.trim_matches('_').to_owned()
 }

@@ -7,25 +7,37 @@ use nix::libc::{STA_NANO, TIME_ERROR};
 use rustix::system::uname as kernel_name;
 
 use super::adjtimex::read_clock;
-use super::host::{Host, Metric, columns, counter, figure, gauge, nothing, numbered, read, required, text};
+use super::host::{
+    Host, Metric, columns, counter, figure, gauge, nothing, numbered, read, required, text,
+};
 use alloy_formats::telemetry::Page;
 
 pub(super) fn entropy(host: &Host, page: &mut Page) -> io::Result<()> {
     let available = required(&host.proc("sys/kernel/random/entropy_avail"))?;
-    gauge("node_entropy_available_bits", "Entropy that the kernel has gathered, in bits.").put(
-        page,
-        &[],
-        available,
-    );
+    gauge(
+        "node_entropy_available_bits",
+        "Entropy that the kernel has gathered, in bits.",
+    )
+    .put(page, &[], available);
     let size = required(&host.proc("sys/kernel/random/poolsize"))?;
-    gauge("node_entropy_pool_size_bits", "Entropy that the kernel can hold, in bits.").put(page, &[], size);
+    gauge(
+        "node_entropy_pool_size_bits",
+        "Entropy that the kernel can hold, in bits.",
+    )
+    .put(page, &[], size);
     Ok(())
 }
 
 pub(super) fn filefd(host: &Host, page: &mut Page) -> io::Result<()> {
     const TABLE: [Metric; 2] = [
-        gauge("node_filefd_allocated", "File handles that the kernel has given out."),
-        gauge("node_filefd_maximum", "File handles that the kernel may give out."),
+        gauge(
+            "node_filefd_allocated",
+            "File handles that the kernel has given out.",
+        ),
+        gauge(
+            "node_filefd_maximum",
+            "File handles that the kernel may give out.",
+        ),
     ];
     let file = read(&host.proc("sys/fs/file-nr"))?;
     // The second of the three fields is skipped: it has always been zero since Linux 2.6.
@@ -48,7 +60,9 @@ pub(super) fn os(host: &Host, page: &mut Page) -> io::Result<()> {
         "version_id",
     ];
     let file = match read(&host.root("/etc/os-release")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => read(&host.root("/usr/lib/os-release")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            read(&host.root("/usr/lib/os-release"))
+        }
         file => file,
     }?;
     let fields: BTreeMap<String, &str> = file
@@ -57,22 +71,28 @@ pub(super) fn os(host: &Host, page: &mut Page) -> io::Result<()> {
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim_matches(['"', '\''])))
         .collect();
     let field = |name: &'static str| (name, fields.get(name).copied().unwrap_or_default());
-    gauge("node_os_info", "Always 1; the labels have the fields of os-release.").put(
-        page,
-        &FIELDS.map(field),
-        1.0,
-    );
+    gauge(
+        "node_os_info",
+        "Always 1; the labels have the fields of os-release.",
+    )
+    .put(page, &FIELDS.map(field), 1.0);
     let version = field("version_id").1;
-    let end = version.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(version.len());
-    let major_minor = version[..end].split('.').take(2).collect::<Vec<_>>().join(".");
+    let end = version
+        .find(|c: char| !c.is_ascii_digit() && c != '.')
+        .unwrap_or(version.len());
+    let major_minor = version[..end]
+        .split('.')
+        .take(2)
+        .collect::<Vec<_>>()
+        .join(".");
     if let Ok(version) = major_minor.parse::<f64>()
         && version > 0.0
     {
-        gauge("node_os_version", "Major and minor version of the operating system, as one number.").put(
-            page,
-            &["id", "id_like", "name"].map(field),
-            version,
-        );
+        gauge(
+            "node_os_version",
+            "Major and minor version of the operating system, as one number.",
+        )
+        .put(page, &["id", "id_like", "name"].map(field), version);
     }
     Ok(())
 }
@@ -81,19 +101,28 @@ pub(super) fn selinux(host: &Host, page: &mut Page) -> io::Result<()> {
     let enforces = figure(&host.sys("fs/selinux/enforce"));
     let enabled = gauge("node_selinux_enabled", "1 if the kernel runs with SELinux.");
     enabled.put(page, &[], f64::from(enforces.is_some()));
-    let Some(enforces) = enforces else { return Ok(()) };
+    let Some(enforces) = enforces else {
+        return Ok(());
+    };
     let config = read(&host.root("/etc/selinux/config")).unwrap_or_default();
-    let configured = match config.lines().find_map(|line| line.trim().strip_prefix("SELINUX=")) {
+    let configured = match config
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("SELINUX="))
+    {
         Some("enforcing") => 1.0,
         Some("permissive") => 0.0,
         _ => -1.0,
     };
-    gauge("node_selinux_config_mode", "The mode that SELinux's configuration file sets.").put(
-        page,
-        &[],
-        configured,
-    );
-    gauge("node_selinux_current_mode", "The mode in which SELinux runs.").put(page, &[], enforces);
+    gauge(
+        "node_selinux_config_mode",
+        "The mode that SELinux's configuration file sets.",
+    )
+    .put(page, &[], configured);
+    gauge(
+        "node_selinux_current_mode",
+        "The mode in which SELinux runs.",
+    )
+    .put(page, &[], enforces);
     Ok(())
 }
 
@@ -105,7 +134,11 @@ pub(super) fn time(host: &Host, page: &mut Page) -> io::Result<()> {
         &[],
         now.timestamp().as_nanosecond() as f64 / 1e9,
     );
-    gauge("node_time_zone_offset_seconds", "Seconds by which local time is ahead of UTC.").put(
+    gauge(
+        "node_time_zone_offset_seconds",
+        "Seconds by which local time is ahead of UTC.",
+    )
+    .put(
         page,
         &[("time_zone", zone.abbreviation())],
         f64::from(zone.offset().seconds()),
@@ -114,8 +147,10 @@ pub(super) fn time(host: &Host, page: &mut Page) -> io::Result<()> {
         "node_time_clocksource_available_info",
         "Always 1; one series for each clock source that the kernel offers.",
     );
-    let current =
-        gauge("node_time_clocksource_current_info", "Always 1; the labels name the clock source in use.");
+    let current = gauge(
+        "node_time_clocksource_current_info",
+        "Always 1; the labels name the clock source in use.",
+    );
     for (device, folder) in numbered(&host.sys("devices/system/clocksource"), "clocksource")? {
         for name in text(&folder.join("available_clocksource"))?.split_ascii_whitespace() {
             available.put(page, &[("device", &device), ("clocksource", name)], 1.0);
@@ -134,7 +169,11 @@ pub(super) fn timex(_host: &Host, page: &mut Page) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(nothing()),
         result => result?,
     };
-    let unit = if clock.status & STA_NANO != 0 { 1e-9 } else { 1e-6 };
+    let unit = if clock.status & STA_NANO != 0 {
+        1e-9
+    } else {
+        1e-6
+    };
     #[rustfmt::skip]
     let table = [
         (gauge("node_timex_sync_status", "1 if the kernel takes its clock for synchronized."), f64::from(state != TIME_ERROR)),
@@ -172,9 +211,15 @@ pub(super) fn uname(_host: &Host, page: &mut Page) -> io::Result<()> {
         ("domainname", name.domainname()),
     ]
     .map(|(label, value)| (label, value.to_string_lossy()));
-    gauge("node_uname_info", "Always 1; the labels name the kernel and the machine.").put(
+    gauge(
+        "node_uname_info",
+        "Always 1; the labels name the kernel and the machine.",
+    )
+    .put(
         page,
-        &labels.each_ref().map(|(label, value)| (*label, value.as_ref())),
+        &labels
+            .each_ref()
+            .map(|(label, value)| (*label, value.as_ref())),
         1.0,
     );
     Ok(())

@@ -6,23 +6,30 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use super::host::{
-    Host, Metric, figure, folders, gauge, hex, malformed, named, nothing, parse, properties, read, required,
-    text,
+    Host, Metric, figure, folders, gauge, hex, malformed, named, nothing, parse, properties, read,
+    required, text,
 };
 use alloy_formats::telemetry::Page;
 
 pub(super) fn arp(host: &Host, page: &mut Page) -> io::Result<()> {
     let mut entries: BTreeMap<&str, u32> = BTreeMap::new();
     let file = read(&host.proc("net/arp"))?;
-    for device in file.lines().skip(1).filter_map(|line| line.split_ascii_whitespace().nth(5)) {
+    for device in file
+        .lines()
+        .skip(1)
+        .filter_map(|line| line.split_ascii_whitespace().nth(5))
+    {
         *entries.entry(device).or_default() += 1;
     }
-    for (device, count) in entries.iter().filter(|(device, _)| host.arguments.arp.shows(device)) {
-        gauge("node_arp_entries", "Neighbours of the interface in the ARP table.").put(
-            page,
-            &[("device", device)],
-            f64::from(*count),
-        );
+    for (device, count) in entries
+        .iter()
+        .filter(|(device, _)| host.arguments.arp.shows(device))
+    {
+        gauge(
+            "node_arp_entries",
+            "Neighbours of the interface in the ARP table.",
+        )
+        .put(page, &[("device", device)], f64::from(*count));
     }
     Ok(())
 }
@@ -34,9 +41,12 @@ pub(super) fn bonding(host: &Host, page: &mut Page) -> io::Result<()> {
         let slaves = read(&folder.join("bonding/slaves"))?;
         let is_up = |slave: &&str| {
             // Older kernels use the prefix `slave_`.
-            let status =
-                |prefix: &str| text(&folder.join(format!("{prefix}_{slave}/bonding_slave/mii_status")));
-            status("lower").or_else(|_| status("slave")).is_ok_and(|status| status == "up")
+            let status = |prefix: &str| {
+                text(&folder.join(format!("{prefix}_{slave}/bonding_slave/mii_status")))
+            };
+            status("lower")
+                .or_else(|_| status("slave"))
+                .is_ok_and(|status| status == "up")
         };
         let slaves = slaves.split_ascii_whitespace();
         let labels = [("master", master)];
@@ -61,9 +71,17 @@ pub(super) fn conntrack(host: &Host, page: &mut Page) -> io::Result<()> {
         (16, gauge("node_nf_conntrack_stat_search_restart", "Lookups that began again because the table changed.")),
     ];
     let entries = required(&host.proc("sys/net/netfilter/nf_conntrack_count"))?;
-    gauge("node_nf_conntrack_entries", "Connections that the kernel tracks.").put(page, &[], entries);
+    gauge(
+        "node_nf_conntrack_entries",
+        "Connections that the kernel tracks.",
+    )
+    .put(page, &[], entries);
     let limit = required(&host.proc("sys/net/netfilter/nf_conntrack_max"))?;
-    gauge("node_nf_conntrack_entries_limit", "Connections that the kernel can track.").put(page, &[], limit);
+    gauge(
+        "node_nf_conntrack_entries_limit",
+        "Connections that the kernel can track.",
+    )
+    .put(page, &[], limit);
     let file = read(&host.proc("net/stat/nf_conntrack"))?;
     let mut sums = [0.0; TABLE.len()];
     for line in file.lines().skip(1) {
@@ -103,7 +121,10 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
     const TEXTS: [&str; 5] = ["address", "broadcast", "duplex", "operstate", "ifalias"];
     let options = &host.arguments.netclass;
     let up = gauge("node_network_up", "1 if the interface is operational.");
-    let info = gauge("node_network_info", "Always 1; the labels describe the interface.");
+    let info = gauge(
+        "node_network_info",
+        "Always 1; the labels describe the interface.",
+    );
     for (device, folder) in folders(&host.sys("class/net"), "")? {
         if !options.devices.shows(&device) {
             continue;
@@ -113,11 +134,22 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
         texts.insert("device", device.clone());
         let labels = [("device", device.as_str())];
         up.put(page, &labels, f64::from(texts["operstate"] == "up"));
-        info.put(page, &texts.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>(), 1.0);
-        let family =
-            ("node_network_", (|name| format!("The interface's property {name}.")) as fn(&str) -> String);
+        info.put(
+            page,
+            &texts
+                .iter()
+                .map(|(name, text)| (*name, text.as_str()))
+                .collect::<Vec<_>>(),
+            1.0,
+        );
+        let family = (
+            "node_network_",
+            (|name| format!("The interface's property {name}.")) as fn(&str) -> String,
+        );
         properties(page, &folder, &labels, family, &TABLE);
-        if !options.ignore_invalid_speed || figure(&folder.join("speed")).is_some_and(|speed| speed >= 0.0) {
+        if !options.ignore_invalid_speed
+            || figure(&folder.join("speed")).is_some_and(|speed| speed >= 0.0)
+        {
             properties(page, &folder, &labels, family, &SPEED);
         }
     }
@@ -135,7 +167,14 @@ pub(super) fn netdev(host: &Host, page: &mut Page) -> io::Result<()> {
     let options = &host.arguments.netdev;
     let mut put = |device: &str, name: &str, value: f64| {
         let help = format!("The interface's counter {name}.");
-        named(page, "counter", &format!("node_network_{name}_total"), help, &[("device", device)], value);
+        named(
+            page,
+            "counter",
+            &format!("node_network_{name}_total"),
+            help,
+            &[("device", device)],
+            value,
+        );
     };
     for line in read(&host.proc("net/dev"))?.lines().skip(2) {
         let (device, figures) = line.rsplit_once(':').ok_or_else(|| malformed(line))?;
@@ -147,25 +186,42 @@ pub(super) fn netdev(host: &Host, page: &mut Page) -> io::Result<()> {
             put(device, name, parse(value)?);
         }
         // This is the only value that is missing in `/proc/net/dev`; otherwise only netlink has it.
-        if let Some(value) = figure(&host.sys("class/net").join(device).join("statistics/rx_nohandler")) {
+        if let Some(value) = figure(
+            &host
+                .sys("class/net")
+                .join(device)
+                .join("statistics/rx_nohandler"),
+        ) {
             put(device, "receive_nohandler", value);
         }
     }
-    if options.address_info { addresses(page) } else { Ok(()) }
+    if options.address_info {
+        addresses(page)
+    } else {
+        Ok(())
+    }
 }
 
 fn addresses(page: &mut Page) -> io::Result<()> {
-    let info = gauge("node_network_address_info", "Always 1; one series for each address of an interface.");
+    let info = gauge(
+        "node_network_address_info",
+        "Always 1; one series for each address of an interface.",
+    );
     for interface in nix::ifaddrs::getifaddrs()? {
-        let (Some(address), Some(mask)) = (interface.address, interface.netmask) else { continue };
-        let (address, bits) =
-            if let (Some(address), Some(mask)) = (address.as_sockaddr_in(), mask.as_sockaddr_in()) {
-                (IpAddr::V4(address.ip()), mask.ip().to_bits().count_ones())
-            } else if let (Some(address), Some(mask)) = (address.as_sockaddr_in6(), mask.as_sockaddr_in6()) {
-                (IpAddr::V6(address.ip()), mask.ip().to_bits().count_ones())
-            } else {
-                continue;
-            };
+        let (Some(address), Some(mask)) = (interface.address, interface.netmask) else {
+            continue;
+        };
+        let (address, bits) = if let (Some(address), Some(mask)) =
+            (address.as_sockaddr_in(), mask.as_sockaddr_in())
+        {
+            (IpAddr::V4(address.ip()), mask.ip().to_bits().count_ones())
+        } else if let (Some(address), Some(mask)) =
+            (address.as_sockaddr_in6(), mask.as_sockaddr_in6())
+        {
+            (IpAddr::V6(address.ip()), mask.ip().to_bits().count_ones())
+        } else {
+            continue;
+        };
         let is_local = address.is_loopback()
             || match address {
                 IpAddr::V4(address) => address.is_link_local(),
@@ -187,7 +243,14 @@ pub(super) fn netstat(host: &Host, page: &mut Page) -> io::Result<()> {
         let key = format!("{protocol}_{name}");
         if host.arguments.netstat.shows(&key) {
             let help = format!("The kernel's counter {name} for {protocol}.");
-            named(page, "untyped", &format!("node_netstat_{key}"), help, &[], parse(value)?);
+            named(
+                page,
+                "untyped",
+                &format!("node_netstat_{key}"),
+                help,
+                &[],
+                parse(value)?,
+            );
         }
         io::Result::Ok(())
     };
@@ -224,12 +287,18 @@ pub(super) fn sockstat(host: &Host, page: &mut Page) -> io::Result<()> {
             for pair in fields.chunks_exact(2) {
                 let (state, value) = (pair[0], parse::<f64>(pair[1])?);
                 if protocol == "sockets" {
-                    gauge("node_sockstat_sockets_used", "Sockets that are open.").put(page, &[], value);
+                    gauge("node_sockstat_sockets_used", "Sockets that are open.").put(
+                        page,
+                        &[],
+                        value,
+                    );
                     continue;
                 }
                 let mut put = |state: &str, value: f64| {
                     let name = format!("node_sockstat_{protocol}_{state}");
-                    let help = format!("The value {state} for {protocol} in the kernel's socket statistics.");
+                    let help = format!(
+                        "The value {state} for {protocol} in the kernel's socket statistics."
+                    );
                     named(page, "gauge", &name, help, &[], value);
                 };
                 put(state, value);
@@ -246,11 +315,16 @@ pub(super) fn udp_queues(host: &Host, page: &mut Page) -> io::Result<()> {
     let queues = gauge("node_udp_queues", "Bytes in the queues of UDP sockets.");
     let mut is_there = false;
     for (file, ip) in [("net/udp", "v4"), ("net/udp6", "v6")] {
-        let Some(file) = optional(&host.proc(file))? else { continue };
+        let Some(file) = optional(&host.proc(file))? else {
+            continue;
+        };
         is_there = true;
         let (mut sent, mut received) = (0.0, 0.0);
         for line in file.lines().skip(1) {
-            let both = line.split_ascii_whitespace().nth(4).and_then(|field| field.split_once(':'));
+            let both = line
+                .split_ascii_whitespace()
+                .nth(4)
+                .and_then(|field| field.split_once(':'));
             let (tx, rx) = both.ok_or_else(|| malformed(line))?;
             sent += hex(tx)?;
             received += hex(rx)?;

@@ -13,10 +13,14 @@ pub(super) fn processes(host: &Host, page: &mut Page) -> io::Result<()> {
     let (mut processes, mut threads) = (0, 0);
     let (mut states, mut thread_states) = (BTreeMap::new(), BTreeMap::new());
     for (id, folder) in numbered(&host.proc(""), "")? {
-        let Some(process) = present(Stat::read(&folder))? else { continue };
+        let Some(process) = present(Stat::read(&folder))? else {
+            continue;
+        };
         processes += 1;
         threads += process.threads;
-        let Some(tasks) = present(numbered(&folder.join("task"), ""))? else { continue };
+        let Some(tasks) = present(numbered(&folder.join("task"), ""))? else {
+            continue;
+        };
         for (task, folder) in tasks {
             // The first thread has the ID of its process.
             let state = if task == id {
@@ -32,18 +36,40 @@ pub(super) fn processes(host: &Host, page: &mut Page) -> io::Result<()> {
     }
     gauge("node_processes_threads", "Threads of all processes.").put(page, &[], f64::from(threads));
     let limit = required(&host.proc("sys/kernel/threads-max"))?;
-    gauge("node_processes_max_threads", "Threads that the kernel allows.").put(page, &[], limit);
+    gauge(
+        "node_processes_max_threads",
+        "Threads that the kernel allows.",
+    )
+    .put(page, &[], limit);
     for (name, help, label, counts) in [
-        ("node_processes_state", "Processes, by state.", "state", states),
-        ("node_processes_threads_state", "Threads, by state.", "thread_state", thread_states),
+        (
+            "node_processes_state",
+            "Processes, by state.",
+            "state",
+            states,
+        ),
+        (
+            "node_processes_threads_state",
+            "Threads, by state.",
+            "thread_state",
+            thread_states,
+        ),
     ] {
         for (state, count) in counts {
-            gauge(name, help).put(page, &[(label, state.encode_utf8(&mut [0; 4]))], f64::from(count));
+            gauge(name, help).put(
+                page,
+                &[(label, state.encode_utf8(&mut [0; 4]))],
+                f64::from(count),
+            );
         }
     }
     gauge("node_processes_pids", "Process IDs in use.").put(page, &[], f64::from(processes));
     let limit = required(&host.proc("sys/kernel/pid_max"))?;
-    gauge("node_processes_max_processes", "Process IDs that the kernel allows.").put(page, &[], limit);
+    gauge(
+        "node_processes_max_processes",
+        "Process IDs that the kernel allows.",
+    )
+    .put(page, &[], limit);
     Ok(())
 }
 
@@ -57,8 +83,15 @@ impl Stat {
     fn read(folder: &Path) -> io::Result<Self> {
         let text = read(&folder.join("stat"))?;
         // The name of the program is in parentheses, and may itself contain some.
-        let mut fields = text.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();
-        let state = fields.next().and_then(|state| state.chars().next()).ok_or_else(|| malformed(&text))?;
+        let mut fields = text
+            .rsplit(')')
+            .next()
+            .unwrap_or_default()
+            .split_ascii_whitespace();
+        let state = fields
+            .next()
+            .and_then(|state| state.chars().next())
+            .ok_or_else(|| malformed(&text))?;
         // The state is field 3, and the number of threads is field 20.
         let threads = parse(fields.nth(16).ok_or_else(|| malformed(&text))?)?;
         Ok(Stat { state, threads })
@@ -70,7 +103,8 @@ fn present<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Ok(found) => Ok(Some(found)),
         Err(error)
-            if error.kind() == ErrorKind::NotFound || Errno::from_io_error(&error) == Some(Errno::SRCH) =>
+            if error.kind() == ErrorKind::NotFound
+                || Errno::from_io_error(&error) == Some(Errno::SRCH) =>
         {
             Ok(None)
         }

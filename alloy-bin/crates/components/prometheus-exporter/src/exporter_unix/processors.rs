@@ -7,11 +7,14 @@ use std::sync::PoisonError;
 use regex::Regex;
 
 use super::host::{
-    Host, Metric, columns, counter, figure, files, gauge, hex, nothing, numbered, parse, ranges, read, text,
+    Host, Metric, columns, counter, figure, files, gauge, hex, nothing, numbered, parse, ranges,
+    read, text,
 };
 use alloy_formats::telemetry::Page;
 
-const MODES: [&str; 8] = ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal"];
+const MODES: [&str; 8] = [
+    "user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal",
+];
 
 /// The unit of CPU times in procfs, which does not depend on the kernel's internal clock.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -25,13 +28,19 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
         cpu_info(host, page)?;
     }
     let seconds = counter("node_cpu_seconds_total", "CPU time in seconds, by mode.");
-    let guest = counter("node_cpu_guest_seconds_total", "CPU time of virtual machines in seconds, by mode.");
+    let guest = counter(
+        "node_cpu_guest_seconds_total",
+        "CPU time of virtual machines in seconds, by mode.",
+    );
     let stat = read(&host.proc("stat"))?;
     let mut spent = host.spent.lock().unwrap_or_else(PoisonError::into_inner);
     let mut now = BTreeMap::new();
     for line in stat.lines() {
         let mut fields = line.split_ascii_whitespace();
-        let Some(cpu) = fields.next().and_then(|name| name.strip_prefix("cpu")).filter(|cpu| !cpu.is_empty())
+        let Some(cpu) = fields
+            .next()
+            .and_then(|name| name.strip_prefix("cpu"))
+            .filter(|cpu| !cpu.is_empty())
         else {
             continue;
         };
@@ -40,8 +49,14 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
             .collect::<io::Result<Vec<f64>>>()?;
         times.resize(10, 0.0);
         // The kernel's counters of idle and I/O wait time sometimes decrease. A Prometheus counter must not.
-        if let Some(before) = spent.get(cpu).filter(|before| before[3] - times[3] < JUMP_SECONDS) {
-            times.iter_mut().zip(before).for_each(|(now, before)| *now = now.max(*before));
+        if let Some(before) = spent
+            .get(cpu)
+            .filter(|before| before[3] - times[3] < JUMP_SECONDS)
+        {
+            times
+                .iter_mut()
+                .zip(before)
+                .for_each(|(now, before)| *now = now.max(*before));
         }
         for (mode, time) in MODES.iter().zip(&times) {
             seconds.put(page, &[("cpu", cpu), ("mode", mode)], *time);
@@ -54,7 +69,10 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
     }
     *spent = now;
     drop(spent);
-    let isolated = gauge("node_cpu_isolated", "1 for a CPU that the scheduler leaves alone.");
+    let isolated = gauge(
+        "node_cpu_isolated",
+        "1 for a CPU that the scheduler leaves alone.",
+    );
     for cpu in ranges(&text(&host.sys("devices/system/cpu/isolated")).unwrap_or_default())? {
         isolated.put(page, &[("cpu", &cpu.to_string())], 1.0);
     }
@@ -62,9 +80,14 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 fn throttles(host: &Host, page: &mut Page) -> io::Result<()> {
-    let of_core = counter("node_cpu_core_throttles_total", "Times that heat has slowed the core down.");
-    let of_package =
-        counter("node_cpu_package_throttles_total", "Times that heat has slowed the package down.");
+    let of_core = counter(
+        "node_cpu_core_throttles_total",
+        "Times that heat has slowed the core down.",
+    );
+    let of_package = counter(
+        "node_cpu_package_throttles_total",
+        "Times that heat has slowed the package down.",
+    );
     let (mut cores, mut packages) = (BTreeMap::new(), BTreeMap::new());
     for folder in numbered(&host.sys("devices/system/cpu"), "cpu")?.values() {
         let topology = |file: &str| text(&folder.join("topology").join(file));
@@ -101,13 +124,20 @@ fn cpu_info(host: &Host, page: &mut Page) -> io::Result<()> {
         ("cachesize", "cache size"),
     ];
     let info = gauge("node_cpu_info", "Always 1; the labels describe the CPU.");
-    let flags =
-        gauge("node_cpu_flag_info", "Always 1; one series for each selected feature of the first CPU.");
-    let bugs = gauge("node_cpu_bug_info", "Always 1; one series for each selected bug of the first CPU.");
+    let flags = gauge(
+        "node_cpu_flag_info",
+        "Always 1; one series for each selected feature of the first CPU.",
+    );
+    let bugs = gauge(
+        "node_cpu_bug_info",
+        "Always 1; one series for each selected bug of the first CPU.",
+    );
     let file = read(&host.proc("cpuinfo"))?;
     let cpus = file.split("\n\n").map(|block| {
         let fields = block.lines().filter_map(|line| line.split_once(':'));
-        fields.map(|(name, value)| (name.trim(), value.trim())).collect::<BTreeMap<_, _>>()
+        fields
+            .map(|(name, value)| (name.trim(), value.trim()))
+            .collect::<BTreeMap<_, _>>()
     });
     for (index, cpu) in cpus.filter(|cpu| cpu.contains_key("processor")).enumerate() {
         let field = |name: &str| cpu.get(name).copied().unwrap_or_default();
@@ -117,7 +147,10 @@ fn cpu_info(host: &Host, page: &mut Page) -> io::Result<()> {
         }
         let mut words = |name: &str, metric: Metric, label: &str, include: &Option<Regex>| {
             let Some(include) = include else { return };
-            for word in field(name).split_ascii_whitespace().filter(|word| include.is_match(word)) {
+            for word in field(name)
+                .split_ascii_whitespace()
+                .filter(|word| include.is_match(word))
+            {
                 metric.put(page, &[(label, word)], 1.0);
             }
         };
@@ -137,7 +170,10 @@ pub(super) fn cpufreq(host: &Host, page: &mut Page) -> io::Result<()> {
         ("scaling_min_freq", gauge("node_cpu_scaling_frequency_min_hertz", "Lowest frequency that the governor may choose, in hertz.").times(1e3)),
         ("scaling_max_freq", gauge("node_cpu_scaling_frequency_max_hertz", "Highest frequency that the governor may choose, in hertz.").times(1e3)),
     ];
-    let governor = gauge("node_cpu_scaling_governor", "1 for the governor that sets the CPU's frequency.");
+    let governor = gauge(
+        "node_cpu_scaling_governor",
+        "1 for the governor that sets the CPU's frequency.",
+    );
     let cpus = numbered(&host.sys("devices/system/cpu"), "cpu")?;
     for (cpu, folder) in &cpus {
         let folder = folder.join("cpufreq");
@@ -145,10 +181,18 @@ pub(super) fn cpufreq(host: &Host, page: &mut Page) -> io::Result<()> {
         let current = text(&folder.join("scaling_governor")).unwrap_or_default();
         let available = text(&folder.join("scaling_available_governors")).unwrap_or_default();
         for name in available.split_ascii_whitespace() {
-            governor.put(page, &[("cpu", cpu), ("governor", name)], f64::from(name == current));
+            governor.put(
+                page,
+                &[("cpu", cpu), ("governor", name)],
+                f64::from(name == current),
+            );
         }
     }
-    if cpus.is_empty() { Err(nothing()) } else { Ok(()) }
+    if cpus.is_empty() {
+        Err(nothing())
+    } else {
+        Ok(())
+    }
 }
 
 pub(super) fn loadavg(host: &Host, page: &mut Page) -> io::Result<()> {
@@ -157,7 +201,12 @@ pub(super) fn loadavg(host: &Host, page: &mut Page) -> io::Result<()> {
         gauge("node_load5", "Load, averaged over five minutes."),
         gauge("node_load15", "Load, averaged over fifteen minutes."),
     ];
-    columns(page, read(&host.proc("loadavg"))?.split_ascii_whitespace(), &[], &TABLE)
+    columns(
+        page,
+        read(&host.proc("loadavg"))?.split_ascii_whitespace(),
+        &[],
+        &TABLE,
+    )
 }
 
 pub(super) fn pressure(host: &Host, page: &mut Page) -> io::Result<()> {
@@ -205,8 +254,14 @@ pub(super) fn schedstat(host: &Host, page: &mut Page) -> io::Result<()> {
 
 pub(super) fn softnet(host: &Host, page: &mut Page) -> io::Result<()> {
     const TABLE: [Metric; 3] = [
-        counter("node_softnet_processed_total", "Received packets that the CPU has handled."),
-        counter("node_softnet_dropped_total", "Received packets that the CPU's full backlog has lost."),
+        counter(
+            "node_softnet_processed_total",
+            "Received packets that the CPU has handled.",
+        ),
+        counter(
+            "node_softnet_dropped_total",
+            "Received packets that the CPU's full backlog has lost.",
+        ),
         counter(
             "node_softnet_times_squeezed_total",
             "Times that the CPU's budget ended before the received packets did.",

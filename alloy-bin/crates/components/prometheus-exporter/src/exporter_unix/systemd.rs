@@ -21,8 +21,12 @@ const MANAGER: &str = "/org/freedesktop/systemd1";
 const STATES: [&str; 5] = ["active", "activating", "deactivating", "inactive", "failed"];
 
 /// The types of units that have their own properties, by the endings of their names.
-const INTERFACES: [(&str, &str); 4] =
-    [("service", "Service"), ("mount", "Mount"), ("socket", "Socket"), ("timer", "Timer")];
+const INTERFACES: [(&str, &str); 4] = [
+    ("service", "Service"),
+    ("mount", "Mount"),
+    ("socket", "Socket"),
+    ("timer", "Timer"),
+];
 
 /// An interface, one of its properties, and the metric that shows it.
 type Figure = (&'static str, &'static str, Metric);
@@ -30,8 +34,11 @@ const FIGURES: &[Figure] = &[
     (
         "Timer",
         "LastTriggerUSec",
-        gauge("node_systemd_timer_last_trigger_seconds", "Unix time at which the timer last fired.")
-            .times(1e-6),
+        gauge(
+            "node_systemd_timer_last_trigger_seconds",
+            "Unix time at which the timer last fired.",
+        )
+        .times(1e-6),
     ),
     (
         "Socket",
@@ -44,7 +51,10 @@ const FIGURES: &[Figure] = &[
     (
         "Socket",
         "NConnections",
-        gauge("node_systemd_socket_current_connections", "Connections that the socket unit has open."),
+        gauge(
+            "node_systemd_socket_current_connections",
+            "Connections that the socket unit has open.",
+        ),
     ),
     (
         "Socket",
@@ -59,16 +69,44 @@ const FIGURES: &[Figure] = &[
 const RESTARTS: Figure = (
     "Service",
     "NRestarts",
-    counter("node_systemd_service_restart_total", "Times that systemd has restarted the service."),
+    counter(
+        "node_systemd_service_restart_total",
+        "Times that systemd has restarted the service.",
+    ),
 );
 const TASKS: &[Figure] = &[
-    ("Service", "TasksCurrent", gauge("node_systemd_unit_tasks_current", "Tasks that the unit has.")),
-    ("Service", "TasksMax", gauge("node_systemd_unit_tasks_max", "Tasks that the unit may have.")),
+    (
+        "Service",
+        "TasksCurrent",
+        gauge(
+            "node_systemd_unit_tasks_current",
+            "Tasks that the unit has.",
+        ),
+    ),
+    (
+        "Service",
+        "TasksMax",
+        gauge(
+            "node_systemd_unit_tasks_max",
+            "Tasks that the unit may have.",
+        ),
+    ),
 ];
 
 /// An entry of `ListUnits`: name, description, load state, active state, sub state, the unit that
 /// it follows, its object, and three fields of its job.
-type Listed = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+type Listed = (
+    String,
+    String,
+    String,
+    String,
+    String,
+    String,
+    OwnedObjectPath,
+    u32,
+    String,
+    OwnedObjectPath,
+);
 
 /// A connection to systemd.
 struct Manager {
@@ -89,7 +127,10 @@ pub(super) fn systemd(host: &Host, page: &mut Page) -> io::Result<()> {
             zbus::Error::InputOutput(error) => io::Error::new(error.kind(), error.to_string()),
             other => io::Error::other(other),
         }),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "systemd does not answer")),
+        Err(_) => Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "systemd does not answer",
+        )),
     }
 }
 
@@ -98,12 +139,22 @@ impl Manager {
     /// root may use.
     async fn connect(host: &Host) -> zbus::Result<Manager> {
         let at = |path: &str| format!("unix:path={}", host.root(path).display());
-        let bus =
-            std::env::var("DBUS_SYSTEM_BUS_ADDRESS").unwrap_or_else(|_| at("/run/dbus/system_bus_socket"));
+        let bus = std::env::var("DBUS_SYSTEM_BUS_ADDRESS")
+            .unwrap_or_else(|_| at("/run/dbus/system_bus_socket"));
         match Builder::address(bus.as_str()).build().await {
-            Ok(connection) => Ok(Manager { connection, name: Some(NAME) }),
-            Err(error) => match Builder::address(at("/run/systemd/private").as_str()).p2p().build().await {
-                Ok(connection) => Ok(Manager { connection, name: None }),
+            Ok(connection) => Ok(Manager {
+                connection,
+                name: Some(NAME),
+            }),
+            Err(error) => match Builder::address(at("/run/systemd/private").as_str())
+                .p2p()
+                .build()
+                .await
+            {
+                Ok(connection) => Ok(Manager {
+                    connection,
+                    name: None,
+                }),
                 Err(_) => Err(error),
             },
         }
@@ -118,15 +169,26 @@ impl Manager {
             number(&version),
         );
         let manager = Some("org.freedesktop.systemd1.Manager");
-        let reply = self.connection.call_method(self.name, MANAGER, manager, "ListUnits", &()).await?;
+        let reply = self
+            .connection
+            .call_method(self.name, MANAGER, manager, "ListUnits", &())
+            .await?;
         let listed: Vec<Listed> = reply.body().deserialize()?;
         let mut states: BTreeMap<&str, u32> = STATES.map(|state| (state, 0)).into();
-        listed.iter().for_each(|unit| *states.entry(&unit.3).or_default() += 1);
+        listed
+            .iter()
+            .for_each(|unit| *states.entry(&unit.3).or_default() += 1);
         let summary = gauge("node_systemd_units", "Units, by state.");
-        states.iter().for_each(|(state, count)| summary.put(page, &[("state", state)], f64::from(*count)));
+        states
+            .iter()
+            .for_each(|(state, count)| summary.put(page, &[("state", state)], f64::from(*count)));
         let system = self.property(MANAGER, "Manager", "SystemState").await?;
         let help = "1 if systemd reports the state running.";
-        gauge("node_systemd_system_running", help).put(page, &[], f64::from(text(&system) == "running"));
+        gauge("node_systemd_system_running", help).put(
+            page,
+            &[],
+            f64::from(text(&system) == "running"),
+        );
         for (name, _, load_state, state, _, _, object, ..) in &listed {
             if load_state == "loaded" && wanted.units.shows(name) {
                 self.unit(name, state, object, wanted, page).await;
@@ -139,14 +201,21 @@ impl Manager {
     /// are left out.
     async fn unit(&self, name: &str, state: &str, object: &str, wanted: &Systemd, page: &mut Page) {
         let ending = name.rsplit('.').next().unwrap_or_default();
-        let interface =
-            INTERFACES.iter().find(|(other, _)| *other == ending).map(|(_, interface)| *interface);
+        let interface = INTERFACES
+            .iter()
+            .find(|(other, _)| *other == ending)
+            .map(|(_, interface)| *interface);
         let kind = match interface {
-            Some(interface @ ("Service" | "Mount")) => self.property(object, interface, "Type").await.ok(),
+            Some(interface @ ("Service" | "Mount")) => {
+                self.property(object, interface, "Type").await.ok()
+            }
             _ => None,
         };
         let kind = kind.as_ref().map(text).unwrap_or_default();
-        let metric = gauge("node_systemd_unit_state", "1 for the state that the unit is in.");
+        let metric = gauge(
+            "node_systemd_unit_state",
+            "1 for the state that the unit is in.",
+        );
         for other in STATES {
             let labels = [("name", name), ("state", other), ("type", &kind)];
             metric.put(page, &labels, f64::from(state == other));
@@ -163,7 +232,10 @@ impl Manager {
         }
         if wanted.start_time {
             let started = match state {
-                "active" => self.property(object, "Unit", "ActiveEnterTimestamp").await.ok(),
+                "active" => self
+                    .property(object, "Unit", "ActiveEnterTimestamp")
+                    .await
+                    .ok(),
                 _ => Some(Variant::U64(0)),
             };
             let help = "Unix time at which the unit became active.";
@@ -182,7 +254,10 @@ impl Manager {
     ) -> zbus::Result<Variant<'static>> {
         let asked = (format!("org.freedesktop.systemd1.{interface}"), property);
         let properties = Some("org.freedesktop.DBus.Properties");
-        let reply = self.connection.call_method(self.name, object, properties, "Get", &asked).await?;
+        let reply = self
+            .connection
+            .call_method(self.name, object, properties, "Get", &asked)
+            .await?;
         let body = reply.body();
         let value: Variant<'_> = body.deserialize()?;
         Ok(value.try_to_owned()?.into())
@@ -209,7 +284,10 @@ fn figure(value: &Variant<'_>) -> Option<f64> {
 fn number(version: &str) -> f64 {
     static NUMBER: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"[0-9]{3,}(\.[0-9]+)?").expect("it is one"));
-    NUMBER.find(version).and_then(|number| number.as_str().parse().ok()).unwrap_or_default()
+    NUMBER
+        .find(version)
+        .and_then(|number| number.as_str().parse().ok())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -218,7 +296,8 @@ mod tests {
 
     #[test]
     fn a_versions_number_is_found_as_node_exporter_finds_it() {
-        let check = |version: &str, expected: f64| assert_eq!(number(version), expected, "{version}");
+        let check =
+            |version: &str, expected: f64| assert_eq!(number(version), expected, "{version}");
         check("252.39-1~deb12u1", 252.39);
         check("v257", 257.0);
         check("256~rc3", 256.0);

@@ -19,7 +19,10 @@ const LEFT_OUT: Fault = Fault::error(
 );
 
 pub(super) fn textfile(host: &Host, page: &mut Page) -> io::Result<()> {
-    let mtime = gauge("node_textfile_mtime_seconds", "Unix time at which the file was last changed.");
+    let mtime = gauge(
+        "node_textfile_mtime_seconds",
+        "Unix time at which the file was last changed.",
+    );
     let (mut is_wrong, mut left_out) = (false, None);
     if let Some(directory) = &host.arguments.textfile_directory {
         for path in paths(directory, &mut is_wrong) {
@@ -34,14 +37,17 @@ pub(super) fn textfile(host: &Host, page: &mut Page) -> io::Result<()> {
         }
     }
     let folder = || {
-        host.arguments.textfile_directory.as_ref().map(|folder| format!("cannot read the folder {folder}"))
+        host.arguments
+            .textfile_directory
+            .as_ref()
+            .map(|folder| format!("cannot read the folder {folder}"))
     };
     set_fault(&LEFT_OUT, left_out.or_else(folder).filter(|_| is_wrong));
-    gauge("node_textfile_scrape_error", "1 if a file was left out because of an error.").put(
-        page,
-        &[],
-        f64::from(is_wrong),
-    );
+    gauge(
+        "node_textfile_scrape_error",
+        "1 if a file was left out because of an error.",
+    )
+    .put(page, &[], f64::from(is_wrong));
     Ok(())
 }
 
@@ -71,30 +77,57 @@ struct Sample {
 /// which the file was changed.
 fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
     let body = std::fs::read(path)?;
-    anyhow::ensure!(body.trim_ascii().is_empty() || body.ends_with(b"\n"), "its last line has no end");
+    anyhow::ensure!(
+        body.trim_ascii().is_empty() || body.ends_with(b"\n"),
+        "its last line has no end"
+    );
     let mut kinds: BTreeMap<String, &'static str> = BTreeMap::new();
     let mut helps: BTreeMap<String, String> = BTreeMap::new();
     let mut samples = Vec::new();
     let mut has_timestamps = false;
     parse_text(&body, TextFormat::Prometheus, &mut |item| match item {
-        Item::Metadata(name, Statement::Type(kind)) => drop(kinds.insert(name.to_owned(), type_name(kind))),
-        Item::Metadata(name, Statement::Help(help)) => drop(helps.insert(name.to_owned(), help.into_owned())),
+        Item::Metadata(name, Statement::Type(kind)) => {
+            drop(kinds.insert(name.to_owned(), type_name(kind)))
+        }
+        Item::Metadata(name, Statement::Help(help)) => {
+            drop(helps.insert(name.to_owned(), help.into_owned()))
+        }
         Item::Metadata(..) => {}
         Item::Series(series) => {
             has_timestamps |= series.timestamp_ms.is_some();
-            let is_whole = |base: &&str| matches!(kinds.get(*base), Some(&("histogram" | "summary")));
+            let is_whole =
+                |base: &&str| matches!(kinds.get(*base), Some(&("histogram" | "summary")));
             let part = ["_bucket", "_sum", "_count"]
                 .into_iter()
-                .find_map(|suffix| Some((series.name.strip_suffix(suffix).filter(is_whole)?, suffix)));
+                .find_map(|suffix| {
+                    Some((series.name.strip_suffix(suffix).filter(is_whole)?, suffix))
+                });
             let (family, suffix) = part.unwrap_or((series.name, ""));
-            let labels =
-                series.labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            samples.push(Sample { family: family.to_owned(), suffix, labels, value: series.value });
+            let labels = series
+                .labels
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect();
+            samples.push(Sample {
+                family: family.to_owned(),
+                suffix,
+                labels,
+                value: series.value,
+            });
         }
     })?;
-    anyhow::ensure!(!has_timestamps, "it has timestamps, which a file cannot keep");
-    if let Some(wrong) = samples.iter().find(|sample| !Page::is_valid(&sample.family, &sample.labels)) {
-        anyhow::bail!("{} has a label twice, or a name that is not valid", wrong.family);
+    anyhow::ensure!(
+        !has_timestamps,
+        "it has timestamps, which a file cannot keep"
+    );
+    if let Some(wrong) = samples
+        .iter()
+        .find(|sample| !Page::is_valid(&sample.family, &sample.labels))
+    {
+        anyhow::bail!(
+            "{} has a label twice, or a name that is not valid",
+            wrong.family
+        );
     }
     add_last_buckets(&mut samples, &kinds);
     for sample in samples {
@@ -103,30 +136,61 @@ fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
             Some(help) => help.clone().into(),
             None => format!("From the file {}.", path.display()).into(),
         };
-        let labels: Vec<_> =
-            sample.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        page.sample((&sample.family, sample.suffix), (kind, help), &labels, sample.value);
+        let labels: Vec<_> = sample
+            .labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
+        page.sample(
+            (&sample.family, sample.suffix),
+            (kind, help),
+            &labels,
+            sample.value,
+        );
     }
     let changed = std::fs::metadata(path)?.modified()?;
-    Ok(changed.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as f64)
+    Ok(changed
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs() as f64)
 }
 
 /// Adds the bucket `+Inf` to each histogram that has none, as node_exporter does.
 fn add_last_buckets(samples: &mut Vec<Sample>, kinds: &BTreeMap<String, &'static str>) {
     let series = |sample: &Sample| {
-        let labels = sample.labels.iter().filter(|(name, _)| name != "le").cloned();
+        let labels = sample
+            .labels
+            .iter()
+            .filter(|(name, _)| name != "le")
+            .cloned();
         (sample.family.clone(), labels.collect::<BTreeSet<_>>())
     };
-    let is_infinite = |(name, value): &(String, String)| name == "le" && value.parse() == Ok(f64::INFINITY);
-    let complete: BTreeSet<_> =
-        samples.iter().filter(|sample| sample.labels.iter().any(is_infinite)).map(series).collect();
-    let counts = samples
+    let is_infinite =
+        |(name, value): &(String, String)| name == "le" && value.parse() == Ok(f64::INFINITY);
+    let complete: BTreeSet<_> = samples
         .iter()
-        .filter(|sample| sample.suffix == "_count" && kinds.get(&sample.family) == Some(&"histogram"));
-    let missing = counts.filter(|count| !complete.contains(&series(count))).map(|count| {
-        let labels = count.labels.iter().cloned().chain([("le".to_owned(), "+Inf".to_owned())]).collect();
-        Sample { family: count.family.clone(), suffix: "_bucket", labels, value: count.value }
+        .filter(|sample| sample.labels.iter().any(is_infinite))
+        .map(series)
+        .collect();
+    let counts = samples.iter().filter(|sample| {
+        sample.suffix == "_count" && kinds.get(&sample.family) == Some(&"histogram")
     });
+    let missing = counts
+        .filter(|count| !complete.contains(&series(count)))
+        .map(|count| {
+            let labels = count
+                .labels
+                .iter()
+                .cloned()
+                .chain([("le".to_owned(), "+Inf".to_owned())])
+                .collect();
+            Sample {
+                family: count.family.clone(),
+                suffix: "_bucket",
+                labels,
+                value: count.value,
+            }
+        });
     let missing: Vec<Sample> = missing.collect();
     samples.extend(missing);
 }

@@ -49,7 +49,9 @@ struct Filter {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let endpoint = body.optional("endpoint", None).filter(|url: &String| !url.is_empty());
+        let endpoint = body
+            .optional("endpoint", None)
+            .filter(|url: &String| !url.is_empty());
         if let Some(Err(reason)) = endpoint.as_deref().map(parse_url) {
             body.error_at("endpoint", reason);
         }
@@ -60,7 +62,10 @@ impl Decode for Arguments {
         let aws = AwsOptions::read(body, "ec2");
         Arguments {
             endpoint,
-            region: aws.region().unwrap_or("the region of the environment").to_owned(),
+            region: aws
+                .region()
+                .unwrap_or("the region of the environment")
+                .to_owned(),
             port: body.optional("port", 80),
             refresh_interval,
             filters: body.blocks("filter"),
@@ -71,9 +76,15 @@ impl Decode for Arguments {
 
 impl Decode for Filter {
     fn decode(body: &mut Body<'_>) -> Self {
-        let filter = Filter { name: body.required("name"), values: body.required("values") };
+        let filter = Filter {
+            name: body.required("name"),
+            values: body.required("values"),
+        };
         if filter.values.is_empty() && body.has("values") {
-            body.error_at("values", "EC2 SD configuration filter values cannot be empty");
+            body.error_at(
+                "values",
+                "EC2 SD configuration filter values cannot be empty",
+            );
         }
         filter
     }
@@ -111,7 +122,10 @@ impl Ec2 {
     async fn find(&self, arguments: &Arguments) -> anyhow::Result<Vec<Target>> {
         let client = self.clients.client(&arguments.http);
         let region = client.aws_region().await?;
-        let url = arguments.endpoint.clone().unwrap_or_else(|| AwsOptions::service_url("ec2", &region));
+        let url = arguments
+            .endpoint
+            .clone()
+            .unwrap_or_else(|| AwsOptions::service_url("ec2", &region));
         let api = Api { client, url };
         let zones = self.zones(&api, &region).await;
         let mut form = vec![
@@ -121,14 +135,18 @@ impl Ec2 {
         for (number, filter) in (1..).zip(&arguments.filters) {
             form.push((format!("Filter.{number}.Name"), filter.name.clone()));
             let values = (1..).zip(&filter.values);
-            form.extend(values.map(|(at, value)| (format!("Filter.{number}.Value.{at}"), value.clone())));
+            form.extend(
+                values.map(|(at, value)| (format!("Filter.{number}.Value.{at}"), value.clone())),
+            );
         }
         let (first, mut targets) = (form.len(), Vec::new());
         for _ in 0..PAGES_MAX {
             let answer = api.ask(&form).await.context("cannot describe instances")?;
             let answer = Answer::read(&answer)?;
             targets.extend(answer.targets(&region, arguments.port, &zones)?);
-            let Some(next) = answer.next_token() else { return Ok(targets) };
+            let Some(next) = answer.next_token() else {
+                return Ok(targets);
+            };
             form.truncate(first);
             form.push(("NextToken".to_owned(), next));
         }
@@ -143,11 +161,20 @@ impl Ec2 {
             return zones.clone();
         }
         let form = [("Action".to_owned(), "DescribeAvailabilityZones".to_owned())];
-        let asked = api.ask(&form).await.and_then(|answer| Answer::read(&answer)?.zones());
+        let asked = api
+            .ask(&form)
+            .await
+            .and_then(|answer| Answer::read(&answer)?.zones());
         match asked {
-            Ok(zones) => known().entry(region.to_owned()).or_insert(Arc::new(zones)).clone(),
+            Ok(zones) => known()
+                .entry(region.to_owned())
+                .or_insert(Arc::new(zones))
+                .clone(),
             Err(error) => {
-                tracing::debug!(error = format!("{error:#}"), "cannot describe availability zones");
+                tracing::debug!(
+                    error = format!("{error:#}"),
+                    "cannot describe availability zones"
+                );
                 Arc::default()
             }
         }
@@ -164,7 +191,9 @@ impl Api {
     async fn ask(&self, form: &[(String, String)]) -> anyhow::Result<String> {
         let version = [("Version".to_owned(), VERSION.to_owned())];
         let fields = form.iter().chain(&version);
-        let fields: Vec<String> = fields.map(|(name, value)| format!("{name}={}", escape(value))).collect();
+        let fields: Vec<String> = fields
+            .map(|(name, value)| format!("{name}={}", escape(value)))
+            .collect();
         let mut request = Request::new(Bytes::from(fields.join("&")));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = parse_url(&self.url).map_err(anyhow::Error::msg)?;
@@ -174,7 +203,12 @@ impl Api {
         let status = response.status();
         let answer = read(response, ANSWER_BYTES_MAX).await?;
         let answer = String::from_utf8_lossy(&answer).into_owned();
-        ensure!(status.is_success(), "{} answered with status {status}: {}", self.url, error_text(&answer));
+        ensure!(
+            status.is_success(),
+            "{} answered with status {status}: {}",
+            self.url,
+            error_text(&answer)
+        );
         Ok(answer)
     }
 }

@@ -39,13 +39,19 @@ impl Decode for Arguments {
         for glob in globs {
             match Pattern::new(&glob, "") {
                 Ok(_) if format_of(Path::new(&glob)).is_none() => {
-                    body.error_at("files", format!("{glob:?} must end in .json, .yml or .yaml"));
+                    body.error_at(
+                        "files",
+                        format!("{glob:?} must end in .json, .yml or .yaml"),
+                    );
                 }
                 Ok(pattern) => files.push(pattern),
                 Err(error) => body.error_at("files", format!("{glob:?}: {error}")),
             }
         }
-        Arguments { files, refresh_interval: body.optional("refresh_interval", Duration::from_secs(300)) }
+        Arguments {
+            files,
+            refresh_interval: body.optional("refresh_interval", Duration::from_secs(300)),
+        }
     }
 }
 
@@ -88,7 +94,8 @@ impl Discover for File {
 
     async fn look(&self, arguments: &Arc<Arguments>) -> Looked {
         let (arguments, seen) = (arguments.clone(), self.seen.clone());
-        let looked = alloy_component::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
+        let looked =
+            alloy_component::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
         looked.unwrap_or_default()
     }
 
@@ -115,7 +122,9 @@ fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
 /// Checks all files and returns the targets of the changed ones, or of all files if
 /// `refresh_interval` has passed. This function blocks.
 fn look(arguments: &Arguments, seen: &mut Seen) -> Looked {
-    let everything = seen.refreshed.is_none_or(|refreshed| refreshed.elapsed() >= arguments.refresh_interval);
+    let everything = seen
+        .refreshed
+        .is_none_or(|refreshed| refreshed.elapsed() >= arguments.refresh_interval);
     if everything {
         seen.refreshed = Some(Instant::now());
     }
@@ -133,7 +142,8 @@ fn look(arguments: &Arguments, seen: &mut Seen) -> Looked {
         };
         looked.insert(path.to_string_lossy().into_owned(), outcome);
         // A file that cannot be read is tried again at the next check.
-        seen.files.extend(read.ok().map(|(version, _)| (path, version)));
+        seen.files
+            .extend(read.ok().map(|(version, _)| (path, version)));
     }
     looked
 }
@@ -142,15 +152,33 @@ fn look(arguments: &Arguments, seen: &mut Seen) -> Looked {
 fn read(path: &Path, before: Option<&Version>) -> anyhow::Result<(Version, Option<Vec<u8>>)> {
     let found = std::fs::metadata(path)?;
     let size = found.len();
-    anyhow::ensure!(size <= BYTES_MAX as u64, "{size} bytes are more than the limit of {BYTES_MAX}");
-    let inode = (found.dev(), found.ino(), size, found.ctime(), found.ctime_nsec());
-    if let Some(before) = before.filter(|before| size > ALWAYS_READ_BYTES_MAX && before.inode == inode) {
+    anyhow::ensure!(
+        size <= BYTES_MAX as u64,
+        "{size} bytes are more than the limit of {BYTES_MAX}"
+    );
+    let inode = (
+        found.dev(),
+        found.ino(),
+        size,
+        found.ctime(),
+        found.ctime_nsec(),
+    );
+    if let Some(before) =
+        before.filter(|before| size > ALWAYS_READ_BYTES_MAX && before.inode == inode)
+    {
         return Ok((*before, None));
     }
     let list = std::fs::read(path)?;
     let hash = twox_hash::XxHash3_64::oneshot(&list);
     let is_new = before.is_none_or(|before| before.hash != hash);
-    Ok((Version { modified: found.modified()?, inode, hash }, is_new.then_some(list)))
+    Ok((
+        Version {
+            modified: found.modified()?,
+            inode,
+            hash,
+        },
+        is_new.then_some(list),
+    ))
 }
 
 fn targets(path: &Path, list: &[u8]) -> anyhow::Result<Vec<Target>> {
@@ -184,22 +212,41 @@ mod tests {
             _ => None,
         });
         let targets = targets.flatten();
-        targets.map(|target| (target.get("__address__").unwrap(), target.get("job").unwrap_or("-"))).collect()
+        targets
+            .map(|target| {
+                (
+                    target.get("__address__").unwrap(),
+                    target.get("job").unwrap_or("-"),
+                )
+            })
+            .collect()
     }
 
     #[test]
     fn both_formats_give_one_target_per_address() {
         let folder = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
-        write("a.json", r#"[{"targets": ["a:1", "a:2"], "labels": {"job": "x"}}, {"targets": ["b:1"]}]"#);
-        write("b.yml", "- targets: ['c:1']\n  labels:\n    job: y\n    shard: 7\n- targets: []\n");
+        let write =
+            |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+        write(
+            "a.json",
+            r#"[{"targets": ["a:1", "a:2"], "labels": {"job": "x"}}, {"targets": ["b:1"]}]"#,
+        );
+        write(
+            "b.yml",
+            "- targets: ['c:1']\n  labels:\n    job: y\n    shard: 7\n- targets: []\n",
+        );
         write("c.yaml", "# nothing yet\n");
         write("d.txt", "[]");
         let looked = look(&arguments(folder.path()), &mut Seen::default());
         assert_eq!(looked.len(), 3, "{looked:?}");
-        assert_eq!(addresses(&looked), [("a:1", "x"), ("a:2", "x"), ("b:1", "-"), ("c:1", "y")]);
+        assert_eq!(
+            addresses(&looked),
+            [("a:1", "x"), ("a:2", "x"), ("b:1", "-"), ("c:1", "y")]
+        );
         let yaml = folder.path().join("b.yml").to_str().unwrap().to_owned();
-        let Outcome::Targets(targets) = &looked[&yaml] else { panic!("{looked:?}") };
+        let Outcome::Targets(targets) = &looked[&yaml] else {
+            panic!("{looked:?}")
+        };
         assert_eq!(targets[0].get("__meta_filepath"), Some(yaml.as_str()));
         assert_eq!(targets[0].get("shard"), Some("7"));
     }
@@ -212,7 +259,10 @@ mod tests {
         std::fs::write(&other, r#"[{"targets": ["b:1"]}]"#).unwrap();
         let mut arguments = arguments(folder.path());
         let mut seen = Seen::default();
-        assert_eq!(addresses(&look(&arguments, &mut seen)), [("a:1", "-"), ("b:1", "-")]);
+        assert_eq!(
+            addresses(&look(&arguments, &mut seen)),
+            [("a:1", "-"), ("b:1", "-")]
+        );
 
         std::fs::write(&good, r#"[{"targets": ["a:1", "#).unwrap();
         std::fs::remove_file(&other).unwrap();
@@ -223,7 +273,12 @@ mod tests {
             "{broken:?}"
         );
         let again = look(&arguments, &mut seen);
-        assert!(again.values().all(|outcome| matches!(outcome, Outcome::Unchanged)), "{again:?}");
+        assert!(
+            again
+                .values()
+                .all(|outcome| matches!(outcome, Outcome::Unchanged)),
+            "{again:?}"
+        );
 
         std::fs::write(&good, r#"[{"targets": ["a:2"], "labels": null}]"#).unwrap();
         assert_eq!(addresses(&look(&arguments, &mut seen)), [("a:2", "-")]);
@@ -241,8 +296,16 @@ mod tests {
         for address in ["a:1", "a:2", "a:3"] {
             std::fs::write(&path, format!(r#"[{{"targets": ["{address}"]}}]"#)).unwrap();
             let at = UNIX_EPOCH + Duration::from_secs(1);
-            std::fs::File::options().write(true).open(&path).unwrap().set_modified(at).unwrap();
-            assert_eq!(addresses(&look(&arguments(folder.path()), &mut seen)), [(address, "-")]);
+            std::fs::File::options()
+                .write(true)
+                .open(&path)
+                .unwrap()
+                .set_modified(at)
+                .unwrap();
+            assert_eq!(
+                addresses(&look(&arguments(folder.path()), &mut seen)),
+                [(address, "-")]
+            );
             assert_eq!(addresses(&look(&arguments(folder.path()), &mut seen)), []);
         }
     }

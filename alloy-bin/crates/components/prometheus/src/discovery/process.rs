@@ -82,15 +82,18 @@ impl Discover for Process {
 
     async fn look(&self, arguments: &Arc<Arguments>) -> Looked {
         let arguments = arguments.clone();
-        tokio::task::spawn_blocking(move || look(&arguments)).await.unwrap_or_default()
+        tokio::task::spawn_blocking(move || look(&arguments))
+            .await
+            .unwrap_or_default()
     }
 }
 
 fn look(arguments: &Arguments) -> Looked {
     let outcome = match processes(Path::new(PROC), arguments.labels) {
-        Ok(processes) => {
-            Outcome::Targets(join(processes, arguments.join.iter().map(SharedTarget::target).collect()))
-        }
+        Ok(processes) => Outcome::Targets(join(
+            processes,
+            arguments.join.iter().map(SharedTarget::target).collect(),
+        )),
         Err(error) => Outcome::Failed(error.to_string()),
     };
     Looked::from([(PROC.to_owned(), outcome)])
@@ -99,7 +102,11 @@ fn look(arguments: &Arguments) -> Looked {
 /// Returns a target for each process below this folder. Processes that end meanwhile, threads of the
 /// kernel, and processes that the agent may not look at are left out.
 fn processes(proc: &Path, wanted: Wanted) -> io::Result<Vec<Target>> {
-    let users = if wanted.username { users() } else { HashMap::new() };
+    let users = if wanted.username {
+        users()
+    } else {
+        HashMap::new()
+    };
     let mut found = Vec::new();
     for entry in fs::read_dir(proc)? {
         let entry = entry?;
@@ -109,7 +116,11 @@ fn processes(proc: &Path, wanted: Wanted) -> io::Result<Vec<Target>> {
         {
             let named = labels.into_iter().filter(|(_, value)| !value.is_empty());
             let labels = named.map(|(name, value)| (name.to_owned(), value));
-            found.push(Target(labels.chain([("__process_pid__".to_owned(), pid)]).collect()));
+            found.push(Target(
+                labels
+                    .chain([("__process_pid__".to_owned(), pid)])
+                    .collect(),
+            ));
         }
     }
     Ok(found)
@@ -120,7 +131,8 @@ fn labels(
     wanted: Wanted,
     users: &HashMap<u32, String>,
 ) -> io::Result<Vec<(&'static str, String)>> {
-    let link = |name| fs::read_link(process.join(name)).map(|path| path.to_string_lossy().into_owned());
+    let link =
+        |name| fs::read_link(process.join(name)).map(|path| path.to_string_lossy().into_owned());
     let mut labels = Vec::new();
     if wanted.exe {
         labels.push(("__meta_process_exe", link("exe")?));
@@ -140,13 +152,19 @@ fn labels(
             labels.push(("__meta_process_uid", uid.to_string()));
         }
         if wanted.username {
-            labels.push(("__meta_process_username", users.get(&uid).cloned().unwrap_or_default()));
+            labels.push((
+                "__meta_process_username",
+                users.get(&uid).cloned().unwrap_or_default(),
+            ));
         }
     }
     if wanted.cgroup_path || wanted.container_id {
         let cgroup = fs::read_to_string(process.join("cgroup"))?;
         if wanted.cgroup_path {
-            labels.push(("__meta_process_cgroup_path", cgroup.lines().collect::<Vec<_>>().join("|")));
+            labels.push((
+                "__meta_process_cgroup_path",
+                cgroup.lines().collect::<Vec<_>>().join("|"),
+            ));
         }
         if wanted.container_id {
             let id = cgroup.lines().find_map(container_id).unwrap_or_default();
@@ -185,9 +203,9 @@ fn container_of(target: &Target) -> Option<&str> {
         return Some(id);
     }
     match label("__meta_kubernetes_pod_container_id") {
-        Some(id) => {
-            ["docker://", "containerd://", "cri-o://"].iter().find_map(|runtime| id.strip_prefix(runtime))
-        }
+        Some(id) => ["docker://", "containerd://", "cri-o://"]
+            .iter()
+            .find_map(|runtime| id.strip_prefix(runtime)),
         None => label("__meta_docker_container_id"),
     }
 }
@@ -195,8 +213,10 @@ fn container_of(target: &Target) -> Option<&str> {
 /// Adds the labels of containers to their processes. The result also contains all targets of
 /// containers, as in Alloy.
 fn join(processes: Vec<Target>, containers: Vec<Target>) -> Vec<Target> {
-    let by_id: BTreeMap<&str, &Target> =
-        containers.iter().filter_map(|container| Some((container_of(container)?, container))).collect();
+    let by_id: BTreeMap<&str, &Target> = containers
+        .iter()
+        .filter_map(|container| Some((container_of(container)?, container)))
+        .collect();
     let joined = processes.into_iter().map(|mut process| {
         if let Some(container) = container_of(&process).and_then(|id| by_id.get(id)) {
             process.0.extend(container.0.clone());
@@ -214,7 +234,12 @@ mod tests {
     const ID: &str = "a534eb629135e43beb13213976e37bb2ab95cba4c0d1d0b4e27c6bc4d8091b83";
 
     fn target(pairs: &[(&str, &str)]) -> Target {
-        Target(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+        Target(
+            pairs
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect(),
+        )
     }
 
     #[test]
@@ -222,9 +247,18 @@ mod tests {
         let check = |path: &str, expected: Option<&str>| {
             assert_eq!(container_id(&path.replace("ID", ID)), expected, "{path}");
         };
-        check("12:cpuset:/kubepods.slice/kubepods-pod4_9c35.slice/cri-containerd-ID.scope", Some(ID));
-        check("0::/../../kubepods-besteffort-pod8.slice/docker-ID.scope", Some(ID));
-        check("11:devices:/kubepods/besteffort/pod85adbef3-622f/ID", Some(ID));
+        check(
+            "12:cpuset:/kubepods.slice/kubepods-pod4_9c35.slice/cri-containerd-ID.scope",
+            Some(ID),
+        );
+        check(
+            "0::/../../kubepods-besteffort-pod8.slice/docker-ID.scope",
+            Some(ID),
+        );
+        check(
+            "11:devices:/kubepods/besteffort/pod85adbef3-622f/ID",
+            Some(ID),
+        );
         check("0::/system.slice/ssh.service", None);
         check("0::/a-ID0.scope", None);
     }
@@ -236,7 +270,10 @@ mod tests {
             target(&[("__process_pid__", "1"), ("__container_id__", ID)]),
             target(&[("__process_pid__", "2")]),
         ];
-        let pod = target(&[("__meta_kubernetes_pod_container_id", &containerd), ("pod", "a")]);
+        let pod = target(&[
+            ("__meta_kubernetes_pod_container_id", &containerd),
+            ("pod", "a"),
+        ]);
         let other = target(&[("x", "y")]);
         let expected = [
             target(&[
@@ -265,7 +302,10 @@ mod tests {
         };
         let pid = std::process::id().to_string();
         let found = processes(Path::new(PROC), wanted).expect("it can be read");
-        let own = found.iter().find(|target| target.get("__process_pid__") == Some(&pid)).expect("it runs");
+        let own = found
+            .iter()
+            .find(|target| target.get("__process_pid__") == Some(&pid))
+            .expect("it runs");
         let exe = std::env::current_exe().expect("it has one");
         assert_eq!(own.get("__meta_process_exe"), exe.to_str());
         assert!(

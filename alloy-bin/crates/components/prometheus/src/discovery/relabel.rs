@@ -18,7 +18,10 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        Arguments { targets: body.required("targets"), rules: Rules::read_for_targets(body, "rule") }
+        Arguments {
+            targets: body.required("targets"),
+            rules: Rules::read_for_targets(body, "rule"),
+        }
     }
 }
 
@@ -43,12 +46,18 @@ struct Done {
 #[async_trait]
 impl Component for Relabel {
     const NAME: &'static str = "discovery.relabel";
-    const EXPORTS: &'static [ExportType] = &[("output", export::targets), ("rules", Rules::placeholder)];
+    const EXPORTS: &'static [ExportType] =
+        &[("output", export::targets), ("rules", Rules::placeholder)];
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let relabel = Relabel { exports: context.exports, done: Mutex::default() };
-        relabel.exports.set("rules", Capsule::new(Arc::new(Rules::default())).into());
+        let relabel = Relabel {
+            exports: context.exports,
+            done: Mutex::default(),
+        };
+        relabel
+            .exports
+            .set("rules", Capsule::new(Arc::new(Rules::default())).into());
         relabel.update(arguments)?;
         Ok(relabel)
     }
@@ -61,13 +70,20 @@ impl Component for Relabel {
         let Arguments { targets, rules } = arguments;
         let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
         if *done.rules != rules {
-            *done = Done { rules: Arc::new(rules), ..Done::default() };
-            self.exports.set("rules", Capsule::new(done.rules.clone()).into());
+            *done = Done {
+                rules: Arc::new(rules),
+                ..Done::default()
+            };
+            self.exports
+                .set("rules", Capsule::new(done.rules.clone()).into());
         }
-        let (outputs, output) = MadeOf::new(&targets, &done.outputs, |target| relabel(&done.rules, target));
+        let (outputs, output) = MadeOf::new(&targets, &done.outputs, |target| {
+            relabel(&done.rules, target)
+        });
         done.outputs = outputs;
         done.targets = targets;
-        self.exports.set("output", Value::array(output.into_iter().flatten()));
+        self.exports
+            .set("output", Value::array(output.into_iter().flatten()));
         Ok(())
     }
 
@@ -79,11 +95,19 @@ impl Component for Relabel {
 
 /// Applies the rules to a target. Returns `None` if they drop it, or leave no label.
 fn relabel(rules: &Rules, target: &Target) -> Option<Value> {
-    let mut labels = LabelSet::new(target.0.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut labels = LabelSet::new(
+        target
+            .0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     if !rules.apply(&mut labels) {
         return None;
     }
-    let labels = labels.into_pairs().into_iter().map(|(name, value)| (name, Value::from(&*value)));
+    let labels = labels
+        .into_pairs()
+        .into_iter()
+        .map(|(name, value)| (name, Value::from(&*value)));
     let mut labels = labels.peekable();
     labels.peek()?;
     Some(Value::object(labels))

@@ -33,20 +33,35 @@ pub(super) const MESSAGES: [(&str, RemoteWriteVersion); 2] = [
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        ignore_with_warning(body, &[("grpc", "samples come over HTTP only, as in Alloy")]);
-        let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
+        ignore_with_warning(
+            body,
+            &[("grpc", "samples come over HTTP only, as in Alloy")],
+        );
+        let PortBlock {
+            mut listen,
+            read,
+            write,
+            protection,
+        } = body.block("http").unwrap_or_default();
         listen.read_drain(body);
         let name = "accepted_remote_write_protobuf_messages";
-        let names: Vec<String> = body.optional(name, MESSAGES.map(|(name, _)| name.to_owned()).into());
-        let version =
-            |name: &String| MESSAGES.iter().find(|(known, _)| known == name).map(|(_, version)| *version);
+        let names: Vec<String> =
+            body.optional(name, MESSAGES.map(|(name, _)| name.to_owned()).into());
+        let version = |name: &String| {
+            MESSAGES
+                .iter()
+                .find(|(known, _)| known == name)
+                .map(|(_, version)| *version)
+        };
         let accepted: Vec<RemoteWriteVersion> = names.iter().filter_map(version).collect();
         if accepted.is_empty() || accepted.len() < names.len() {
             let [first, second] = MESSAGES.map(|(name, _)| name);
-            body.error_at(name, format!("must contain {first:?}, {second:?} or both, and nothing else"));
+            body.error_at(
+                name,
+                format!("must contain {first:?}, {second:?} or both, and nothing else"),
+            );
         }
-        let unsupported =
-            "\"enable_type_and_unit_labels\" is known to Alloy but not supported here; leave it out";
+        let unsupported = "\"enable_type_and_unit_labels\" is known to Alloy but not supported here; leave it out";
         only(body, "enable_type_and_unit_labels", false, unsupported);
         Arguments {
             forward_to: body.required("forward_to"),

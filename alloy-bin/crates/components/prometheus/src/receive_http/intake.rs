@@ -56,9 +56,26 @@ impl PushApi for RemoteWriteApi {
     type Settings = Settings;
 
     fn configure(arguments: Arguments, _id: &str) -> PushConfig<Settings> {
-        let Arguments { forward_to, listen, protection, read, write, accepted, with_metadata } = arguments;
-        let settings = Settings { next: Fanout::new(forward_to), accepted, with_metadata };
-        PushConfig::new(listen, protection, RequestLimits::new(BODY_BYTES_MAX, read, write), settings)
+        let Arguments {
+            forward_to,
+            listen,
+            protection,
+            read,
+            write,
+            accepted,
+            with_metadata,
+        } = arguments;
+        let settings = Settings {
+            next: Fanout::new(forward_to),
+            accepted,
+            with_metadata,
+        };
+        PushConfig::new(
+            listen,
+            protection,
+            RequestLimits::new(BODY_BYTES_MAX, read, write),
+            settings,
+        )
     }
 
     fn routes() -> Router<Arc<Intake<Self>>> {
@@ -72,15 +89,30 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
     let (push, api) = (&*push, push.api());
     let forward = |written: Written, bytes: usize| async move {
         api.bytes.fetch_add(bytes as u64, Relaxed);
-        let batches = written.batches.iter().map(|batch| (batch.lane(), batch.len(), batch)).collect();
-        push.forward(&push.settings().next, batches, &api.samples).await?;
+        let batches = written
+            .batches
+            .iter()
+            .map(|batch| (batch.lane(), batch.len(), batch))
+            .collect();
+        push.forward(&push.settings().next, batches, &api.samples)
+            .await?;
         if written.lost_exemplars > 0 {
-            api.lost_exemplars.fetch_add(written.lost_exemplars, Relaxed);
-            discard(&INVALID_EXEMPLAR, 0, format_args!("{} in one request", written.lost_exemplars));
+            api.lost_exemplars
+                .fetch_add(written.lost_exemplars, Relaxed);
+            discard(
+                &INVALID_EXEMPLAR,
+                0,
+                format_args!("{} in one request", written.lost_exemplars),
+            );
         }
         Ok(answer(&written, version))
     };
-    push.take(body, |body, memory| read(push, &body, version, memory), forward).await
+    push.take(
+        body,
+        |body, memory| read(push, &body, version, memory),
+        forward,
+    )
+    .await
 }
 
 fn answer(written: &Written, version: RemoteWriteVersion) -> Response {
@@ -94,35 +126,65 @@ fn answer(written: &Written, version: RemoteWriteVersion) -> Response {
         // The specification requires these headers, also after a partial success.
         for (name, count) in [
             ("x-prometheus-remote-write-samples-written", written.samples),
-            ("x-prometheus-remote-write-histograms-written", written.histograms),
-            ("x-prometheus-remote-write-exemplars-written", written.exemplars),
+            (
+                "x-prometheus-remote-write-histograms-written",
+                written.histograms,
+            ),
+            (
+                "x-prometheus-remote-write-exemplars-written",
+                written.exemplars,
+            ),
         ] {
-            response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from(count));
+            response
+                .headers_mut()
+                .insert(HeaderName::from_static(name), HeaderValue::from(count));
         }
     }
     response
 }
 
 /// Returns the version of a request according to its headers. Old senders of 1.0 omit them.
-fn version(headers: &HeaderMap, accepted: &[RemoteWriteVersion]) -> Result<RemoteWriteVersion, Refusal> {
-    let text = |name: HeaderName| headers.get(name).map_or(Ok(""), HeaderValue::to_str).unwrap_or("?");
+fn version(
+    headers: &HeaderMap,
+    accepted: &[RemoteWriteVersion],
+) -> Result<RemoteWriteVersion, Refusal> {
+    let text = |name: HeaderName| {
+        headers
+            .get(name)
+            .map_or(Ok(""), HeaderValue::to_str)
+            .unwrap_or("?")
+    };
     let unsupported = |reason: String| Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason);
     let encoding = text(header::CONTENT_ENCODING);
     if !encoding.is_empty() && !encoding.eq_ignore_ascii_case("snappy") {
-        return Err(unsupported(format!("Content-Encoding {encoding:?} is not supported; use snappy")));
+        return Err(unsupported(format!(
+            "Content-Encoding {encoding:?} is not supported; use snappy"
+        )));
     }
     let content_type = text(header::CONTENT_TYPE);
     let mut parts = content_type.split(';').map(str::trim);
     let essence = parts.next().unwrap_or_default();
-    let message = parts.find_map(|part| part.strip_prefix("proto=")).unwrap_or(MESSAGES[0].0);
-    let version = MESSAGES.iter().find(|(name, _)| *name == message).map(|(_, version)| *version);
+    let message = parts
+        .find_map(|part| part.strip_prefix("proto="))
+        .unwrap_or(MESSAGES[0].0);
+    let version = MESSAGES
+        .iter()
+        .find(|(name, _)| *name == message)
+        .map(|(_, version)| *version);
     let is_protobuf = essence.is_empty() || essence.eq_ignore_ascii_case("application/x-protobuf");
-    version.filter(|version| is_protobuf && accepted.contains(version)).ok_or_else(|| {
-        let names = MESSAGES.iter().filter(|(_, version)| accepted.contains(version));
-        let names: Vec<&str> = names.map(|(name, _)| *name).collect();
-        let reason = format!("Content-Type {content_type:?} is not accepted");
-        unsupported(format!("{reason}; use application/x-protobuf with {}", names.join(" or ")))
-    })
+    version
+        .filter(|version| is_protobuf && accepted.contains(version))
+        .ok_or_else(|| {
+            let names = MESSAGES
+                .iter()
+                .filter(|(_, version)| accepted.contains(version));
+            let names: Vec<&str> = names.map(|(name, _)| *name).collect();
+            let reason = format!("Content-Type {content_type:?} is not accepted");
+            unsupported(format!(
+                "{reason}; use application/x-protobuf with {}",
+                names.join(" or ")
+            ))
+        })
 }
 
 fn read(
@@ -134,8 +196,14 @@ fn read(
     let plain = push.limits().unpack_snappy(body, memory)?;
     // With one sample for each series, the batches count twice the size of a request of version 1.0.
     let written = memory.add_enough(3 * plain.len() * COPIES, |bytes| {
-        Some(read_remote_write(&plain, version, push.settings().with_metadata, push.lanes(), bytes / COPIES))
-            .filter(|written| !matches!(written, Err(RemoteWriteError::TooLarge(_))))
+        Some(read_remote_write(
+            &plain,
+            version,
+            push.settings().with_metadata,
+            push.lanes(),
+            bytes / COPIES,
+        ))
+        .filter(|written| !matches!(written, Err(RemoteWriteError::TooLarge(_))))
     })?;
     written.map_err(|error| Refusal::malformed(error.to_string()))
 }

@@ -17,7 +17,10 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        Arguments { request: PolledUrl::decode(body), is_secret: body.optional("is_secret", false) }
+        Arguments {
+            request: PolledUrl::decode(body),
+            is_secret: body.optional("is_secret", false),
+        }
     }
 }
 

@@ -64,7 +64,11 @@ impl Arguments {
     pub(super) fn destination(&self) -> String {
         let mut text = format!("{:?}", self.external_labels);
         for EndpointArguments { common, rules, .. } in &self.endpoints {
-            let headers: Vec<_> = common.headers.iter().map(|(name, value)| (name, value.expose())).collect();
+            let headers: Vec<_> = common
+                .headers
+                .iter()
+                .map(|(name, value)| (name, value.expose()))
+                .collect();
             text += &format!(" {:?} {headers:?} {rules}", common.url);
         }
         text
@@ -91,11 +95,14 @@ impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
         let sends = Sends::default();
         let message = body.optional("protobuf_message", Message::First.name().to_owned());
-        let message = Message::ALL.into_iter().find(|known| known.name() == message).unwrap_or_else(|| {
-            let known = Message::ALL.map(Message::name).join("\" and \"");
-            body.error_at("protobuf_message", format!("the messages are \"{known}\""));
-            Message::First
-        });
+        let message = Message::ALL
+            .into_iter()
+            .find(|known| known.name() == message)
+            .unwrap_or_else(|| {
+                let known = Message::ALL.map(Message::name).join("\" and \"");
+                body.error_at("protobuf_message", format!("the messages are \"{known}\""));
+                Message::First
+            });
         let mut common = EndpointBlock::read(body, Duration::from_secs(30), false);
         if body.optional("round_robin_dns", false) {
             common.http = common.http.with_round_robin();
@@ -134,7 +141,11 @@ impl Message {
 
 impl Default for MetadataConfig {
     fn default() -> Self {
-        MetadataConfig { send: true, send_interval: Duration::from_secs(60), max_samples_per_send: 2000 }
+        MetadataConfig {
+            send: true,
+            send_interval: Duration::from_secs(60),
+            max_samples_per_send: 2000,
+        }
     }
 }
 
@@ -144,7 +155,8 @@ impl Decode for MetadataConfig {
         let config = MetadataConfig {
             send: body.optional("send", default.send),
             send_interval: body.optional("send_interval", default.send_interval),
-            max_samples_per_send: body.optional("max_samples_per_send", default.max_samples_per_send),
+            max_samples_per_send: body
+                .optional("max_samples_per_send", default.max_samples_per_send),
         };
         if config.send_interval.is_zero() {
             body.error_at("send_interval", "must be above zero");
@@ -178,13 +190,17 @@ impl Decode for Queue {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("capacity", "the queue is the WAL on disk, which max_bytes in the block wal limits")],
+            &[(
+                "capacity",
+                "the queue is the WAL on disk, which max_bytes in the block wal limits",
+            )],
         );
         let default = Queue::default();
         let queue = Queue {
             max_shards: body.optional("max_shards", default.max_shards),
             min_shards: body.optional("min_shards", default.min_shards),
-            max_samples_per_send: body.optional("max_samples_per_send", default.max_samples_per_send),
+            max_samples_per_send: body
+                .optional("max_samples_per_send", default.max_samples_per_send),
             batch_send_deadline: body.optional("batch_send_deadline", default.batch_send_deadline),
             min_backoff: body.optional("min_backoff", default.min_backoff),
             max_backoff: body.optional("max_backoff", default.max_backoff),
@@ -200,11 +216,15 @@ impl Decode for Queue {
             body.error_at("min_shards", "min_shards must not be above max_shards");
         }
         if queue.max_shards > SHARDS_MAX {
-            body.error_at("max_shards", format!("max_shards must not be above {SHARDS_MAX}"));
+            body.error_at(
+                "max_shards",
+                format!("max_shards must not be above {SHARDS_MAX}"),
+            );
         }
-        for (name, value) in
-            [("max_shards", queue.max_shards), ("max_samples_per_send", queue.max_samples_per_send)]
-        {
+        for (name, value) in [
+            ("max_shards", queue.max_shards),
+            ("max_samples_per_send", queue.max_samples_per_send),
+        ] {
             if value == 0 {
                 body.error_at(name, "must be at least 1");
             }

@@ -38,10 +38,20 @@ impl Families {
     /// Remembers metadata that later batches may share. The same list is read once a minute.
     pub(super) fn note_shared(&self, metadata: &Arc<Vec<Metadata>>, now: Instant) {
         let mut recent = self.recent.lock().expect("no code panics while holding it");
-        if recent.since.is_none_or(|since| now.saturating_duration_since(since) > Duration::from_secs(60)) {
-            *recent = Recent { lists: HashMap::new(), since: Some(now) };
+        if recent
+            .since
+            .is_none_or(|since| now.saturating_duration_since(since) > Duration::from_secs(60))
+        {
+            *recent = Recent {
+                lists: HashMap::new(),
+                since: Some(now),
+            };
         }
-        if recent.lists.insert(Arc::as_ptr(metadata).addr(), Arc::downgrade(metadata)).is_none() {
+        if recent
+            .lists
+            .insert(Arc::as_ptr(metadata).addr(), Arc::downgrade(metadata))
+            .is_none()
+        {
             drop(recent);
             self.note(metadata, now);
         }
@@ -99,14 +109,23 @@ mod tests {
     use alloy_testing::messages::WriteRequest;
 
     fn about(family: &str, help: &str) -> Metadata {
-        Metadata { family: family.to_owned(), help: help.to_owned(), ..Metadata::default() }
+        Metadata {
+            family: family.to_owned(),
+            help: help.to_owned(),
+            ..Metadata::default()
+        }
     }
 
     fn sent(families: &Families, max: usize, now: Instant) -> Vec<Vec<(String, String)>> {
         let (pieces, count) = families.pieces(max, now);
         let decoded = pieces.iter().map(|piece| {
-            let request = WriteRequest::decode(decompress(&piece.body).unwrap().as_slice()).unwrap();
-            request.metadata.into_iter().map(|about| (about.metric_family_name, about.help)).collect()
+            let request =
+                WriteRequest::decode(decompress(&piece.body).unwrap().as_slice()).unwrap();
+            request
+                .metadata
+                .into_iter()
+                .map(|about| (about.metric_family_name, about.help))
+                .collect()
         });
         let decoded: Vec<Vec<_>> = decoded.collect();
         assert_eq!(decoded.iter().map(Vec::len).sum::<usize>(), count);
@@ -129,8 +148,9 @@ mod tests {
     #[test]
     fn whoever_makes_up_families_fills_no_memory() {
         let families = Families::default();
-        let many: Vec<Metadata> =
-            (0..FAMILIES_MAX + 5).map(|number| about(&number.to_string(), "")).collect();
+        let many: Vec<Metadata> = (0..FAMILIES_MAX + 5)
+            .map(|number| about(&number.to_string(), ""))
+            .collect();
         families.note(&many, Instant::now());
         assert_eq!(families.pieces(usize::MAX, Instant::now()).1, FAMILIES_MAX);
     }

@@ -99,13 +99,24 @@ mod tests {
     fn records_are_forgotten_when_their_target_sends_nothing() {
         let (last, start) = (LastRecords::default(), Instant::now());
         // The request has one series with an empty sample.
-        let record =
-            || Record::new(5, Places::Run(0..1), last.similar.prepare_plain(b"\x0a\x02\x12\0").unwrap());
-        let source = || Source { plain: [(5, Some(record()))].into(), ..Source::default() };
+        let record = || {
+            Record::new(
+                5,
+                Places::Run(0..1),
+                last.similar.prepare_plain(b"\x0a\x02\x12\0").unwrap(),
+            )
+        };
+        let source = || Source {
+            plain: [(5, Some(record()))].into(),
+            ..Source::default()
+        };
         last.put(1, source(), start);
         last.put(2, source(), start + Duration::from_secs(1));
         last.put(3, Source::default(), start + MEMORY);
-        assert_eq!([1, 2].map(|source| last.take(source).is_some()), [false, true]);
+        assert_eq!(
+            [1, 2].map(|source| last.take(source).is_some()),
+            [false, true]
+        );
         assert_eq!(last.lock().bytes, 0);
     }
 }

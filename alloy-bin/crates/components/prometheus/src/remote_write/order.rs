@@ -43,7 +43,11 @@ mod tests {
             let name = format!("metric_{}", time / 2);
             let node = "a-node-with-a-name-that-is-longer-than-identifiers.example.org";
             batch.push(
-                [("__name__", name.as_str()), ("node", node), ("uid", pods[time % 2])],
+                [
+                    ("__name__", name.as_str()),
+                    ("node", node),
+                    ("uid", pods[time % 2]),
+                ],
                 time as i64,
                 0.0,
             );
@@ -54,14 +58,21 @@ mod tests {
     /// Returns the times of the samples in their new order.
     fn sorted(batch: &SampleBatch) -> Vec<i64> {
         let mut samples: Vec<_> = batch.iter().collect();
-        sort_by_identifier(&mut samples, |sample| sample.labels.packed_pairs().map(|(_, pair)| pair));
+        sort_by_identifier(&mut samples, |sample| {
+            sample.labels.packed_pairs().map(|(_, pair)| pair)
+        });
         samples.iter().map(|sample| sample.timestamp_ms).collect()
     }
 
     #[test]
     fn series_with_the_same_identifier_are_neighbours() {
-        let batch = batch(["f5898dc6-c232-b148-9e79-76ee3c6db917", "7400d28d-a526-18da-a08a-04520f6a3597"]);
-        let second_first = (0..200).map(|pair| 2 * pair + 1).chain((0..200).map(|pair| 2 * pair));
+        let batch = batch([
+            "f5898dc6-c232-b148-9e79-76ee3c6db917",
+            "7400d28d-a526-18da-a08a-04520f6a3597",
+        ]);
+        let second_first = (0..200)
+            .map(|pair| 2 * pair + 1)
+            .chain((0..200).map(|pair| 2 * pair));
         assert_eq!(sorted(&batch), Vec::from_iter(second_first));
     }
 

@@ -40,8 +40,14 @@ pub(super) struct Unfit;
 
 impl Places {
     pub(super) fn new(places: &[u32]) -> Self {
-        let run = places.first().map_or(0..0, |first| *first..*first + places.len() as u32);
-        if run.clone().eq(places.iter().copied()) { Places::Run(run) } else { Places::List(places.into()) }
+        let run = places
+            .first()
+            .map_or(0..0, |first| *first..*first + places.len() as u32);
+        if run.clone().eq(places.iter().copied()) {
+            Places::Run(run)
+        } else {
+            Places::List(places.into())
+        }
     }
 
     fn iter(&self) -> impl Iterator<Item = usize> {
@@ -62,7 +68,8 @@ impl Places {
 
 impl Samples<'_> {
     fn takes(&self, histogram: &NativeHistogram) -> bool {
-        self.sends.native_histograms && (self.has_custom_bounds || histogram.schema != CUSTOM_BUCKETS_SCHEMA)
+        self.sends.native_histograms
+            && (self.has_custom_bounds || histogram.schema != CUSTOM_BUCKETS_SCHEMA)
     }
 }
 
@@ -78,7 +85,12 @@ struct Chosen<'a> {
 impl Record {
     /// Creates a record of the series of `request`.
     pub(super) fn new(fingerprint: u128, places: Places, request: PreparedRequest) -> Self {
-        Record { fingerprint, places, ended: Vec::new(), request }
+        Record {
+            fingerprint,
+            places,
+            ended: Vec::new(),
+            request,
+        }
     }
 
     /// Returns a record that takes the samples of other places, which have the same series.
@@ -93,7 +105,11 @@ impl Record {
 
     /// Returns the number of bytes that this takes in memory, without those that similar records share.
     pub(super) fn bytes(&self) -> usize {
-        let places = if let Places::List(list) = &self.places { list.len() } else { 0 };
+        let places = if let Places::List(list) = &self.places {
+            list.len()
+        } else {
+            0
+        };
         self.request.bytes() + (places + self.ended.len()) * size_of::<u32>()
     }
 
@@ -108,30 +124,47 @@ impl Record {
         let packed = raw_samples(&chosen.points, &chosen.changes);
         let body = self.request.with_samples(&packed).ok_or(Unfit)?;
         // IMPORTANT: series that are left out may come again, so later records must not refer to this one.
-        let series = chosen
-            .left_out
-            .is_empty()
-            .then(|| Series { fingerprint: self.fingerprint, points: packed.into() });
+        let series = chosen.left_out.is_empty().then(|| Series {
+            fingerprint: self.fingerprint,
+            points: packed.into(),
+        });
         let items = chosen.points.len() as u32;
-        Ok(Some(Piece { lane: samples.lane, items, newest_ms, tenant: None, origin: None, series, body }))
+        Ok(Some(Piece {
+            lane: samples.lane,
+            items,
+            newest_ms,
+            tenant: None,
+            origin: None,
+            series,
+            body,
+        }))
     }
 
     /// Returns the samples of the record's series, and notes which of these have ended.
     fn choose<'a>(&mut self, samples: &Samples<'a>) -> Result<Chosen<'a>, Unfit> {
-        let mut chosen = Chosen { points: Vec::with_capacity(self.places.len()), ..Chosen::default() };
+        let mut chosen = Chosen {
+            points: Vec::with_capacity(self.places.len()),
+            ..Chosen::default()
+        };
         let Some(states) = &samples.places else {
             match &self.places {
-                Places::Run(run) => {
-                    chosen.points.extend_from_slice(&samples.points[run.start as usize..run.end as usize])
-                }
-                Places::List(list) => {
-                    chosen.points.extend(list.iter().map(|place| samples.points[*place as usize]))
-                }
+                Places::Run(run) => chosen
+                    .points
+                    .extend_from_slice(&samples.points[run.start as usize..run.end as usize]),
+                Places::List(list) => chosen
+                    .points
+                    .extend(list.iter().map(|place| samples.points[*place as usize])),
             }
-            return if self.ended.is_empty() { Ok(chosen) } else { Err(Unfit) };
+            return if self.ended.is_empty() {
+                Ok(chosen)
+            } else {
+                Err(Unfit)
+            };
         };
         let mut had_ended = vec![false; self.places.len()];
-        self.ended.iter().for_each(|index| had_ended[*index as usize] = true);
+        self.ended
+            .iter()
+            .for_each(|index| had_ended[*index as usize] = true);
         for ((index, place), had_ended) in (0..).zip(self.places.iter()).zip(had_ended) {
             match (states[place], had_ended) {
                 (Place::Ended, true) => {}
@@ -144,9 +177,16 @@ impl Record {
                         chosen.left_out.push(index);
                         continue;
                     }
-                    let exemplars = if samples.sends.exemplars { extras.exemplars.as_slice() } else { &[] };
+                    let exemplars = if samples.sends.exemplars {
+                        extras.exemplars.as_slice()
+                    } else {
+                        &[]
+                    };
                     if histogram.is_some() || !exemplars.is_empty() {
-                        chosen.changes.extras.push((chosen.points.len(), histogram, exemplars));
+                        chosen
+                            .changes
+                            .extras
+                            .push((chosen.points.len(), histogram, exemplars));
                     }
                     chosen.points.push(samples.points[place]);
                 }

@@ -30,7 +30,9 @@ static KEY: LazyLock<Key> = LazyLock::new(|| {
     let random = RandomState::new();
     Key {
         seed: random.hash_one(0),
-        secret: (1..25u64).flat_map(|at| random.hash_one(at).to_le_bytes()).collect(),
+        secret: (1..25u64)
+            .flat_map(|at| random.hash_one(at).to_le_bytes())
+            .collect(),
     }
 });
 
@@ -50,7 +52,10 @@ impl Key {
 /// Returns a fingerprint that no other record of this process has.
 pub(super) fn unique_fingerprint() -> u128 {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    XxHash3_128::oneshot_with_seed(KEY.seed, &NEXT.fetch_add(1, Ordering::Relaxed).to_le_bytes())
+    XxHash3_128::oneshot_with_seed(
+        KEY.seed,
+        &NEXT.fetch_add(1, Ordering::Relaxed).to_le_bytes(),
+    )
 }
 
 /// A hash of each series of a batch.
@@ -59,14 +64,21 @@ pub(super) struct Hashes(Vec<u64>);
 impl Hashes {
     pub(super) fn new(samples: &[Sample<'_>]) -> Self {
         let key = &*KEY;
-        Hashes(samples.iter().map(|sample| key.hash(sample.labels.packed())).collect())
+        Hashes(
+            samples
+                .iter()
+                .map(|sample| key.hash(sample.labels.packed()))
+                .collect(),
+        )
     }
 
     /// Returns a hash of everything that decides what a record contains, apart from series and points.
     pub(super) fn context(source: u64, message: Message, metadata: &[Metadata]) -> u64 {
         let mut context = vec![source, message as u64];
         for about in metadata {
-            context.extend([&about.family, &about.help, &about.unit].map(|text| KEY.hash(text.as_bytes())));
+            context.extend(
+                [&about.family, &about.help, &about.unit].map(|text| KEY.hash(text.as_bytes())),
+            );
             context.push(about.metric_type as u64);
         }
         KEY.hash(&bytes(&context))
@@ -78,8 +90,11 @@ impl Hashes {
         std::iter::from_fn(move || {
             let rest = self.0.get(start..).filter(|rest| !rest.is_empty())?;
             let begins_next = |hash: &u64| hash.is_multiple_of(RUN_STEP);
-            let next =
-                rest.iter().skip(RUN_MIN).position(begins_next).map_or(rest.len(), |next| next + RUN_MIN);
+            let next = rest
+                .iter()
+                .skip(RUN_MIN)
+                .position(begins_next)
+                .map_or(rest.len(), |next| next + RUN_MIN);
             let run = start..start + next.min(max);
             start = run.end;
             Some(run)
@@ -95,7 +110,10 @@ impl Hashes {
 }
 
 fn bytes(numbers: &[u64]) -> Vec<u8> {
-    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+    numbers
+        .iter()
+        .flat_map(|number| number.to_le_bytes())
+        .collect()
 }
 
 #[cfg(test)]
@@ -105,26 +123,45 @@ mod tests {
 
     fn batch(numbers: impl Iterator<Item = usize>, value: f64) -> SampleBatch {
         let mut batch = SampleBatch::new(3);
-        numbers.for_each(|number| batch.push([("__name__", "a"), ("n", &number.to_string())], 10, value));
+        numbers.for_each(|number| {
+            batch.push([("__name__", "a"), ("n", &number.to_string())], 10, value)
+        });
         batch
     }
 
     fn fingerprints(batch: &SampleBatch, message: Message, metadata: &[Metadata]) -> Vec<u128> {
         let samples: Vec<_> = batch.iter().collect();
-        let (hashes, context) = (Hashes::new(&samples), Hashes::context(batch.lane(), message, metadata));
+        let (hashes, context) = (
+            Hashes::new(&samples),
+            Hashes::context(batch.lane(), message, metadata),
+        );
         let runs: Vec<_> = hashes.runs(2000).collect();
-        assert_eq!(runs.iter().map(ExactSizeIterator::len).sum::<usize>(), samples.len());
-        runs.into_iter().map(|run| hashes.fingerprint(run, context)).collect()
+        assert_eq!(
+            runs.iter().map(ExactSizeIterator::len).sum::<usize>(),
+            samples.len()
+        );
+        runs.into_iter()
+            .map(|run| hashes.fingerprint(run, context))
+            .collect()
     }
 
     #[test]
     fn values_change_no_fingerprint_and_a_new_series_changes_few() {
         let first = fingerprints(&batch(0..20_000, 1.0), Message::First, &[]);
         assert!((20..45).contains(&first.len()), "{}", first.len());
-        assert_eq!(fingerprints(&batch(0..20_000, 2.0), Message::First, &[]), first);
-        let more =
-            fingerprints(&batch((0..5000).chain([99_999]).chain(5000..20_000), 1.0), Message::First, &[]);
-        let new = more.iter().filter(|fingerprint| !first.contains(fingerprint)).count();
+        assert_eq!(
+            fingerprints(&batch(0..20_000, 2.0), Message::First, &[]),
+            first
+        );
+        let more = fingerprints(
+            &batch((0..5000).chain([99_999]).chain(5000..20_000), 1.0),
+            Message::First,
+            &[],
+        );
+        let new = more
+            .iter()
+            .filter(|fingerprint| !first.contains(fingerprint))
+            .count();
         assert!((1..8).contains(&new), "{new} of {}", more.len());
     }
 

@@ -13,10 +13,12 @@ use super::record::{Places, Record, Samples, Unfit};
 use super::series::{Hashes, record_samples, unique_fingerprint};
 use super::{FORM, REQUEST_BYTES};
 use alloy_delivery::{Piece, Series};
-use alloy_formats::telemetry::{ByGroup, KnownSamples, Labels, Metadata, Place, Sample, SampleBatch};
+use alloy_formats::telemetry::{
+    ByGroup, KnownSamples, Labels, Metadata, Place, Sample, SampleBatch,
+};
 use alloy_formats::{
-    Changes, PreparedRequest, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, SeriesTable, compress,
-    raw_samples,
+    Changes, PreparedRequest, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, SeriesTable,
+    compress, raw_samples,
 };
 use alloy_relabel::{CacheLimit, Relabeler};
 
@@ -55,13 +57,22 @@ pub(super) struct Made(Vec<(Wants, Message, Arc<Vec<Piece>>)>);
 
 impl Shaping {
     pub(super) fn new(arguments: &EndpointArguments, external: &Labels) -> Self {
-        let relabeler = (!arguments.rules.is_empty())
-            .then(|| Arc::new(Relabeler::new(arguments.rules.clone(), external.clone(), RELABEL_MEMORY)));
+        let relabeler = (!arguments.rules.is_empty()).then(|| {
+            Arc::new(Relabeler::new(
+                arguments.rules.clone(),
+                external.clone(),
+                RELABEL_MEMORY,
+            ))
+        });
         let none = Labels::new::<&str, &str>([]);
         let external = if relabeler.is_some() { &none } else { external };
         let (max_samples, sends) = (arguments.queue.max_samples_per_send, arguments.sends);
         Shaping {
-            wants: Wants { max_samples, sends, metadata: arguments.metadata.send },
+            wants: Wants {
+                max_samples,
+                sends,
+                metadata: arguments.metadata.send,
+            },
             relabeler,
             first: RemoteWriteEncoder::new(external).sending(sends),
             second: RemoteWrite2Encoder::new(external, sends),
@@ -71,12 +82,19 @@ impl Shaping {
 
     /// Converts the batch into records, which are encoded and compressed only once for all
     /// endpoints with the same requirements.
-    pub(super) fn pieces(&self, batch: &SampleBatch, message: Message, made: &mut Made) -> Arc<Vec<Piece>> {
+    pub(super) fn pieces(
+        &self,
+        batch: &SampleBatch,
+        message: Message,
+        made: &mut Made,
+    ) -> Arc<Vec<Piece>> {
         if let Some(relabeler) = &self.relabeler {
             return Arc::new(self.make(&relabeler.relabel_known(batch, Instant::now()), message));
         }
-        if let Some((.., pieces)) =
-            made.0.iter().find(|(wants, of, _)| *wants == self.wants && *of == message)
+        if let Some((.., pieces)) = made
+            .0
+            .iter()
+            .find(|(wants, of, _)| *wants == self.wants && *of == message)
         {
             return pieces.clone();
         }
@@ -87,7 +105,14 @@ impl Shaping {
 
     /// Creates the records of a batch. Most of them have the series of the source's last batch, and only get new samples.
     fn make(&self, batch: &SampleBatch, message: Message) -> Vec<Piece> {
-        let (work, mut pieces) = (Work { shaping: self, batch, message }, Vec::new());
+        let (work, mut pieces) = (
+            Work {
+                shaping: self,
+                batch,
+                message,
+            },
+            Vec::new(),
+        );
         let last = self.last.take(batch.source());
         if self.last.has_room() {
             let mut source = last.unwrap_or_default();
@@ -117,32 +142,60 @@ struct Work<'a> {
 
 impl Work<'_> {
     /// Adds the pieces of groups of series. Only the labels of new groups are read.
-    fn groups(&self, groups: &[KnownSamples], known: &mut ByGroup<GroupRecords>, pieces: &mut Vec<Piece>) {
-        let metadata = self.batch.shared_metadata().filter(|_| self.sends_metadata());
+    fn groups(
+        &self,
+        groups: &[KnownSamples],
+        known: &mut ByGroup<GroupRecords>,
+        pieces: &mut Vec<Piece>,
+    ) {
+        let metadata = self
+            .batch
+            .shared_metadata()
+            .filter(|_| self.sends_metadata());
         let mut kept = Vec::with_capacity(groups.len());
         for group in groups {
             let is_plain = group.ended.is_empty() && group.extras.is_empty();
-            let samples =
-                Samples { places: (!is_plain).then(|| group.places()), ..self.samples(&group.points) };
+            let samples = Samples {
+                places: (!is_plain).then(|| group.places()),
+                ..self.samples(&group.points)
+            };
             let fits = |last: &GroupRecords| {
                 let has_same_metadata = metadata.is_none() || last.metadata.as_ref() == metadata;
-                last.message == self.message && last.places == group.points.len() && has_same_metadata
+                last.message == self.message
+                    && last.places == group.points.len()
+                    && has_same_metadata
             };
             let again = known.take(group.series).filter(fits).and_then(|mut last| {
                 let again = last.records.iter_mut().map(|record| record.piece(&samples));
-                pieces.extend(again.collect::<Result<Vec<_>, Unfit>>().ok()?.into_iter().flatten());
+                pieces.extend(
+                    again
+                        .collect::<Result<Vec<_>, Unfit>>()
+                        .ok()?
+                        .into_iter()
+                        .flatten(),
+                );
                 last.records.retain(|record| !record.has_ended());
                 Some(last.records)
             });
             let records = again.unwrap_or_else(|| {
                 let mut records = self.encode_group(group);
                 pieces.extend(
-                    records.iter_mut().filter_map(|record| record.piece(&samples).expect(OWN_SAMPLES)),
+                    records
+                        .iter_mut()
+                        .filter_map(|record| record.piece(&samples).expect(OWN_SAMPLES)),
                 );
                 records
             });
             let (places, message) = (group.points.len(), self.message);
-            kept.push((group.series, GroupRecords { records, places, message, metadata: metadata.cloned() }));
+            kept.push((
+                group.series,
+                GroupRecords {
+                    records,
+                    places,
+                    message,
+                    metadata: metadata.cloned(),
+                },
+            ));
         }
         known.put(kept);
     }
@@ -150,8 +203,13 @@ impl Work<'_> {
     /// Divides the series of a group into records. Native histograms get records of their own, because an endpoint
     /// may not take them.
     fn encode_group(&self, group: &KnownSamples) -> Vec<Record> {
-        let Some(table) = SeriesTable::of(group) else { return Vec::new() };
-        let metadata = self.batch.shared_metadata().map_or(table.metadata(), |metadata| metadata);
+        let Some(table) = SeriesTable::of(group) else {
+            return Vec::new();
+        };
+        let metadata = self
+            .batch
+            .shared_metadata()
+            .map_or(table.metadata(), |metadata| metadata);
         let (mut numbers, mut histograms) = (Vec::with_capacity(group.len()), Vec::new());
         for (place, state) in (0..).zip(group.places()) {
             match state {
@@ -167,7 +225,11 @@ impl Work<'_> {
             for places in places.chunks(record_samples(self.shaping.wants.max_samples)) {
                 table.fill(&mut series, places);
                 let request = self.prepare(series.iter(), metadata);
-                records.push(Record::new(unique_fingerprint(), Places::new(places), request));
+                records.push(Record::new(
+                    unique_fingerprint(),
+                    Places::new(places),
+                    request,
+                ));
             }
         }
         records.shrink_to_fit();
@@ -178,8 +240,13 @@ impl Work<'_> {
     /// those of the source's last batch, so that the log can refer to these.
     fn plain(&self, mut last: PlainRecords, pieces: &mut Vec<Piece>) -> PlainRecords {
         let mut samples: Vec<_> = self.batch.iter().collect();
-        sort_by_identifier(&mut samples, |sample| sample.labels.packed_pairs().map(|(_, pair)| pair));
-        let points: Vec<_> = samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
+        sort_by_identifier(&mut samples, |sample| {
+            sample.labels.packed_pairs().map(|(_, pair)| pair)
+        });
+        let points: Vec<_> = samples
+            .iter()
+            .map(|sample| (sample.timestamp_ms, sample.value))
+            .collect();
         let (metadata, all) = (self.batch.metadata(), self.samples(&points));
         let hashes = Hashes::new(&samples);
         let context = Hashes::context(
@@ -189,7 +256,10 @@ impl Work<'_> {
         );
         let mut records = PlainRecords::new();
         for run in hashes.runs(self.shaping.wants.max_samples) {
-            let (chunk, places) = (&samples[run.clone()], Places::Run(run.start as u32..run.end as u32));
+            let (chunk, places) = (
+                &samples[run.clone()],
+                Places::Run(run.start as u32..run.end as u32),
+            );
             if chunk.iter().any(|sample| sample.extras.is_some()) {
                 pieces.extend(self.complete_piece(chunk, None));
                 continue;
@@ -198,13 +268,23 @@ impl Work<'_> {
             // Series are prepared when they come again, because some sources never repeat them.
             let mut record = last.remove(&fingerprint).map(|record| match record {
                 Some(record) => record.moved_to(places),
-                None => Record::new(fingerprint, places, self.prepare(chunk.iter().copied(), metadata)),
+                None => Record::new(
+                    fingerprint,
+                    places,
+                    self.prepare(chunk.iter().copied(), metadata),
+                ),
             });
             pieces.extend(match &mut record {
                 Some(record) => record.piece(&all).expect(OWN_SAMPLES),
                 None => {
                     let points = raw_samples(&points[run], &Changes::default()).into();
-                    self.complete_piece(chunk, Some(Series { fingerprint, points }))
+                    self.complete_piece(
+                        chunk,
+                        Some(Series {
+                            fingerprint,
+                            points,
+                        }),
+                    )
                 }
             });
             records.insert(fingerprint, record);
@@ -216,7 +296,12 @@ impl Work<'_> {
     fn complete_piece(&self, samples: &[Sample<'_>], series: Option<Series>) -> Option<Piece> {
         let (plain, items) = self.encode(samples.iter().copied(), self.batch.metadata());
         let newest_ms = samples.iter().map(|sample| sample.timestamp_ms).max()?;
-        (items > 0).then(|| Piece { items, newest_ms, series, ..self.piece(compress(&plain).into()) })
+        (items > 0).then(|| Piece {
+            items,
+            newest_ms,
+            series,
+            ..self.piece(compress(&plain).into())
+        })
     }
 
     fn late_exemplars(&self) -> Option<Piece> {
@@ -243,8 +328,15 @@ impl Work<'_> {
     }
 
     /// Returns the uncompressed request and the number of its samples.
-    fn encode<'s>(&self, samples: impl Iterator<Item = Sample<'s>>, metadata: &[Metadata]) -> (Vec<u8>, u32) {
-        let (metadata, mut plain) = (if self.sends_metadata() { metadata } else { &[] }, Vec::new());
+    fn encode<'s>(
+        &self,
+        samples: impl Iterator<Item = Sample<'s>>,
+        metadata: &[Metadata],
+    ) -> (Vec<u8>, u32) {
+        let (metadata, mut plain) = (
+            if self.sends_metadata() { metadata } else { &[] },
+            Vec::new(),
+        );
         let items = match self.message {
             Message::First => self.shaping.first.encode(samples, &mut plain),
             Message::Second => self.shaping.second.encode(samples, metadata, &mut plain),
@@ -258,8 +350,15 @@ impl Work<'_> {
     }
 
     fn samples<'s>(&self, points: &'s [(i64, f64)]) -> Samples<'s> {
-        let (sends, has_custom_bounds) = (self.shaping.wants.sends, self.message == Message::Second);
-        Samples { lane: self.batch.lane(), points, places: None, sends, has_custom_bounds }
+        let (sends, has_custom_bounds) =
+            (self.shaping.wants.sends, self.message == Message::Second);
+        Samples {
+            lane: self.batch.lane(),
+            points,
+            places: None,
+            sends,
+            has_custom_bounds,
+        }
     }
 
     /// Returns a piece without samples, which no later record refers to.

@@ -20,7 +20,8 @@ impl Taken {
     /// Counts a batch. A page of a target has one sample for each series, so the sizes of the last
     /// batches are the number of active series.
     pub(super) fn note(&self, batch: &SampleBatch, now: Instant) {
-        self.samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        self.samples
+            .fetch_add(batch.len() as u64, Ordering::Relaxed);
         let mut sizes = self.sizes.lock().unwrap_or_else(PoisonError::into_inner);
         sizes.insert(batch.source(), batch.len(), now);
     }
@@ -56,7 +57,13 @@ mod tests {
             let mut page = Page::default();
             taken.collect(&mut page, begin + Duration::from_secs(after));
             let value = |name| page.series(&format!("prometheus_remote_write_wal_{name}"))[0].1;
-            assert_eq!((value("samples_appended_total"), value("storage_active_series")), (appended, active));
+            assert_eq!(
+                (
+                    value("samples_appended_total"),
+                    value("storage_active_series")
+                ),
+                (appended, active)
+            );
         };
         taken.note(&batch(1, 3), begin);
         taken.note(&batch(2, 2), begin);

@@ -18,14 +18,21 @@ fn decode(body: &str) -> Result<Arguments, String> {
     use alloy_config::syntax::{Sources, ast::Statement, parse};
     use alloy_config::{Scope, decode_block};
     let mut sources = Sources::default();
-    let id = sources.add("test.alloy", format!("prometheus.remote_write \"x\" {{\n{body}\n}}\n"));
+    let id = sources.add(
+        "test.alloy",
+        format!("prometheus.remote_write \"x\" {{\n{body}\n}}\n"),
+    );
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     decode_block(block, &Scope::default()).map_err(|errors| errors.render(&sources))
 }
 
 fn endpoint(more: &str) -> Result<Arguments, String> {
-    decode(&format!("endpoint {{\nurl = \"http://a:9090/api/v1/write\"\n{more}\n}}"))
+    decode(&format!(
+        "endpoint {{\nurl = \"http://a:9090/api/v1/write\"\n{more}\n}}"
+    ))
 }
 
 #[test]
@@ -35,7 +42,10 @@ fn arguments_have_the_defaults_of_the_page() {
     assert_eq!(endpoint.queue, Queue::default());
     assert_eq!(endpoint.common.timeout, Duration::from_secs(30));
     assert!(arguments.external_labels.is_empty() && endpoint.rules.is_empty());
-    assert_eq!((arguments.wal.limits.max_bytes, arguments.wal.limits.max_age), (None, None));
+    assert_eq!(
+        (arguments.wal.limits.max_bytes, arguments.wal.limits.max_age),
+        (None, None)
+    );
 }
 
 #[test]
@@ -58,46 +68,101 @@ fn what_alloy_has_by_default_may_be_said() {
             retry_on_http_429 = true
             sample_age_limit = \"0s\"
         }";
-    assert_eq!(endpoint(said).expect("all is as it is"), endpoint("").expect("the same"));
+    assert_eq!(
+        endpoint(said).expect("all is as it is"),
+        endpoint("").expect("the same")
+    );
     // Its default is shorter in a cluster, so it matters whether it is set.
     let deadline = endpoint("queue_config {\nbatch_send_deadline = \"5s\"\n}").expect("a duration");
-    assert_eq!(deadline.endpoints[0].queue.batch_send_deadline, Some(DEADLINE));
+    assert_eq!(
+        deadline.endpoints[0].queue.batch_send_deadline,
+        Some(DEADLINE)
+    );
     let aged = decode("endpoint {\nurl = \"http://a\"\n}\nwal {\nmax_keepalive_time = \"8h\"\n}");
-    assert_eq!(aged.expect("an age").wal.limits.max_age, Some(Duration::from_secs(8 * 3600)));
+    assert_eq!(
+        aged.expect("an age").wal.limits.max_age,
+        Some(Duration::from_secs(8 * 3600))
+    );
 }
 
 #[test]
 fn what_cannot_be_is_an_error_that_says_why() {
     let check = |result: Result<Arguments, String>, expected: &str| {
-        let Err(errors) = result else { panic!("accepted, not refused with {expected}") };
+        let Err(errors) = result else {
+            panic!("accepted, not refused with {expected}")
+        };
         assert!(errors.contains(expected), "{errors}");
-        assert_eq!(errors.matches("Error: ").count(), 1, "one thing is wrong: {errors}");
+        assert_eq!(
+            errors.matches("Error: ").count(),
+            1,
+            "one thing is wrong: {errors}"
+        );
     };
     let message = "protobuf_message = \"io.prometheus.write.v3.Request\"";
     check(
         endpoint(message),
         "the messages are \"prometheus.WriteRequest\" and \"io.prometheus.write.v2.Request\"",
     );
-    check(endpoint("send_native_histograms = 1"), "send_native_histograms");
-    check(endpoint("metadata_config {\nsend_interval = \"0s\"\n}"), "must be above zero");
-    check(endpoint("metadata_config {\nmax_samples_per_send = 0\n}"), "must be at least 1");
-    check(endpoint("remote_timeout = \"0s\""), "remote_timeout must be above zero");
-    check(endpoint("headers = {\"Content-Type\" = \"x\"}"), "content-type is set by the protocol");
-    check(endpoint("headers = {\"a b\" = \"x\"}"), "is not a header's name");
-    check(endpoint("azuread { }"), "known to Alloy but not supported here");
+    check(
+        endpoint("send_native_histograms = 1"),
+        "send_native_histograms",
+    );
+    check(
+        endpoint("metadata_config {\nsend_interval = \"0s\"\n}"),
+        "must be above zero",
+    );
+    check(
+        endpoint("metadata_config {\nmax_samples_per_send = 0\n}"),
+        "must be at least 1",
+    );
+    check(
+        endpoint("remote_timeout = \"0s\""),
+        "remote_timeout must be above zero",
+    );
+    check(
+        endpoint("headers = {\"Content-Type\" = \"x\"}"),
+        "content-type is set by the protocol",
+    );
+    check(
+        endpoint("headers = {\"a b\" = \"x\"}"),
+        "is not a header's name",
+    );
+    check(
+        endpoint("azuread { }"),
+        "known to Alloy but not supported here",
+    );
     let keys = "access_key = \"a\"\nsecret_key = \"b\"";
     assert!(endpoint(&format!("sigv4 {{\n{keys}\n}}")).is_ok());
-    check(endpoint("sigv4 {\naccess_key = \"a\"\n}"), "access_key and secret_key must be set together");
+    check(
+        endpoint("sigv4 {\naccess_key = \"a\"\n}"),
+        "access_key and secret_key must be set together",
+    );
     let both = format!("bearer_token = \"t\"\nsigv4 {{\n{keys}\n}}");
     check(endpoint(&both), "at most one of sigv4, basic_auth");
     let queue = |line: &str| endpoint(&format!("queue_config {{\n{line}\n}}"));
-    check(queue("max_shards = 0\nmin_shards = 0"), "must be at least 1");
+    check(
+        queue("max_shards = 0\nmin_shards = 0"),
+        "must be at least 1",
+    );
     check(queue("max_shards = 1001"), "must not be above 1000");
-    check(queue("min_shards = 51"), "min_shards must not be above max_shards");
+    check(
+        queue("min_shards = 51"),
+        "min_shards must not be above max_shards",
+    );
     check(queue("max_samples_per_send = 0"), "must be at least 1");
-    check(queue("min_backoff = \"0s\""), "min_backoff must be above zero");
-    check(queue("max_backoff = \"1ms\""), "max_backoff must not be shorter than min_backoff");
-    let wal = |line: &str| decode(&format!("endpoint {{\nurl = \"http://a\"\n}}\nwal {{\n{line}\n}}"));
+    check(
+        queue("min_backoff = \"0s\""),
+        "min_backoff must be above zero",
+    );
+    check(
+        queue("max_backoff = \"1ms\""),
+        "max_backoff must not be shorter than min_backoff",
+    );
+    let wal = |line: &str| {
+        decode(&format!(
+            "endpoint {{\nurl = \"http://a\"\n}}\nwal {{\n{line}\n}}"
+        ))
+    };
     check(wal("segment_bytes = \"1KiB\""), "must be at least 1MiB");
     let twice = "endpoint {\nurl = \"http://a\"\n}\nendpoint {\nurl = \"http://a\"\n}";
     check(decode(twice), "two endpoints are called");
@@ -109,7 +174,9 @@ fn what_cannot_be_is_an_error_that_says_why() {
 #[test]
 fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules() {
     use alloy_formats::decompress;
-    use alloy_formats::telemetry::{Exemplar, Extras, HistogramCounts, NativeHistogram, ResetHint, Span};
+    use alloy_formats::telemetry::{
+        Exemplar, Extras, HistogramCounts, NativeHistogram, ResetHint, Span,
+    };
     use alloy_testing::messages::WriteRequest;
     use prost::Message as _;
 
@@ -117,21 +184,42 @@ fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules
         schema: 0,
         sum: 1.0,
         zero_threshold: 0.0,
-        positive_spans: vec![Span { offset: 0, length: 1 }],
+        positive_spans: vec![Span {
+            offset: 0,
+            length: 1,
+        }],
         negative_spans: Vec::new(),
-        counts: HistogramCounts::Integer { count: 1, zero_count: 0, positive: vec![1], negative: Vec::new() },
+        counts: HistogramCounts::Integer {
+            count: 1,
+            zero_count: 0,
+            positive: vec![1],
+            negative: Vec::new(),
+        },
         reset_hint: ResetHint::Unknown,
         custom_values: Vec::new(),
     };
-    let exemplars = vec![Exemplar { labels: Labels::new([("id", "7")]), value: 1.0, timestamp_ms: None }];
+    let exemplars = vec![Exemplar {
+        labels: Labels::new([("id", "7")]),
+        value: 1.0,
+        timestamp_ms: None,
+    }];
     let mut batch = SampleBatch::new(0);
     batch.push([("__name__", "a")], 10, 1.0);
-    batch.add_extras(Extras { histogram: None, exemplars });
+    batch.add_extras(Extras {
+        histogram: None,
+        exemplars,
+    });
     batch.push([("__name__", "h")], 10, 1.0);
-    batch.add_extras(Extras { histogram: Some(histogram), exemplars: Vec::new() });
+    batch.add_extras(Extras {
+        histogram: Some(histogram),
+        exemplars: Vec::new(),
+    });
 
     let check = |said: &str, expected: (usize, usize)| {
-        for rules in ["", "write_relabel_config {\ntarget_label = \"b\"\nreplacement = \"c\"\n}"] {
+        for rules in [
+            "",
+            "write_relabel_config {\ntarget_label = \"b\"\nreplacement = \"c\"\n}",
+        ] {
             let arguments = endpoint(&format!("{said}\n{rules}")).expect("it is right");
             let shaping = Shaping::new(&arguments.endpoints[0], &Labels::new([("z", "1")]));
             let mut made = Made::default();
@@ -140,10 +228,16 @@ fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules
             let count = |of: fn(&alloy_testing::messages::TimeSeries) -> usize| {
                 request.timeseries.iter().map(of).sum::<usize>()
             };
-            let found = (count(|series| series.exemplars.len()), count(|series| series.histograms.len()));
+            let found = (
+                count(|series| series.exemplars.len()),
+                count(|series| series.histograms.len()),
+            );
             assert_eq!(found, expected, "{said} {rules}");
             assert!(
-                request.timeseries.iter().all(|series| series.labels.iter().any(|label| label.name == "z"))
+                request
+                    .timeseries
+                    .iter()
+                    .all(|series| series.labels.iter().any(|label| label.name == "z"))
             );
         }
     };
@@ -158,17 +252,26 @@ fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules
 fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
     let mut batch = SampleBatch::new(3);
     for number in 0..5 {
-        batch.push([("__name__", "a"), ("n", number.to_string().as_str())], 10, 1.0);
+        batch.push(
+            [("__name__", "a"), ("n", number.to_string().as_str())],
+            10,
+            1.0,
+        );
     }
     let shaping = |said: &str| {
-        Shaping::new(&endpoint(said).expect("it is right").endpoints[0], &Labels::new([("z", "1")]))
+        Shaping::new(
+            &endpoint(said).expect("it is right").endpoints[0],
+            &Labels::new([("z", "1")]),
+        )
     };
     let few = "queue_config {\nmax_samples_per_send = 2\n}";
     let rules = "write_relabel_config {\ntarget_label = \"b\"\nreplacement = \"c\"\n}";
     let all = ["", few, rules, "send_exemplars = false", "", few, rules].map(shaping);
     let mut made = Made::default();
     let mut places = Vec::new();
-    let records = all.each_ref().map(|shaping| shaping.pieces(&batch, Message::First, &mut made));
+    let records = all
+        .each_ref()
+        .map(|shaping| shaping.pieces(&batch, Message::First, &mut made));
     for pieces in &records {
         assert_eq!(pieces.iter().map(|piece| piece.items).sum::<u32>(), 5);
         places.push((pieces.len(), pieces[0].body.as_ptr()));
@@ -178,7 +281,11 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
     let mut others = vec![places[0], places[1], places[2], places[3], places[6]];
     others.sort();
     others.dedup();
-    assert_eq!(others.len(), 5, "rules change what is sent, so nobody shares it");
+    assert_eq!(
+        others.len(),
+        5,
+        "rules change what is sent, so nobody shares it"
+    );
     let newer = all[0].pieces(&batch, Message::Second, &mut made);
     assert!(is_remote_write_2(&newer[0].body) && newer[0].items == 5);
 }
@@ -186,12 +293,17 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
 /// Creates the receiver of a component with one endpoint. `said` are further arguments of the
 /// endpoint.
 fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
-    let arguments = decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
+    let arguments =
+        decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
     let external = Labels::new([("z", "1")]);
-    let (options, policy, state) =
-        arguments.endpoints[0].options(&arguments.wal, &external, storage, DEADLINE).unwrap();
+    let (options, policy, state) = arguments.endpoints[0]
+        .options(&arguments.wal, &external, storage, DEADLINE)
+        .unwrap();
     let all = Group::new(
-        vec![(Outbox::open_with(options, policy).expect("the log can be opened"), state)],
+        vec![(
+            Outbox::open_with(options, policy).expect("the log can be opened"),
+            state,
+        )],
         Vec::new(),
     );
     Arc::new(Endpoints {
@@ -211,7 +323,12 @@ fn described(timestamp_ms: i64) -> SampleBatch {
     let metric_type = MetricType::Counter;
     for family in ["a", "b", "c"] {
         let (family, help) = (family.to_owned(), "h".to_owned());
-        batch.add_metadata(Metadata { family, help, unit: String::new(), metric_type });
+        batch.add_metadata(Metadata {
+            family,
+            help,
+            unit: String::new(),
+            metric_type,
+        });
     }
     batch
 }
@@ -223,7 +340,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 #[tokio::test]
 async fn families_are_described_as_the_configuration_says() {
     let check = async |said: &str, turns: u64, described_series: u64| {
-        let (receiver, folder) = (Receiver::start().await.unwrap(), tempfile::tempdir().unwrap());
+        let (receiver, folder) = (
+            Receiver::start().await.unwrap(),
+            tempfile::tempdir().unwrap(),
+        );
         let endpoints = endpoints(&receiver.write_url(), said, folder.path());
         let stop = CancellationToken::new();
         let running = tokio::spawn({
@@ -241,12 +361,18 @@ async fn families_are_described_as_the_configuration_says() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, told).await.expect("it is told in time");
+        tokio::time::timeout(PATIENCE, told)
+            .await
+            .expect("it is told in time");
         telling.abort();
         let _ = telling.await;
         endpoints.all.flush().await;
         let counts = receiver.counts();
-        assert_eq!((counts.samples, counts.malformed_requests), (2, 0), "{said}");
+        assert_eq!(
+            (counts.samples, counts.malformed_requests),
+            (2, 0),
+            "{said}"
+        );
         // The turn that was aborted may have arrived without being counted.
         let known = &endpoints.all.iter().next().expect("one").1;
         let sent = known.sent_metadata.load(Ordering::Relaxed) + described_series;
@@ -258,11 +384,26 @@ async fn families_are_described_as_the_configuration_says() {
         stop.cancel();
         running.await.unwrap();
     };
-    check("metadata_config {\nsend_interval = \"20ms\"\nmax_samples_per_send = 2\n}", 2, 0).await;
-    check("metadata_config {\nsend_interval = \"20ms\"\nsend = false\n}", 0, 0).await;
+    check(
+        "metadata_config {\nsend_interval = \"20ms\"\nmax_samples_per_send = 2\n}",
+        2,
+        0,
+    )
+    .await;
+    check(
+        "metadata_config {\nsend_interval = \"20ms\"\nsend = false\n}",
+        0,
+        0,
+    )
+    .await;
     let newer = "protobuf_message = \"io.prometheus.write.v2.Request\"";
     check(newer, 0, 2).await;
-    check(&format!("{newer}\nmetadata_config {{\nsend = false\n}}"), 0, 0).await;
+    check(
+        &format!("{newer}\nmetadata_config {{\nsend = false\n}}"),
+        0,
+        0,
+    )
+    .await;
 }
 
 /// The samples that an endpoint gets, in order.
@@ -271,12 +412,20 @@ fn sent(pieces: &[alloy_delivery::Piece]) -> Vec<(String, i64, u64)> {
     let mut sent = Vec::new();
     for piece in pieces {
         let plain = alloy_formats::decompress(&piece.body).expect("a whole block");
-        let request = alloy_testing::messages::WriteRequest::decode(plain.as_slice()).expect("a request");
+        let request =
+            alloy_testing::messages::WriteRequest::decode(plain.as_slice()).expect("a request");
         assert_eq!(request.timeseries.len(), piece.items as usize);
         for series in request.timeseries {
-            let labels: Vec<_> =
-                series.labels.into_iter().map(|label| format!("{}={}", label.name, label.value)).collect();
-            sent.push((labels.join(","), series.samples[0].timestamp, series.samples[0].value.to_bits()));
+            let labels: Vec<_> = series
+                .labels
+                .into_iter()
+                .map(|label| format!("{}={}", label.name, label.value))
+                .collect();
+            sent.push((
+                labels.join(","),
+                series.samples[0].timestamp,
+                series.samples[0].value.to_bits(),
+            ));
         }
     }
     sent
@@ -295,24 +444,40 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
             let value = (number as i64 * turn % 7) as f64;
             // Records are ordered by such long labels.
             let uid = format!("{:036}", number % 7);
-            batch.push([("__name__", "a"), ("n", &number.to_string()), ("uid", &uid)], NOW + turn, value);
+            batch.push(
+                [("__name__", "a"), ("n", &number.to_string()), ("uid", &uid)],
+                NOW + turn,
+                value,
+            );
         }
         batch
     };
     let points = |batch: &SampleBatch| -> Vec<_> {
-        batch.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect()
+        batch
+            .iter()
+            .map(|sample| (sample.timestamp_ms, sample.value))
+            .collect()
     };
-    let rule = "write_relabel_config {\nregex = \"n\"\nreplacement = \"m\"\naction = \"labelmap\"\n}";
+    let rule =
+        "write_relabel_config {\nregex = \"n\"\nreplacement = \"m\"\naction = \"labelmap\"\n}";
     for more in ["", rule] {
         // The second one has seen nothing before, so it encodes each batch.
         let known = shaping(more);
         let check = |batch: &SampleBatch| {
-            let pieces = known.pieces(batch, Message::First, &mut Made::default()).to_vec();
-            let expected = shaping(more).pieces(batch, Message::First, &mut Made::default()).to_vec();
+            let pieces = known
+                .pieces(batch, Message::First, &mut Made::default())
+                .to_vec();
+            let expected = shaping(more)
+                .pieces(batch, Message::First, &mut Made::default())
+                .to_vec();
             assert_eq!(sent(&pieces), sent(&expected));
             let series = |pieces: &[alloy_delivery::Piece]| {
-                let series = pieces.iter().map(|piece| piece.series.clone().expect("plain samples"));
-                series.map(|series| (series.fingerprint, series.points)).collect::<Vec<_>>()
+                let series = pieces
+                    .iter()
+                    .map(|piece| piece.series.clone().expect("plain samples"));
+                series
+                    .map(|series| (series.fingerprint, series.points))
+                    .collect::<Vec<_>>()
             };
             assert_eq!(series(&pieces), series(&expected));
         };
@@ -329,7 +494,9 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
             let expected = batch(0..1500, turn);
             let read = std::sync::Arc::new(move || batch(0..1500, 4));
             let again = SampleBatch::again(3, id, points(&expected), read);
-            let pieces = known.pieces(&again, Message::First, &mut Made::default()).to_vec();
+            let pieces = known
+                .pieces(&again, Message::First, &mut Made::default())
+                .to_vec();
             assert!(!again.was_read());
             assert_eq!(
                 sent(&pieces),

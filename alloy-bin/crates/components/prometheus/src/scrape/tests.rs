@@ -86,11 +86,21 @@ impl Component for Sink {
     type Arguments = Nothing;
 
     fn build(_: Nothing, context: Context) -> anyhow::Result<Self> {
-        let Shared { samples, elsewhere, lanes, .. } = shared(&context);
-        let samples = if context.id.ends_with(".b") { elsewhere } else { samples };
-        context
-            .exports
-            .set("receiver", Value::from(Arc::new(Sink(samples.clone(), lanes.clone())) as MetricsReceiver));
+        let Shared {
+            samples,
+            elsewhere,
+            lanes,
+            ..
+        } = shared(&context);
+        let samples = if context.id.ends_with(".b") {
+            elsewhere
+        } else {
+            samples
+        };
+        context.exports.set(
+            "receiver",
+            Value::from(Arc::new(Sink(samples.clone(), lanes.clone())) as MetricsReceiver),
+        );
         Ok(Sink(samples, lanes))
     }
 
@@ -106,7 +116,9 @@ impl Component for Sink {
 #[async_trait]
 impl Consumer<SampleBatch> for Sink {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        let seen = batch.iter().map(|sample| (sample.labels.to_string(), sample.timestamp_ms, sample.value));
+        let seen = batch
+            .iter()
+            .map(|sample| (sample.labels.to_string(), sample.timestamp_ms, sample.value));
         self.0.send_modify(|samples| samples.extend(seen));
         self.1.lock().unwrap().insert(batch.lane());
         Ok(())
@@ -144,40 +156,73 @@ impl World {
     /// ready yet.
     async fn new(targets: usize) -> World {
         let http = SocketAddr::from(([127, 0, 0, 1], 1));
-        let ownership = ownership::start(&ClusterFlags::default(), "host", http).await.unwrap().ownership;
+        let ownership = ownership::start(&ClusterFlags::default(), "host", http)
+            .await
+            .unwrap()
+            .ownership;
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("main.alloy");
         std::fs::write(&config, configuration("a", "")).unwrap();
         let shared = Shared::default();
-        WORLDS.lock().unwrap().insert(folder.path().to_owned(), shared.clone());
-        let registrations =
-            [Registration::of::<Discovery>(), Registration::of::<Sink>(), Registration::of::<Scrape>()];
+        WORLDS
+            .lock()
+            .unwrap()
+            .insert(folder.path().to_owned(), shared.clone());
+        let registrations = [
+            Registration::of::<Discovery>(),
+            Registration::of::<Sink>(),
+            Registration::of::<Scrape>(),
+        ];
         let (storage, cluster_name) = (folder.path().to_owned(), String::new());
-        let host = Host { storage, ownership: ownership.clone(), cluster_name };
+        let host = Host {
+            storage,
+            ownership: ownership.clone(),
+            cluster_name,
+        };
         let checked = Checked::load(&config, &registrations, "host").unwrap();
         let graph = Arc::new(checked.build(host, |_| ()).await.unwrap());
         let (stop, running) = (CancellationToken::new(), graph.clone());
         let token = stop.clone();
         let running = Some(tokio::spawn(async move { running.run(token).await }));
         let targets = Targets::start(targets, 2).await.unwrap();
-        World { targets, shared, graph, ownership, stop, running, folder }
+        World {
+            targets,
+            shared,
+            graph,
+            ownership,
+            stop,
+            running,
+            folder,
+        }
     }
 
     /// Exports these targets as discovered, and optionally an invalid one.
     fn discover(&self, indexes: &[usize], mistake: Option<Target>) {
-        let found = indexes.iter().map(|index| self.targets.target(*index)).chain(mistake);
+        let found = indexes
+            .iter()
+            .map(|index| self.targets.target(*index))
+            .chain(mistake);
         let exports = self.shared.exports.lock().unwrap().clone().unwrap();
-        exports.set("targets", Value::array(found.map(|target| Value::from(&target))));
+        exports.set(
+            "targets",
+            Value::array(found.map(|target| Value::from(&target))),
+        );
     }
 
     async fn reload(&self, sink: &str, more: &str) {
-        std::fs::write(self.folder.path().join("main.alloy"), configuration(sink, more)).unwrap();
+        std::fs::write(
+            self.folder.path().join("main.alloy"),
+            configuration(sink, more),
+        )
+        .unwrap();
         self.graph.reload().await.unwrap();
     }
 
     async fn wait_for(&self, what: &str, reached: impl Fn(&[Seen]) -> bool) {
         let mut samples = self.shared.samples.subscribe();
-        let found = tokio::time::timeout(PATIENCE, samples.wait_for(|all| reached(all))).await.map(drop);
+        let found = tokio::time::timeout(PATIENCE, samples.wait_for(|all| reached(all)))
+            .await
+            .map(drop);
         found.unwrap_or_else(|_| panic!("not in time: {what}"));
     }
 
@@ -190,7 +235,10 @@ impl World {
     async fn stop(&mut self) {
         self.stop.cancel();
         let running = self.running.take().expect("it is stopped once");
-        tokio::time::timeout(PATIENCE, running).await.expect("it stops in time").unwrap();
+        tokio::time::timeout(PATIENCE, running)
+            .await
+            .expect("it stops in time")
+            .unwrap();
     }
 }
 
@@ -199,8 +247,9 @@ fn of(seen: &Seen, target: usize) -> bool {
 }
 
 fn ended(samples: &[Seen], target: usize) -> impl Iterator<Item = String> {
-    let markers =
-        samples.iter().filter(move |seen| of(seen, target) && seen.2.to_bits() == STALE_NAN.to_bits());
+    let markers = samples
+        .iter()
+        .filter(move |seen| of(seen, target) && seen.2.to_bits() == STALE_NAN.to_bits());
     markers.map(|seen| seen.0.clone())
 }
 
@@ -213,24 +262,41 @@ fn is_up(samples: &[Seen], target: usize, times: usize) -> bool {
 async fn the_series_of_a_target_that_is_gone_end_and_those_of_others_go_on() {
     let mut world = World::new(2).await;
     world.discover(&[0, 1], None);
-    world.wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2)).await;
+    world
+        .wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2))
+        .await;
     world.discover(&[1], None);
-    world.wait_for("eight series end", |all| ended(all, 0).count() >= 8).await;
+    world
+        .wait_for("eight series end", |all| ended(all, 0).count() >= 8)
+        .await;
     let asked = world.targets.scrapes(0).len();
     let seen = world.shared.samples.borrow().len();
-    world.wait_for("the other goes on", |all| is_up(&all[seen..], 1, 3)).await;
-    assert_eq!(world.targets.scrapes(0).len(), asked, "it is not asked any more");
+    world
+        .wait_for("the other goes on", |all| is_up(&all[seen..], 1, 3))
+        .await;
+    assert_eq!(
+        world.targets.scrapes(0).len(),
+        asked,
+        "it is not asked any more"
+    );
     assert_eq!(world.ended(1), BTreeSet::new());
 
     world.discover(&[0, 1], None);
     let seen = world.shared.samples.borrow().len();
-    world.wait_for("it comes back", |all| is_up(&all[seen..], 0, 2)).await;
+    world
+        .wait_for("it comes back", |all| is_up(&all[seen..], 0, 2))
+        .await;
     world.stop().await;
     let samples = world.shared.samples.borrow();
-    let mut points: Vec<(&str, i64)> =
-        samples.iter().map(|(series, time, _)| (series.as_str(), *time)).collect();
+    let mut points: Vec<(&str, i64)> = samples
+        .iter()
+        .map(|(series, time, _)| (series.as_str(), *time))
+        .collect();
     points.sort_unstable();
-    let doubled: Vec<_> = points.windows(2).filter(|pair| pair[0] == pair[1]).collect();
+    let doubled: Vec<_> = points
+        .windows(2)
+        .filter(|pair| pair[0] == pair[1])
+        .collect();
     assert!(doubled.is_empty(), "no moment has two values: {doubled:?}");
 }
 
@@ -240,20 +306,35 @@ async fn series_go_on_in_order_and_in_their_lane_when_the_address_changes() {
     let others = Targets::start(20, 1).await.unwrap();
     for targets in [&world.targets, &others, &world.targets, &others] {
         let exports = world.shared.exports.lock().unwrap().clone().unwrap();
-        exports.set("targets", Value::array((0..20).map(|index| Value::from(&targets.target(index)))));
+        exports.set(
+            "targets",
+            Value::array((0..20).map(|index| Value::from(&targets.target(index)))),
+        );
         let seen = world.shared.samples.borrow().len();
-        world.wait_for("all are up", |all| (0..20).all(|target| is_up(&all[seen..], target, 3))).await;
+        world
+            .wait_for("all are up", |all| {
+                (0..20).all(|target| is_up(&all[seen..], target, 3))
+            })
+            .await;
     }
     world.stop().await;
     let mut newest = BTreeMap::new();
     for (series, time_ms, _) in &*world.shared.samples.borrow() {
-        assert!(newest.insert(series.clone(), *time_ms) < Some(*time_ms), "{series} is out of order");
+        assert!(
+            newest.insert(series.clone(), *time_ms) < Some(*time_ms),
+            "{series} is out of order"
+        );
     }
     assert_eq!(world.shared.lanes.lock().unwrap().len(), 20);
     for target in 0..20 {
         let ended = world.ended(target);
         assert!(!ended.is_empty(), "the second address has one series less");
-        assert!(!ended.iter().any(|series| series.contains("__name__=\"up\"")), "{ended:?}");
+        assert!(
+            !ended
+                .iter()
+                .any(|series| series.contains("__name__=\"up\"")),
+            "{ended:?}"
+        );
     }
 }
 
@@ -262,26 +343,45 @@ async fn the_series_that_other_settings_rename_end_and_new_receivers_get_what_fo
     let mut world = World::new(1).await;
     world.discover(&[0], None);
     world.wait_for("it is up", |all| is_up(all, 0, 2)).await;
-    let before: BTreeSet<String> =
-        world.shared.samples.borrow().iter().map(|(series, ..)| series.clone()).collect();
+    let before: BTreeSet<String> = world
+        .shared
+        .samples
+        .borrow()
+        .iter()
+        .map(|(series, ..)| series.clone())
+        .collect();
     world.reload("a", r#"job_name = "other""#).await;
     world
         .wait_for("it is up under another name", |all| {
-            all.iter()
-                .any(|(series, ..)| series.contains("__name__=\"up\"") && series.contains("job=\"other\""))
+            all.iter().any(|(series, ..)| {
+                series.contains("__name__=\"up\"") && series.contains("job=\"other\"")
+            })
         })
         .await;
-    world.wait_for("eight series end", |all| ended(all, 0).count() >= 8).await;
+    world
+        .wait_for("eight series end", |all| ended(all, 0).count() >= 8)
+        .await;
     assert_eq!((world.ended(0), before.len()), (before, 8));
 
     world.reload("b", r#"job_name = "other""#).await;
     let mut elsewhere = world.shared.elsewhere.subscribe();
     let reached = elsewhere.wait_for(|all| is_up(all, 0, 3));
-    tokio::time::timeout(PATIENCE, reached).await.expect("the new receiver gets samples").unwrap();
+    tokio::time::timeout(PATIENCE, reached)
+        .await
+        .expect("the new receiver gets samples")
+        .unwrap();
     world.stop().await;
-    let (first, second) = (world.shared.samples.borrow(), world.shared.elsewhere.borrow());
+    let (first, second) = (
+        world.shared.samples.borrow(),
+        world.shared.elsewhere.borrow(),
+    );
     let last_ms = first.iter().map(|(_, time_ms, _)| *time_ms).max();
-    assert!(second.iter().all(|(_, time_ms, _)| Some(*time_ms) > last_ms), "no slot goes to both");
+    assert!(
+        second
+            .iter()
+            .all(|(_, time_ms, _)| Some(*time_ms) > last_ms),
+        "no slot goes to both"
+    );
     assert_eq!(world.ended(0).len(), 8, "and no series ends for it");
 }
 
@@ -289,10 +389,21 @@ async fn the_series_that_other_settings_rename_end_and_new_receivers_get_what_fo
 async fn the_series_of_a_block_that_a_reload_removes_end() {
     let mut world = World::new(2).await;
     world.discover(&[0, 1], None);
-    world.wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2)).await;
-    let before: BTreeSet<String> =
-        world.shared.samples.borrow().iter().map(|(series, ..)| series.clone()).collect();
-    let without = configuration("a", "").split("prometheus.scrape").next().unwrap().to_owned();
+    world
+        .wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2))
+        .await;
+    let before: BTreeSet<String> = world
+        .shared
+        .samples
+        .borrow()
+        .iter()
+        .map(|(series, ..)| series.clone())
+        .collect();
+    let without = configuration("a", "")
+        .split("prometheus.scrape")
+        .next()
+        .unwrap()
+        .to_owned();
     std::fs::write(world.folder.path().join("main.alloy"), without).unwrap();
     world.graph.reload().await.unwrap();
     assert_eq!(&world.ended(0) | &world.ended(1), before);
@@ -303,21 +414,36 @@ async fn the_series_of_a_block_that_a_reload_removes_end() {
 async fn an_agent_that_stops_ends_no_series() {
     let mut world = World::new(2).await;
     world.discover(&[0, 1], None);
-    world.wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2)).await;
+    world
+        .wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2))
+        .await;
     world.stop().await;
-    assert_eq!((world.ended(0), world.ended(1)), (BTreeSet::new(), BTreeSet::new()));
+    assert_eq!(
+        (world.ended(0), world.ended(1)),
+        (BTreeSet::new(), BTreeSet::new())
+    );
 }
 
 #[tokio::test]
 async fn a_target_that_cannot_be_one_is_left_out_and_shows_in_the_health() {
     let mut world = World::new(1).await;
-    world.discover(&[0], Some(Target(BTreeMap::from([("job".to_owned(), "x".to_owned())]))));
-    world.wait_for("the good one is up", |all| is_up(all, 0, 1)).await;
+    world.discover(
+        &[0],
+        Some(Target(BTreeMap::from([("job".to_owned(), "x".to_owned())]))),
+    );
+    world
+        .wait_for("the good one is up", |all| is_up(all, 0, 1))
+        .await;
     let unhealthy = world.graph.unhealthy();
     let reason = "1 targets cannot be scraped; the first: target : has no label __address__";
-    assert_eq!(unhealthy, [("prometheus.scrape.a".to_owned(), reason.to_owned())]);
+    assert_eq!(
+        unhealthy,
+        [("prometheus.scrape.a".to_owned(), reason.to_owned())]
+    );
     world.discover(&[], None);
-    world.wait_for("the good one ends", |all| ended(all, 0).count() >= 8).await;
+    world
+        .wait_for("the good one ends", |all| ended(all, 0).count() >= 8)
+        .await;
     assert_eq!(world.graph.unhealthy(), []);
     world.stop().await;
 }
@@ -326,16 +452,33 @@ async fn a_target_that_cannot_be_one_is_left_out_and_shows_in_the_health() {
 async fn a_target_is_scraped_as_often_as_its_labels_say() {
     let mut world = World::new(2).await;
     let mut rare = world.targets.target(1);
-    rare.0.insert("__scrape_interval__".to_owned(), "1y".to_owned());
+    rare.0
+        .insert("__scrape_interval__".to_owned(), "1y".to_owned());
     let mut wrong = world.targets.target(1);
-    wrong.0.insert("__scrape_timeout__".to_owned(), "1h".to_owned());
+    wrong
+        .0
+        .insert("__scrape_timeout__".to_owned(), "1h".to_owned());
     world.discover(&[0], Some(rare));
-    world.wait_for("the other one is up", |all| is_up(all, 0, 4)).await;
-    assert!(!is_up(&world.shared.samples.borrow(), 1, 1), "its slot is within a year");
-    world.discover(&[0], Some(wrong));
-    let unhealthy = || world.graph.unhealthy().into_iter().map(|(_, reason)| reason).collect::<String>();
     world
-        .wait_for("a wrong label is said", |_| unhealthy().contains("invalid __scrape_timeout__ 3600s"))
+        .wait_for("the other one is up", |all| is_up(all, 0, 4))
+        .await;
+    assert!(
+        !is_up(&world.shared.samples.borrow(), 1, 1),
+        "its slot is within a year"
+    );
+    world.discover(&[0], Some(wrong));
+    let unhealthy = || {
+        world
+            .graph
+            .unhealthy()
+            .into_iter()
+            .map(|(_, reason)| reason)
+            .collect::<String>()
+    };
+    world
+        .wait_for("a wrong label is said", |_| {
+            unhealthy().contains("invalid __scrape_timeout__ 3600s")
+        })
         .await;
     world.stop().await;
 }
@@ -345,17 +488,25 @@ async fn failures_are_counted() {
     let mut world = World::new(2).await;
     world.targets.behave(0, Behaviour::Status(500));
     world.discover(&[0, 1], None);
-    world.wait_for("the good one is up", |all| is_up(all, 1, 3)).await;
+    world
+        .wait_for("the good one is up", |all| is_up(all, 1, 3))
+        .await;
     world.stop().await;
     let mut page = Page::default();
     world.graph.collect(&mut page);
     let page = page.render();
     let value = |name: &str| -> usize {
-        let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).expect(name);
+        let line = page
+            .lines()
+            .find(|line| line.starts_with(&format!("{name}{{")))
+            .expect(name);
         line.rsplit(' ').next().unwrap().parse().unwrap()
     };
     let failures = value("alloy_scrape_failures_total");
-    assert!(failures >= 1 && value("alloy_scrape_pages_total") >= 3, "{page}");
+    assert!(
+        failures >= 1 && value("alloy_scrape_pages_total") >= 3,
+        "{page}"
+    );
     assert_eq!(world.ownership.list(&Default::default()).len(), 2);
 }
 
@@ -367,10 +518,13 @@ fn native_histograms_need_the_protocol_that_has_them() {
 
     let decode = |inside: &str| {
         let mut sources = Sources::default();
-        let text = format!("prometheus.scrape \"a\" {{\ntargets = []\nforward_to = []\n{inside}\n}}");
+        let text =
+            format!("prometheus.scrape \"a\" {{\ntargets = []\nforward_to = []\n{inside}\n}}");
         let id = sources.add("main.alloy", text);
         let (file, _) = parse(&sources, id);
-        let Statement::Block(block) = &file.statements[0] else { panic!("it is a block") };
+        let Statement::Block(block) = &file.statements[0] else {
+            panic!("it is a block")
+        };
         decode_block::<Arguments>(block, &Scope::default())
             .map(|arguments| arguments.options.settings)
             .map(|settings| (settings.accept, settings.policy.histograms))
@@ -379,22 +533,50 @@ fn native_histograms_need_the_protocol_that_has_them() {
     let asks = |protocols: &[Protocol]| accept_header(protocols, Escaping::default());
     let (default, all) = (asks(&Protocol::DEFAULT), asks(&Protocol::ALL));
     assert_eq!(decode(""), Ok((default.clone(), Histograms::Classic)));
-    let (native, classic) = ("scrape_native_histograms = true", "scrape_classic_histograms = true");
+    let (native, classic) = (
+        "scrape_native_histograms = true",
+        "scrape_classic_histograms = true",
+    );
     assert_eq!(decode(native), Ok((all.clone(), Histograms::Native)));
-    assert_eq!(decode(&format!("{native}\n{classic}")), Ok((all.clone(), Histograms::Both)));
+    assert_eq!(
+        decode(&format!("{native}\n{classic}")),
+        Ok((all.clone(), Histograms::Both))
+    );
     assert_eq!(decode(classic), Ok((default, Histograms::Classic)));
     let protobuf = "enable_protobuf_negotiation = true";
-    assert_eq!(decode(protobuf), Ok((all.clone(), Histograms::Both)), "no endpoint loses what it has");
-    assert_eq!(decode(&format!("{protobuf}\n{native}")), Ok((all.clone(), Histograms::Native)));
+    assert_eq!(
+        decode(protobuf),
+        Ok((all.clone(), Histograms::Both)),
+        "no endpoint loses what it has"
+    );
+    assert_eq!(
+        decode(&format!("{protobuf}\n{native}")),
+        Ok((all.clone(), Histograms::Native))
+    );
     let no_native = format!("{protobuf}\nscrape_native_histograms = false");
     assert_eq!(decode(&no_native), Ok((all.clone(), Histograms::Classic)));
-    let utf8 = decode("metric_name_validation_scheme = \"utf8\"").unwrap().0;
-    assert_eq!(utf8, accept_header(&Protocol::DEFAULT, Escaping::AllowUtf8), "names need no escaping");
+    let utf8 = decode("metric_name_validation_scheme = \"utf8\"")
+        .unwrap()
+        .0;
+    assert_eq!(
+        utf8,
+        accept_header(&Protocol::DEFAULT, Escaping::AllowUtf8),
+        "names need no escaping"
+    );
     let only_text = "scrape_protocols = [\"PrometheusText0.0.4\"]";
     for (inside, expected) in [
-        (format!("{native}\n{only_text}"), "needs \"PrometheusProto\""),
-        (format!("enable_protobuf_negotiation = true\n{only_text}"), "only one of them can be set"),
-        ("scrape_protocols = [\"Text\"]".to_owned(), "\"Text\" is not supported here"),
+        (
+            format!("{native}\n{only_text}"),
+            "needs \"PrometheusProto\"",
+        ),
+        (
+            format!("enable_protobuf_negotiation = true\n{only_text}"),
+            "only one of them can be set",
+        ),
+        (
+            "scrape_protocols = [\"Text\"]".to_owned(),
+            "\"Text\" is not supported here",
+        ),
     ] {
         assert!(decode(&inside).unwrap_err().contains(expected), "{inside}");
     }

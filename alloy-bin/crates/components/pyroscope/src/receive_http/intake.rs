@@ -47,13 +47,21 @@ impl PushApi for PyroscopeApi {
     type Settings = Fanout<ProfileBatch>;
 
     fn configure(arguments: Arguments, _id: &str) -> PushConfig<Self::Settings> {
-        let Arguments { forward_to, listen, protection, read, write } = arguments;
+        let Arguments {
+            forward_to,
+            listen,
+            protection,
+            read,
+            write,
+        } = arguments;
         let limits = RequestLimits::new(BODY_BYTES_MAX, read, write);
         PushConfig::new(listen, protection, limits, Fanout::new(forward_to))
     }
 
     fn routes() -> Router<Arc<Intake<Self>>> {
-        Router::new().route(PUSH, push_route(answer_push)).route(INGEST, push_route(answer_ingest))
+        Router::new()
+            .route(PUSH, push_route(answer_push))
+            .route(INGEST, push_route(answer_ingest))
     }
 }
 
@@ -68,15 +76,22 @@ async fn take(
     let decode = |body, memory: &mut Reservation| {
         let profiles = read(push.limits().unpack(body, compression, memory)?, memory)?;
         // Each profile is sent with all labels of its series.
-        let bytes = profiles.iter().map(|profile| profile.bytes() + profile.labels.as_ref().packed().len());
+        let bytes = profiles
+            .iter()
+            .map(|profile| profile.bytes() + profile.labels.as_ref().packed().len());
         memory.add(bytes.fold(0, usize::saturating_add).saturating_mul(COPIES))?;
         Ok(ProfileBatch { profiles })
     };
     let forward = |batch: ProfileBatch, _| async move {
         if !batch.profiles.is_empty() {
-            push.settings().hand_on(&batch).await.map_err(|error| push.refused(&error))?;
+            push.settings()
+                .hand_on(&batch)
+                .await
+                .map_err(|error| push.refused(&error))?;
             push.accepted();
-            push.api().profiles.fetch_add(batch.profiles.len() as u64, Relaxed);
+            push.api()
+                .profiles
+                .fetch_add(batch.profiles.len() as u64, Relaxed);
         }
         Ok(())
     };
@@ -85,20 +100,34 @@ async fn take(
 
 async fn answer_push(push: Arc<Push<PyroscopeApi>>, request: Request) -> Response {
     let content_type = text(request.headers(), header::CONTENT_TYPE);
-    let content_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let content_type = content_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase();
     let is_json = match content_type.as_str() {
         PROTOBUF => false,
         JSON => true,
         _ => {
-            let reason = format!("Content-Type {content_type:?} is not supported; use {PROTOBUF} or {JSON}");
+            let reason =
+                format!("Content-Type {content_type:?} is not supported; use {PROTOBUF} or {JSON}");
             return refused(&Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
         }
     };
     let read = |body: Bytes, memory: &mut Reservation| {
-        let elements = if is_json { json_elements(&body) } else { protobuf_elements(&body, 2) };
+        let elements = if is_json {
+            json_elements(&body)
+        } else {
+            protobuf_elements(&body, 2)
+        };
         // JSON and labels are copied.
         memory.add(elements * ELEMENT_BYTES + body.len())?;
-        let series = if is_json { push::from_json(&body) } else { push::from_protobuf(&body) };
+        let series = if is_json {
+            push::from_json(&body)
+        } else {
+            push::from_protobuf(&body)
+        };
         profiles(series.map_err(Refusal::malformed)?)
     };
     match take(push, request, read).await {
@@ -114,9 +143,16 @@ async fn answer_ingest(push: Arc<Push<PyroscopeApi>>, request: Request) -> Resul
     let content_type = text(request.headers(), header::CONTENT_TYPE);
     let read = |body, _: &mut Reservation| {
         let (labels, query) = ingest::read(&query).map_err(Refusal::malformed)?;
-        let content =
-            ProfileContent::Ingest { query: query.into(), content_type: content_type.as_str().into(), body };
-        Ok(vec![Profile { labels: with_service_name(labels), taken_ms: now_ms(), content }])
+        let content = ProfileContent::Ingest {
+            query: query.into(),
+            content_type: content_type.as_str().into(),
+            body,
+        };
+        Ok(vec![Profile {
+            labels: with_service_name(labels),
+            taken_ms: now_ms(),
+            content,
+        }])
     };
     take(push, request, read).await
 }
@@ -126,11 +162,16 @@ fn profiles(series: Vec<Series>) -> Result<Vec<Profile>, Refusal> {
     let all = series.into_iter().flat_map(|series| {
         let contents: Vec<ProfileContent> = series.contents().collect();
         let labels = with_service_name(series.labels);
-        contents.into_iter().map(move |content| Profile { labels: labels.clone(), taken_ms, content })
+        contents.into_iter().map(move |content| Profile {
+            labels: labels.clone(),
+            taken_ms,
+            content,
+        })
     });
     let all: Vec<Profile> = all.take(PROFILES_MAX + 1).collect();
     if all.len() > PROFILES_MAX {
-        let reason = format!("the request has more than {PROFILES_MAX} profiles; send fewer at once");
+        let reason =
+            format!("the request has more than {PROFILES_MAX} profiles; send fewer at once");
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
     }
     Ok(all)
@@ -139,15 +180,27 @@ fn profiles(series: Vec<Series>) -> Result<Vec<Profile>, Refusal> {
 /// Adds the label `service_name`, or `app_name` if there is a service name. As in Alloy, its value
 /// is that of `__name__`.
 fn with_service_name(mut labels: Vec<(String, String)>) -> Labels {
-    let value = |name: &str| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
+    let value = |name: &str| {
+        labels
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.clone())
+    };
     let name = value("__name__").unwrap_or_default();
-    let added = if value("service_name").is_none() { "service_name" } else { "app_name" };
+    let added = if value("service_name").is_none() {
+        "service_name"
+    } else {
+        "app_name"
+    };
     labels.push((added.to_owned(), name));
     Labels::new(labels)
 }
 
 fn compression(headers: &HeaderMap) -> Result<Compression, Refusal> {
-    match text(headers, header::CONTENT_ENCODING).to_ascii_lowercase().as_str() {
+    match text(headers, header::CONTENT_ENCODING)
+        .to_ascii_lowercase()
+        .as_str()
+    {
         "" | "identity" => Ok(Compression::None),
         "gzip" => Ok(Compression::Gzip),
         other => {
@@ -158,7 +211,11 @@ fn compression(headers: &HeaderMap) -> Result<Compression, Refusal> {
 }
 
 fn text(headers: &HeaderMap, name: HeaderName) -> String {
-    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
+    headers
+        .get(name)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Returns an error of the Connect protocol. Its clients decide by the code whether they retry.
@@ -171,7 +228,12 @@ fn refused(refusal: &Refusal) -> Response {
     };
     let error = serde_json::json!({ "code": code, "message": refusal.reason() });
     tracing::debug!(code, reason = refusal.reason(), "a push was refused");
-    (refusal.status(), [(header::CONTENT_TYPE, JSON)], error.to_string()).into_response()
+    (
+        refusal.status(),
+        [(header::CONTENT_TYPE, JSON)],
+        error.to_string(),
+    )
+        .into_response()
 }
 
 #[cfg(test)]
@@ -181,7 +243,10 @@ mod tests {
     #[test]
     fn a_request_has_a_limited_number_of_profiles() {
         let read = |count| {
-            let body = format!(r#"{{"series": [{{"samples": [{}]}}]}}"#, vec!["{}"; count].join(","));
+            let body = format!(
+                r#"{{"series": [{{"samples": [{}]}}]}}"#,
+                vec!["{}"; count].join(",")
+            );
             profiles(push::from_json(&Bytes::from(body)).unwrap())
                 .map(|all| all.len())
                 .map_err(|refusal| refusal.status())

@@ -20,9 +20,10 @@ pub(crate) struct Series {
 impl Series {
     /// Returns the profiles.
     pub(super) fn contents(&self) -> impl Iterator<Item = ProfileContent> {
-        self.samples
-            .iter()
-            .map(|(id, data)| ProfileContent::Pprof { id: id.as_str().into(), data: data.clone() })
+        self.samples.iter().map(|(id, data)| ProfileContent::Pprof {
+            id: id.as_str().into(),
+            data: data.clone(),
+        })
     }
 }
 
@@ -112,14 +113,23 @@ pub(crate) fn from_json(body: &[u8]) -> Result<Vec<Series>, String> {
     let request: JsonRequest = serde_json::from_slice(body)
         .map_err(|error| format!("the body is no PushRequest in JSON: {error}"))?;
     let sample = |sample: JsonSample| {
-        let data =
-            STANDARD.decode(&sample.data).map_err(|error| format!("rawProfile is no base64: {error}"))?;
+        let data = STANDARD
+            .decode(&sample.data)
+            .map_err(|error| format!("rawProfile is no base64: {error}"))?;
         Ok((sample.id, data.into()))
     };
     let series = |series: JsonSeries| {
         Ok(Series {
-            labels: series.labels.into_iter().map(|label| (label.name, label.value)).collect(),
-            samples: series.samples.into_iter().map(sample).collect::<Result<_, String>>()?,
+            labels: series
+                .labels
+                .into_iter()
+                .map(|label| (label.name, label.value))
+                .collect(),
+            samples: series
+                .samples
+                .into_iter()
+                .map(sample)
+                .collect::<Result<_, String>>()?,
         })
     };
     request.series.into_iter().map(series).collect()
@@ -138,8 +148,14 @@ mod tests {
             labels: vec![("job".to_owned(), "a".to_owned())],
             samples: vec![("i".to_owned(), Bytes::from_static(b"data"))],
         };
-        assert_eq!(from_protobuf(&Bytes::from_static(protobuf)).as_ref(), Ok(&vec![expected]));
-        assert_eq!(from_json(json), from_protobuf(&Bytes::from_static(protobuf)));
+        assert_eq!(
+            from_protobuf(&Bytes::from_static(protobuf)).as_ref(),
+            Ok(&vec![expected])
+        );
+        assert_eq!(
+            from_json(json),
+            from_protobuf(&Bytes::from_static(protobuf))
+        );
         assert!(from_protobuf(&Bytes::from_static(&protobuf[..9])).is_err());
         assert!(from_json(br#"{"series":[{"samples":[{"rawProfile":"?"}]}]}"#).is_err());
     }

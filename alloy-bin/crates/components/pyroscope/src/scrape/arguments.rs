@@ -49,9 +49,24 @@ const TYPES: [(&str, &str, bool, bool); 9] = [
     ("mutex", "/debug/pprof/mutex", true, false),
     ("process_cpu", "/debug/pprof/profile", true, true),
     ("fgprof", "/debug/fgprof", false, true),
-    ("godeltaprof_memory", "/debug/pprof/delta_heap", false, false),
-    ("godeltaprof_mutex", "/debug/pprof/delta_mutex", false, false),
-    ("godeltaprof_block", "/debug/pprof/delta_block", false, false),
+    (
+        "godeltaprof_memory",
+        "/debug/pprof/delta_heap",
+        false,
+        false,
+    ),
+    (
+        "godeltaprof_mutex",
+        "/debug/pprof/delta_mutex",
+        false,
+        false,
+    ),
+    (
+        "godeltaprof_block",
+        "/debug/pprof/delta_block",
+        false,
+        false,
+    ),
 ];
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -82,15 +97,23 @@ impl Decode for Options {
         let scheme = body.optional("scheme", "http".to_owned());
         let is_recorded = types.iter().any(|one| one.is_recorded);
         // As in Alloy, the default stands for one second less than the interval.
-        let recording = if recording == default { interval.saturating_sub(SECOND) } else { recording };
+        let recording = if recording == default {
+            interval.saturating_sub(SECOND)
+        } else {
+            recording
+        };
         if timeout.is_zero() {
             body.error_at("scrape_timeout", "must be above zero");
         }
         if interval < if is_recorded { 2 * SECOND } else { SECOND } {
-            body.error_at("scrape_interval", "must be at least 1s, and 2s for profiles with delta");
+            body.error_at(
+                "scrape_interval",
+                "must be at least 1s, and 2s for profiles with delta",
+            );
         } else if is_recorded && (recording < SECOND || recording + SECOND > interval) {
             let most = format_duration(interval - SECOND);
-            let message = format!("must be from 1s to {most}, one second less than scrape_interval");
+            let message =
+                format!("must be from 1s to {most}, one second less than scrape_interval");
             body.error_at("delta_profiling_duration", message);
         }
         if !matches!(scheme.as_str(), "http" | "https") {
@@ -118,7 +141,11 @@ fn profiling_config(body: &mut Body<'_>) -> (String, Vec<ProfileType>) {
             let is_enabled = body.optional("enabled", is_enabled);
             let path = body.optional("path", path.to_owned());
             let is_recorded = body.optional("delta", is_recorded);
-            is_enabled.then(|| ProfileType { name: name.to_owned(), path, is_recorded })
+            is_enabled.then(|| ProfileType {
+                name: name.to_owned(),
+                path,
+                is_recorded,
+            })
         }));
     }
     let custom = body.blocks_of(&["profile.custom"], |_, body| {
@@ -129,7 +156,11 @@ fn profiling_config(body: &mut Body<'_>) -> (String, Vec<ProfileType>) {
         let is_enabled: bool = body.required("enabled");
         let path = body.required("path");
         let is_recorded = body.optional("delta", false);
-        is_enabled.then_some(ProfileType { name, path, is_recorded })
+        is_enabled.then_some(ProfileType {
+            name,
+            path,
+            is_recorded,
+        })
     });
     for own in custom.into_iter().flatten() {
         // As in Alloy, a custom type replaces another one of its name.

@@ -16,26 +16,42 @@ const BYTES_MAX: usize = 64 << 20;
 const SHOWN: usize = 200;
 
 /// Fetches a profile. The error is human-readable.
-pub(super) async fn fetch(client: &HttpClient, job: &Job, memory: &mut Reservation) -> anyhow::Result<Bytes> {
+pub(super) async fn fetch(
+    client: &HttpClient,
+    job: &Job,
+    memory: &mut Reservation,
+) -> anyhow::Result<Bytes> {
     let fetching = async {
         let mut request = Request::new(Bytes::new());
         *request.uri_mut() = job.url.clone();
-        let response = client.send(request).await.context("cannot ask the target")?;
+        let response = client
+            .send(request)
+            .await
+            .context("cannot ask the target")?;
         let status = response.status();
-        let body = read_body(response.into_body(), BYTES_MAX, memory).await.map_err(|error| match error {
-            BodyError::TooLarge(_) => anyhow!("the answer is larger than {BYTES_MAX} bytes"),
-            BodyError::Broken(reason) => anyhow!("the answer was broken off: {reason}"),
-            other => anyhow!("{other}"),
-        })?;
+        let body = read_body(response.into_body(), BYTES_MAX, memory)
+            .await
+            .map_err(|error| match error {
+                BodyError::TooLarge(_) => anyhow!("the answer is larger than {BYTES_MAX} bytes"),
+                BodyError::Broken(reason) => anyhow!("the answer was broken off: {reason}"),
+                other => anyhow!("{other}"),
+            })?;
         // The profile is copied into a record of the log.
         memory.resize_soon(3 * body.len()).await?;
-        ensure!(status.is_success(), "the target answered with status {status}: {}", shown(&body));
+        ensure!(
+            status.is_success(),
+            "the target answered with status {status}: {}",
+            shown(&body)
+        );
         check(&body)?;
         Ok(body)
     };
     match tokio::time::timeout(job.timeout, fetching).await {
         Ok(result) => result,
-        Err(_) => bail!("no complete answer within {:?} (scrape_timeout)", job.timeout),
+        Err(_) => bail!(
+            "no complete answer within {:?} (scrape_timeout)",
+            job.timeout
+        ),
     }
 }
 
@@ -52,12 +68,20 @@ fn check(data: &[u8]) -> anyhow::Result<()> {
     let is_field = |field: Result<(u64, _), _>| field.is_ok_and(|(number, _)| number <= FIELD_MAX);
     ensure!(!data.is_empty(), "the answer is empty");
     let is_profile = is_gzip(data) || Fields::of(data).all(is_field);
-    ensure!(is_profile, "the answer is no profile in the format pprof: {}", shown(data));
+    ensure!(
+        is_profile,
+        "the answer is no profile in the format pprof: {}",
+        shown(data)
+    );
     Ok(())
 }
 
 fn shown(data: &[u8]) -> String {
-    String::from_utf8_lossy(data).trim().chars().take(SHOWN).collect()
+    String::from_utf8_lossy(data)
+        .trim()
+        .chars()
+        .take(SHOWN)
+        .collect()
 }
 
 #[cfg(test)]
@@ -69,9 +93,13 @@ mod tests {
         let is_profile = |data: &[u8]| check(data).is_ok();
         assert!(is_profile(b"\x1f\x8b\x08rest"));
         assert!(is_profile(b"\x0a\x04\x08\x01\x10\x02\x48\x05"));
-        for text in
-            ["", "<!DOCTYPE html>", "{\"error\": 1}", "heap profile: 3: 9 [4: 8]", "goroutine profile: 7"]
-        {
+        for text in [
+            "",
+            "<!DOCTYPE html>",
+            "{\"error\": 1}",
+            "heap profile: 3: 9 [4: 8]",
+            "goroutine profile: 7",
+        ] {
             assert!(!is_profile(text.as_bytes()), "{text}");
         }
     }

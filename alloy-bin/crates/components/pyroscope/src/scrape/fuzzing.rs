@@ -14,8 +14,12 @@ pub fn check_profile(bytes: &[u8]) {
     let memory = || Budget::shared().reservation().at_most(64 << 20);
     let mut first = increase();
     if first.since_last(&bytes, &mut memory()).is_ok()
-        && let Some(added) = first.since_last(&bytes, &mut memory()).expect("it was read before")
+        && let Some(added) = first
+            .since_last(&bytes, &mut memory())
+            .expect("it was read before")
     {
-        increase().since_last(&added, &mut Budget::shared().reservation()).expect("our own profile");
+        increase()
+            .since_last(&added, &mut Budget::shared().reservation())
+            .expect("our own profile");
     }
 }

@@ -39,7 +39,10 @@ struct Last {
 
 impl Increase {
     pub(super) fn new(counted: &'static [&'static str]) -> Self {
-        Increase { counted, last: None }
+        Increase {
+            counted,
+            last: None,
+        }
     }
 
     /// Returns the increase since the last profile, compressed with gzip. `None`: this is the first
@@ -52,23 +55,35 @@ impl Increase {
         let mut profile = Profile::decode(plain(profile, memory)?).context("damaged protobuf")?;
         let counted = self.counted_indexes(&profile);
         let mut stacks = take_stacks(&mut profile)?;
-        let mut now = Last { values: HashMap::with_capacity(stacks.len()), time_ns: profile.time_nanos };
+        let mut now = Last {
+            values: HashMap::with_capacity(stacks.len()),
+            time_ns: profile.time_nanos,
+        };
         for (identity, sample) in &stacks {
-            now.values.insert(*identity, counted.iter().map(|index| sample.value[*index]).collect());
+            now.values.insert(
+                *identity,
+                counted.iter().map(|index| sample.value[*index]).collect(),
+            );
         }
         let total = now.total();
-        let Some(last) = self.last.replace(now) else { return Ok(None) };
+        let Some(last) = self.last.replace(now) else {
+            return Ok(None);
+        };
         // A program that was restarted counts from zero again.
         if total >= last.total() {
             for (identity, sample) in &mut stacks {
-                let Some(before) = last.values.get(identity) else { continue };
+                let Some(before) = last.values.get(identity) else {
+                    continue;
+                };
                 for (index, before) in counted.iter().zip(before) {
                     sample.value[*index] = sample.value[*index].saturating_sub(*before).max(0);
                 }
             }
         }
         profile.sample = stacks.into_iter().map(|(_, sample)| sample).collect();
-        profile.sample.retain(|sample| sample.value.iter().any(|value| *value != 0));
+        profile
+            .sample
+            .retain(|sample| sample.value.iter().any(|value| *value != 0));
         if profile.sample.is_empty() {
             return Ok(None);
         }
@@ -83,7 +98,11 @@ impl Increase {
     fn counted_indexes(&self, profile: &Profile) -> Vec<usize> {
         let mut indexes = Vec::new();
         for (index, sample_type) in profile.sample_type.iter().enumerate() {
-            if self.counted.iter().any(|name| name.as_bytes() == profile.text(sample_type.r#type)) {
+            if self
+                .counted
+                .iter()
+                .any(|name| name.as_bytes() == profile.text(sample_type.r#type))
+            {
                 indexes.push(index);
             }
         }
@@ -93,7 +112,11 @@ impl Increase {
 
 impl Last {
     fn total(&self) -> i128 {
-        self.values.values().flatten().map(|value| i128::from(*value)).sum()
+        self.values
+            .values()
+            .flatten()
+            .map(|value| i128::from(*value))
+            .sum()
     }
 }
 
@@ -103,8 +126,11 @@ fn plain(profile: &Bytes, memory: &mut Reservation) -> anyhow::Result<Bytes> {
     const ELEMENT_BYTES: usize = 128;
     /// A number of one byte becomes eight, and the result is encoded again.
     const RATIO: usize = 10;
-    let compression =
-        if is_gzip(profile) { alloy_formats::Compression::Gzip } else { alloy_formats::Compression::None };
+    let compression = if is_gzip(profile) {
+        alloy_formats::Compression::Gzip
+    } else {
+        alloy_formats::Compression::None
+    };
     let plain = match unpack_body(profile.clone(), compression, PLAIN_BYTES_MAX, memory) {
         Ok(plain) => plain,
         Err(BodyError::TooLarge(_)) => bail!("the profile has more than {PLAIN_BYTES_MAX} bytes"),
@@ -124,12 +150,25 @@ fn take_stacks(profile: &mut Profile) -> anyhow::Result<Vec<(u128, Sample)>> {
     for sample in std::mem::take(&mut profile.sample) {
         let mut parts = Vec::with_capacity(sample.location_id.len() + sample.label.len());
         for id in &sample.location_id {
-            parts.push(locations.get(id).context("a sample has an unknown location")?.to_le_bytes());
+            parts.push(
+                locations
+                    .get(id)
+                    .context("a sample has an unknown location")?
+                    .to_le_bytes(),
+            );
         }
-        parts.extend(sample.label.iter().map(|label| label_identity(profile, label).to_le_bytes()));
+        parts.extend(
+            sample
+                .label
+                .iter()
+                .map(|label| label_identity(profile, label).to_le_bytes()),
+        );
         parts[sample.location_id.len()..].sort_unstable();
         let identity = XxHash3_128::oneshot(parts.as_flattened());
-        ensure!(sample.value.len() == profile.sample_type.len(), "a sample has a wrong number of values");
+        ensure!(
+            sample.value.len() == profile.sample_type.len(),
+            "a sample has a wrong number of values"
+        );
         let place = *places.entry(identity).or_insert(stacks.len());
         match stacks.get_mut(place) {
             None => stacks.push((identity, sample)),
@@ -145,8 +184,11 @@ fn take_stacks(profile: &mut Profile) -> anyhow::Result<Vec<(u128, Sample)>> {
 
 /// Returns a hash of the address and the lines of each location, by its ID.
 fn location_identities(profile: &Profile) -> HashMap<u64, u128> {
-    let names: HashMap<u64, &[u8]> =
-        profile.function.iter().map(|function| (function.id, profile.text(function.name))).collect();
+    let names: HashMap<u64, &[u8]> = profile
+        .function
+        .iter()
+        .map(|function| (function.id, profile.text(function.name)))
+        .collect();
     let mut identities = HashMap::new();
     for location in &profile.location {
         let mut identity = location.address.to_le_bytes().to_vec();
@@ -161,19 +203,32 @@ fn location_identities(profile: &Profile) -> HashMap<u64, u128> {
 
 fn label_identity(profile: &Profile, label: &Label) -> u128 {
     let number = label.num.to_le_bytes();
-    let parts = [profile.text(label.key), profile.text(label.str), profile.text(label.num_unit), &number];
+    let parts = [
+        profile.text(label.key),
+        profile.text(label.str),
+        profile.text(label.num_unit),
+        &number,
+    ];
     XxHash3_128::oneshot(&parts.join(&0xff))
 }
 
 /// Removes the locations and functions that no sample uses. Unused texts become empty, so that the others keep their
 /// indexes.
 fn remove_unused(profile: &mut Profile) {
-    let locations: HashSet<u64> =
-        profile.sample.iter().flat_map(|sample| &sample.location_id).copied().collect();
-    profile.location.retain(|location| locations.contains(&location.id));
+    let locations: HashSet<u64> = profile
+        .sample
+        .iter()
+        .flat_map(|sample| &sample.location_id)
+        .copied()
+        .collect();
+    profile
+        .location
+        .retain(|location| locations.contains(&location.id));
     let lines = profile.location.iter().flat_map(|location| &location.line);
     let functions: HashSet<u64> = lines.map(|line| line.function_id).collect();
-    profile.function.retain(|function| functions.contains(&function.id));
+    profile
+        .function
+        .retain(|function| functions.contains(&function.id));
 
     let mut texts = HashSet::from([
         profile.drop_frames,

@@ -42,8 +42,11 @@ const COUNTED: [(&str, &[&str]); 3] = [
 
 /// Profiles of the library `godeltaprof`, which contain only the increase, with the names that they
 /// get.
-const INCREASES: [(&str, &str); 3] =
-    [("godeltaprof_memory", "memory"), ("godeltaprof_mutex", "mutex"), ("godeltaprof_block", "block")];
+const INCREASES: [(&str, &str); 3] = [
+    ("godeltaprof_memory", "memory"),
+    ("godeltaprof_mutex", "mutex"),
+    ("godeltaprof_block", "block"),
+];
 
 /// The label that tells Pyroscope that a profile contains only the increase.
 const DELTA: (&str, &str) = ("__delta__", "false");
@@ -56,11 +59,18 @@ impl Jobs {
         job: &str,
         excluded: &[String],
     ) -> Result<Self, String> {
-        let mut jobs =
-            Jobs { key: target.key_without(excluded), name: String::new(), zone: None, all: Vec::new() };
+        let mut jobs = Jobs {
+            key: target.key_without(excluded),
+            name: String::new(),
+            zone: None,
+            all: Vec::new(),
+        };
         for profile in &options.types {
             let mut target = target.clone();
-            let params = options.params.iter().filter_map(|(name, values)| Some((name, values.first()?)));
+            let params = options
+                .params
+                .iter()
+                .filter_map(|(name, values)| Some((name, values.first()?)));
             for (name, value) in params {
                 target.0.insert(format!("__param_{name}"), value.clone());
             }
@@ -68,7 +78,11 @@ impl Jobs {
             set_missing(&mut target, "__name__", &profile.name);
             set_missing(&mut target, "__profile_path_prefix__", &options.path_prefix);
             set_missing(&mut target, "__scheme__", &options.scheme);
-            set_missing(&mut target, "job", options.job_name.as_deref().unwrap_or(job));
+            set_missing(
+                &mut target,
+                "job",
+                options.job_name.as_deref().unwrap_or(job),
+            );
             let address = with_port(own(&target, "__address__"), own(&target, "__scheme__"));
             target.0.insert("__address__".to_owned(), address.clone());
             set_missing(&mut target, "instance", &address);
@@ -76,19 +90,30 @@ impl Jobs {
             set_missing(&mut target, "service_name", &service);
             set_missing(&mut target, "otel.scope.name", SCOPE);
             if own(&target, "otel.scope.name") == SCOPE {
-                set_missing(&mut target, "otel.scope.version", concat!("v", env!("CARGO_PKG_VERSION")));
+                set_missing(
+                    &mut target,
+                    "otel.scope.version",
+                    concat!("v", env!("CARGO_PKG_VERSION")),
+                );
             }
             let url = url(&target, options, profile.is_recorded)?;
             let name = own(&target, "__name__").to_owned();
             let increase = INCREASES.iter().find(|(known, _)| *known == name);
-            let counted = COUNTED.iter().find(|(known, _)| *known == name).map_or(&[][..], |(_, all)| all);
+            let counted = COUNTED
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map_or(&[][..], |(_, all)| all);
             if let Some((_, name)) = increase {
                 target.0.insert("__name__".to_owned(), (*name).to_owned());
             }
             if !counted.is_empty() {
                 target.0.insert(DELTA.0.to_owned(), DELTA.1.to_owned());
             }
-            let recording = if profile.is_recorded { options.recording } else { Duration::ZERO };
+            let recording = if profile.is_recorded {
+                options.recording
+            } else {
+                Duration::ZERO
+            };
             jobs.name = address;
             jobs.all.push(Job {
                 url,
@@ -118,7 +143,9 @@ fn set_missing(target: &mut Target, name: &str, value: &str) {
 
 /// Adds the port of the scheme to an address that has none.
 fn with_port(address: &str, scheme: &str) -> String {
-    let behind_host = address.rfind(']').map_or(address, |end| &address[end + 1..]);
+    let behind_host = address
+        .rfind(']')
+        .map_or(address, |end| &address[end + 1..]);
     if address.is_empty() || behind_host.contains(':') {
         return address.to_owned();
     }
@@ -128,13 +155,24 @@ fn with_port(address: &str, scheme: &str) -> String {
 /// Returns the URL of a profile. The rules for addresses and parameters are those of
 /// `prometheus.scrape`.
 fn url(target: &Target, options: &Options, is_recorded: bool) -> Result<Uri, String> {
-    let (prefix, path) = (own(target, "__profile_path_prefix__"), own(target, "__profile_path__"));
-    let path = format!("{}/{}", prefix.trim_end_matches('/'), path.trim_start_matches('/'));
+    let (prefix, path) = (
+        own(target, "__profile_path_prefix__"),
+        own(target, "__profile_path__"),
+    );
+    let path = format!(
+        "{}/{}",
+        prefix.trim_end_matches('/'),
+        path.trim_start_matches('/')
+    );
     let params = options.params.iter();
-    let mut params: Vec<(String, String)> =
-        params.flat_map(|(name, values)| values.iter().map(|value| (name.clone(), value.clone()))).collect();
+    let mut params: Vec<(String, String)> = params
+        .flat_map(|(name, values)| values.iter().map(|value| (name.clone(), value.clone())))
+        .collect();
     if is_recorded {
-        params.push(("seconds".to_owned(), options.recording.as_secs().to_string()));
+        params.push((
+            "seconds".to_owned(),
+            options.recording.as_secs().to_string(),
+        ));
     }
     let common = Common {
         scheme: options.scheme.clone(),
@@ -151,7 +189,10 @@ fn url(target: &Target, options: &Options, is_recorded: bool) -> Result<Uri, Str
 
 /// Returns the name of the service, from the first labels that tell it.
 fn service_name(target: &Target) -> String {
-    let annotation = own(target, "__meta_kubernetes_pod_annotation_pyroscope_io_service_name");
+    let annotation = own(
+        target,
+        "__meta_kubernetes_pod_annotation_pyroscope_io_service_name",
+    );
     let namespace = own(target, "__meta_kubernetes_namespace");
     let container = own(target, "__meta_kubernetes_pod_container_name");
     if annotation.is_empty() && !namespace.is_empty() && !container.is_empty() {
@@ -163,5 +204,9 @@ fn service_name(target: &Target) -> String {
         "__meta_dockerswarm_service_name",
     ];
     let names = std::iter::once(annotation).chain(others.into_iter().map(|name| own(target, name)));
-    names.into_iter().find(|name| !name.is_empty()).unwrap_or("unspecified").to_owned()
+    names
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .unwrap_or("unspecified")
+        .to_owned()
 }

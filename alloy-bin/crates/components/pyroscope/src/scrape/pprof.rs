@@ -135,6 +135,8 @@ pub(super) struct Function {
 impl Profile {
     /// Returns a text of the table, or an empty one if the index is out of range.
     pub(super) fn text(&self, index: i64) -> &[u8] {
-        self.string_table.get(index as usize).map_or(&[], |text| text)
+        self.string_table
+            .get(index as usize)
+            .map_or(&[], |text| text)
     }
 }

@@ -16,7 +16,11 @@ struct Store {
 
 impl Store {
     fn new(limit: usize, reserve: usize) -> Arc<Self> {
-        Arc::new(Store { taken: Mutex::default(), limit: limit.into(), reserve })
+        Arc::new(Store {
+            taken: Mutex::default(),
+            limit: limit.into(),
+            reserve,
+        })
     }
 
     fn taken(&self) -> Vec<u32> {
@@ -27,10 +31,17 @@ impl Store {
 #[async_trait]
 impl Consumer<u32> for Store {
     async fn consume(&self, batch: &u32) -> Result<(), ConsumeError> {
-        let reserve = if Attempt::current() == Attempt::Committed { self.reserve } else { 0 };
+        let reserve = if Attempt::current() == Attempt::Committed {
+            self.reserve
+        } else {
+            0
+        };
         let mut taken = self.taken.lock().unwrap();
         if taken.len() >= self.limit.load(Relaxed) + reserve {
-            return Err(ConsumeError::Full { by: "store".to_owned(), reason: "full".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "store".to_owned(),
+                reason: "full".to_owned(),
+            });
         }
         taken.push(*batch);
         Ok(())
@@ -62,14 +73,18 @@ async fn whichever_consumers_become_full_all_have_exactly_the_accepted_batches()
         let mut accepted = Vec::new();
         for batch in 0..40 {
             if batch % 10 == 9 {
-                stores.iter().for_each(|store| _ = store.limit.fetch_add(4, Relaxed));
+                stores
+                    .iter()
+                    .for_each(|store| _ = store.limit.fetch_add(4, Relaxed));
             }
             let taken = tokio::time::timeout(Duration::from_secs(1), fanout.hand_on(&batch)).await;
             accepted.extend(taken.expect("nothing waits").ok().map(|()| batch));
         }
         assert_eq!(start.elapsed(), Duration::ZERO, "{limits}");
         assert!(accepted.len() >= 12, "{limits}: {accepted:?}");
-        stores.iter().for_each(|store| assert_eq!(store.taken(), accepted, "{limits}"));
+        stores
+            .iter()
+            .for_each(|store| assert_eq!(store.taken(), accepted, "{limits}"));
     }
 }
 
@@ -77,7 +92,10 @@ async fn whichever_consumers_become_full_all_have_exactly_the_accepted_batches()
 async fn a_batch_that_is_not_repeated_reaches_every_consumer_with_room() {
     let stores = [0, 100, 0, 100].map(|limit| Store::new(limit, 3));
     assert!(tree(&stores).offer(&7).await.is_err());
-    assert_eq!(stores.each_ref().map(|store| store.taken().len()), [0, 1, 0, 1]);
+    assert_eq!(
+        stores.each_ref().map(|store| store.taken().len()),
+        [0, 1, 0, 1]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,7 +124,11 @@ async fn a_source_that_gives_up_waiting_has_given_its_batch_to_nobody() {
     fanout.deliver(&1, |_| panic!("the reserve has room")).await;
     let refusals = AtomicUsize::new(0);
     let waiting = fanout.deliver(&2, |_| _ = refusals.fetch_add(1, Relaxed));
-    assert!(tokio::time::timeout(Duration::from_secs(60), waiting).await.is_err());
+    assert!(
+        tokio::time::timeout(Duration::from_secs(60), waiting)
+            .await
+            .is_err()
+    );
     assert!(refusals.load(Relaxed) > 1);
     assert_eq!(stores.each_ref().map(|store| store.taken()), [[1], [1]]);
 }
@@ -117,7 +139,10 @@ async fn a_consumer_that_stays_closed_is_not_waited_for_forever() {
     #[async_trait]
     impl Consumer<u32> for Removed {
         async fn consume(&self, _: &u32) -> Result<(), ConsumeError> {
-            Err(ConsumeError::Closed { by: "store".to_owned(), reason: "removed".to_owned() })
+            Err(ConsumeError::Closed {
+                by: "store".to_owned(),
+                reason: "removed".to_owned(),
+            })
         }
     }
     let (store, start) = (Store::new(100, 0), tokio::time::Instant::now());

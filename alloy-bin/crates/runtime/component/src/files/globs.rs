@@ -43,7 +43,9 @@ pub fn find_changed(
     ignore_older_than: Duration,
     before: Option<u64>,
 ) -> (u64, BTreeSet<Target>) {
-    let oldest = SystemTime::now().checked_sub(ignore_older_than).filter(|_| !ignore_older_than.is_zero());
+    let oldest = SystemTime::now()
+        .checked_sub(ignore_older_than)
+        .filter(|_| !ignore_older_than.is_zero());
     let is_old = |path: &Path| {
         oldest.is_some_and(|oldest| {
             let modified = std::fs::metadata(path).and_then(|metadata| metadata.modified());
@@ -66,7 +68,9 @@ pub fn find_changed(
     for (Glob { target, .. }, paths) in globs.iter().zip(paths) {
         for path in paths {
             let mut target = target.clone();
-            target.0.insert("__path__".to_owned(), path_to_text(&path).into_owned());
+            target
+                .0
+                .insert("__path__".to_owned(), path_to_text(&path).into_owned());
             found.insert(target);
         }
     }

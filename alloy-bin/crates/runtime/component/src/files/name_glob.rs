@@ -16,7 +16,9 @@ pub(super) fn compile(glob: &str) -> Result<Regex, PatternError> {
             '?' => expression.push('.'),
             '[' => set(&mut characters, &mut expression).ok_or_else(|| error("a [ has no ]"))?,
             '\\' => literal(
-                characters.next().ok_or_else(|| error("nothing follows the last \\"))?,
+                characters
+                    .next()
+                    .ok_or_else(|| error("nothing follows the last \\"))?,
                 &mut expression,
             ),
             other => literal(other, &mut expression),
@@ -60,10 +62,18 @@ mod tests {
     fn names_match_by_their_characters() {
         let check = |glob: &str, matches: &[&str], others: &[&str]| {
             let compiled = compile(glob).unwrap();
-            matches.iter().for_each(|name| assert!(compiled.is_match(name), "{glob} {name}"));
-            others.iter().for_each(|name| assert!(!compiled.is_match(name), "{glob} {name}"));
+            matches
+                .iter()
+                .for_each(|name| assert!(compiled.is_match(name), "{glob} {name}"));
+            others
+                .iter()
+                .for_each(|name| assert!(!compiled.is_match(name), "{glob} {name}"));
         };
-        check("?.log", &["a.log", "\u{e4}.log", "\u{1f600}.log", "\n.log"], &["ab.log", ".log", "axlog"]);
+        check(
+            "?.log",
+            &["a.log", "\u{e4}.log", "\u{1f600}.log", "\n.log"],
+            &["ab.log", ".log", "axlog"],
+        );
         check("[\u{e4}-\u{f6}x]*", &["\u{e5}", "xy"], &["a", "\u{1f600}"]);
         check("[!a-c]", &["d", "-", "\u{e4}"], &["a", "b"]);
         check("[^a-c]", &["d"], &["a"]);

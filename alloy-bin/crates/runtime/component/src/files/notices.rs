@@ -41,7 +41,9 @@ impl FolderNotices {
             // One of these paths is not a folder or has none. A missing folder is found by a
             // periodic check.
             let _ = inotify::add_watch(&self.0, &path, flags);
-            let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+            let parent = path
+                .parent()
+                .filter(|parent| !parent.as_os_str().is_empty());
             let _ = inotify::add_watch(&self.0, parent.unwrap_or(Path::new(".")), flags);
         }
     }

@@ -29,7 +29,9 @@ pub fn text_to_path(text: &str) -> PathBuf {
     let mut rest = text;
     while let Some(at) = rest.find("\\x") {
         bytes.extend_from_slice(&rest.as_bytes()[..at]);
-        let byte = rest.get(at + 2..at + 4).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        let byte = rest
+            .get(at + 2..at + 4)
+            .and_then(|digits| u8::from_str_radix(digits, 16).ok());
         let taken = match byte.filter(|byte| *byte >= 0x80) {
             Some(byte) => {
                 bytes.push(byte);
@@ -44,7 +46,11 @@ pub fn text_to_path(text: &str) -> PathBuf {
     }
     bytes.extend_from_slice(rest.as_bytes());
     let path = PathBuf::from(OsString::from_vec(bytes));
-    if path_to_text(&path) == text { path } else { PathBuf::from(text) }
+    if path_to_text(&path) == text {
+        path
+    } else {
+        PathBuf::from(text)
+    }
 }
 
 #[cfg(test)]

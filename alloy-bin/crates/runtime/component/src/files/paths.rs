@@ -62,8 +62,16 @@ impl Pattern {
     /// # Errors
     /// See [`PatternError`].
     pub fn new(pattern: &str, exclude: &str) -> Result<Self, PatternError> {
-        let exclude = if exclude.is_empty() { Vec::new() } else { alternatives(exclude)? };
-        Ok(Pattern { text: pattern.to_owned(), alternatives: alternatives(pattern)?, exclude })
+        let exclude = if exclude.is_empty() {
+            Vec::new()
+        } else {
+            alternatives(exclude)?
+        };
+        Ok(Pattern {
+            text: pattern.to_owned(),
+            alternatives: alternatives(pattern)?,
+            exclude,
+        })
     }
 
     /// Returns the files that match now, sorted and without duplicates. Folders that cannot be read
@@ -81,8 +89,11 @@ impl Pattern {
             if walk.found.is_empty() && walk.unreadable.is_empty() {
                 unmatched.push(pattern.text.clone());
             }
-            unreadable
-                .extend(walk.unreadable.iter().map(|(path, error)| format!("{}: {error}", path.display())));
+            unreadable.extend(
+                walk.unreadable
+                    .iter()
+                    .map(|(path, error)| format!("{}: {error}", path.display())),
+            );
             files.push(walk.found);
         }
         let summary = |all: Vec<String>| match &all[..] {
@@ -108,7 +119,8 @@ impl Pattern {
         walk.found.sort();
         walk.found.dedup();
         walk.found.retain(|path| !self.excludes(path));
-        walk.unreadable.retain(|path, _| !self.excludes(path) && !self.excludes(&path.join("*")));
+        walk.unreadable
+            .retain(|path, _| !self.excludes(path) && !self.excludes(&path.join("*")));
         walk
     }
 
@@ -116,7 +128,11 @@ impl Pattern {
         if self.exclude.is_empty() {
             return false;
         }
-        let names: Vec<_> = path.iter().skip(1).map(|name| name.to_string_lossy()).collect();
+        let names: Vec<_> = path
+            .iter()
+            .skip(1)
+            .map(|name| name.to_string_lossy())
+            .collect();
         self.exclude.iter().any(|parts| matches(parts, &names))
     }
 }
@@ -126,7 +142,10 @@ fn alternatives(pattern: &str) -> Result<Vec<Vec<Part>>, PatternError> {
         Ok(path) => path.to_string_lossy().into_owned(),
         Err(_) => pattern.to_owned(),
     };
-    expand(pattern)?.iter().map(|alternative| parts(&absolute(alternative))).collect()
+    expand(pattern)?
+        .iter()
+        .map(|alternative| parts(&absolute(alternative)))
+        .collect()
 }
 
 fn parts(pattern: &str) -> Result<Vec<Part>, PatternError> {
@@ -180,21 +199,29 @@ struct Walk {
 impl Walk {
     /// Adds the files below `folder` that match the parts.
     fn go(&mut self, mut folder: PathBuf, parts: &[Part]) {
-        let literals = parts.iter().take_while(|part| matches!(part, Part::Literal(_))).count();
+        let literals = parts
+            .iter()
+            .take_while(|part| matches!(part, Part::Literal(_)))
+            .count();
         for part in &parts[..literals] {
             if let Part::Literal(name) = part {
                 folder.push(name);
             }
         }
         match parts[literals..].split_first() {
-            None if !folder.is_dir() && self.checked(&folder, fs::symlink_metadata(&folder)).is_some() => {
+            None if !folder.is_dir()
+                && self
+                    .checked(&folder, fs::symlink_metadata(&folder))
+                    .is_some() =>
+            {
                 self.found.push(folder);
             }
             Some((Part::AnyFolders, _)) => self.go_below(&folder, &parts[literals..]),
             Some((Part::Glob(glob), rest)) => {
                 for (path, kind) in self.entries(&folder) {
-                    let is_match =
-                        path.file_name().is_some_and(|name| glob.is_match(&name.to_string_lossy()));
+                    let is_match = path
+                        .file_name()
+                        .is_some_and(|name| glob.is_match(&name.to_string_lossy()));
                     if !is_match {
                         continue;
                     }
@@ -211,8 +238,13 @@ impl Walk {
 
     /// Does the same as [`Walk::go`] for parts that begin with `**`.
     fn go_below(&mut self, folder: &Path, parts: &[Part]) {
-        let Some(metadata) = self.checked(folder, fs::metadata(folder)) else { return };
-        if !self.visited.insert((metadata.dev(), metadata.ino(), parts.len())) {
+        let Some(metadata) = self.checked(folder, fs::metadata(folder)) else {
+            return;
+        };
+        if !self
+            .visited
+            .insert((metadata.dev(), metadata.ino(), parts.len()))
+        {
             return;
         }
         self.go(folder.to_owned(), &parts[1..]);
@@ -226,15 +258,23 @@ impl Walk {
     }
 
     fn entries(&mut self, folder: &Path) -> Vec<(PathBuf, fs::FileType)> {
-        let entries = self.checked(folder, fs::read_dir(folder)).into_iter().flatten();
+        let entries = self
+            .checked(folder, fs::read_dir(folder))
+            .into_iter()
+            .flatten();
         let with_type = |entry: fs::DirEntry| Ok((entry.path(), entry.file_type()?));
-        entries.filter_map(|entry| self.checked(folder, entry.and_then(with_type))).collect()
+        entries
+            .filter_map(|entry| self.checked(folder, entry.and_then(with_type)))
+            .collect()
     }
 
     /// Keeps the error of an operation on a path, unless it only means that nothing is there.
     fn checked<T>(&mut self, path: &Path, result: io::Result<T>) -> Option<T> {
         let keep = |error: io::Error| {
-            if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+            if !matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) {
                 self.unreadable.insert(path.to_owned(), error);
             }
         };
@@ -265,7 +305,11 @@ fn expand(pattern: &str) -> Result<Vec<String>, PatternError> {
             None => done.push(pattern),
             Some((begin, end)) => {
                 for choice in choices(&pattern[begin + 1..end]) {
-                    open.push(format!("{}{choice}{}", &pattern[..begin], &pattern[end + 1..]));
+                    open.push(format!(
+                        "{}{choice}{}",
+                        &pattern[..begin],
+                        &pattern[end + 1..]
+                    ));
                 }
             }
         }
@@ -329,11 +373,18 @@ mod tests {
 
     #[test]
     fn a_search_reports_what_it_cannot_read_and_what_matches_nothing() {
-        let (folder, account) = (tempfile::tempdir().unwrap(), alloy_system::Account::default());
+        let (folder, account) = (
+            tempfile::tempdir().unwrap(),
+            alloy_system::Account::default(),
+        );
         let titles = |glob: &str| {
             let pattern = Pattern::new(&format!("{}/{glob}", folder.path().display()), "").unwrap();
             account.enter(|| Pattern::search([&pattern]));
-            account.problems().iter().map(|problem| problem.title).collect::<Vec<_>>()
+            account
+                .problems()
+                .iter()
+                .map(|problem| problem.title)
+                .collect::<Vec<_>>()
         };
         // Not even root can read a link that leads to itself.
         std::os::unix::fs::symlink("loop", folder.path().join("loop")).unwrap();
@@ -347,7 +398,15 @@ mod tests {
     fn globs_find_what_people_expect() {
         let folder = tempfile::tempdir().unwrap();
         let root = fs::canonicalize(folder.path()).unwrap();
-        for file in ["a.log", "b.log", "b.txt", "x/a.log", "x/y/c.log", "x/y/d.log.gz", ".hidden.log"] {
+        for file in [
+            "a.log",
+            "b.log",
+            "b.txt",
+            "x/a.log",
+            "x/y/c.log",
+            "x/y/d.log.gz",
+            ".hidden.log",
+        ] {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), "").unwrap();
         }
@@ -356,11 +415,19 @@ mod tests {
         std::os::unix::fs::symlink(root.join("b.txt"), root.join("link.log")).unwrap();
         let check = |pattern: &str, exclude: &str, expected: &[&str]| {
             let full = |text: &str| {
-                if text.is_empty() { String::new() } else { format!("{}/{text}", root.display()) }
+                if text.is_empty() {
+                    String::new()
+                } else {
+                    format!("{}/{text}", root.display())
+                }
             };
-            let found = Pattern::new(&full(pattern), &full(exclude)).unwrap().files();
-            let found: Vec<_> =
-                found.iter().map(|path| path.strip_prefix(&root).unwrap().to_str().unwrap()).collect();
+            let found = Pattern::new(&full(pattern), &full(exclude))
+                .unwrap()
+                .files();
+            let found: Vec<_> = found
+                .iter()
+                .map(|path| path.strip_prefix(&root).unwrap().to_str().unwrap())
+                .collect();
             assert_eq!(found, expected, "{pattern} without {exclude:?}");
         };
         check("a.log", "", &["a.log"]);
@@ -397,10 +464,14 @@ mod tests {
     fn names_that_are_not_utf_8_are_found() {
         use std::os::unix::ffi::OsStrExt;
         let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(std::ffi::OsStr::from_bytes(b"caf\xe9.log"));
+        let path = folder
+            .path()
+            .join(std::ffi::OsStr::from_bytes(b"caf\xe9.log"));
         fs::write(&path, "").unwrap();
         assert_eq!(
-            Pattern::new(&format!("{}/caf?.log", folder.path().display()), "").unwrap().files(),
+            Pattern::new(&format!("{}/caf?.log", folder.path().display()), "")
+                .unwrap()
+                .files(),
             [path]
         );
     }
@@ -409,7 +480,10 @@ mod tests {
     fn bad_patterns_are_refused() {
         assert!(Pattern::new("/a[", "").is_err());
         assert!(Pattern::new("/a", "/[").is_err());
-        assert!(matches!(Pattern::new(&"{a,b}".repeat(11), ""), Err(PatternError::TooMany(_))));
+        assert!(matches!(
+            Pattern::new(&"{a,b}".repeat(11), ""),
+            Err(PatternError::TooMany(_))
+        ));
         assert!(Pattern::new("/a{b", "").is_ok(), "a lone brace is a name");
     }
 }

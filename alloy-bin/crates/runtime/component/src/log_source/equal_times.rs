@@ -23,7 +23,10 @@ impl EqualTimes {
         if self.latest_ns < Some(time_ns) {
             self.latest_ns = Some(time_ns);
         } else if let Some(at) = self.recent.iter().rposition(|(known, _)| *known == time_ns) {
-            count = self.recent.remove(at).map_or(1, |(_, before)| before.saturating_add(1));
+            count = self
+                .recent
+                .remove(at)
+                .map_or(1, |(_, before)| before.saturating_add(1));
         }
         if self.recent.len() == TIMES_MAX {
             self.recent.pop_front();
@@ -37,7 +40,11 @@ impl EqualTimes {
     /// A precise time that comes again after other times stays as it is. Docker repeats lines when it rotates a file, and
     /// Loki must recognize them.
     pub fn separate(&mut self, time_ns: i64) -> i64 {
-        let earlier = if time_ns % MILLISECOND_NS == 0 { self.count(time_ns) - 1 } else { 0 };
+        let earlier = if time_ns % MILLISECOND_NS == 0 {
+            self.count(time_ns) - 1
+        } else {
+            0
+        };
         let mut free_ns = time_ns.saturating_add(i64::from(earlier));
         if let Some((last_ns, given_ns)) = self.last
             && last_ns <= time_ns
@@ -56,7 +63,10 @@ mod tests {
     #[test]
     fn equal_times_are_counted_also_when_others_lie_between() {
         let mut times = EqualTimes::default();
-        assert_eq!([5, 6, 6, 5, 7, 6].map(|time| times.count(time)), [1, 1, 2, 2, 1, 3]);
+        assert_eq!(
+            [5, 6, 6, 5, 7, 6].map(|time| times.count(time)),
+            [1, 1, 2, 2, 1, 3]
+        );
         (100..100 + TIMES_MAX as i64).for_each(|time| assert_eq!(times.count(time), 1));
         assert_eq!(times.count(5), 1);
     }
@@ -64,7 +74,10 @@ mod tests {
     #[test]
     fn no_two_lines_get_one_time() {
         let mut times = EqualTimes::default();
-        assert_eq!([10, 10, 10, 11].map(|time| times.separate(time)), [10, 11, 12, 13]);
+        assert_eq!(
+            [10, 10, 10, 11].map(|time| times.separate(time)),
+            [10, 11, 12, 13]
+        );
         let given = [5_000_000, 2_000_000, 5_000_000, 2_000_000].map(|time| times.separate(time));
         assert_eq!(given, [5_000_000, 2_000_000, 5_000_001, 2_000_001]);
     }

@@ -87,12 +87,25 @@ impl<P: Clone> LineQueue<P> {
     /// Adds a line whose parts are joined. Bytes that are not UTF-8 are replaced.
     pub fn push(&mut self, labels: &Labels, timestamp_ns: i64, text: Bytes) {
         let entry = self.entry(timestamp_ns, text);
-        if self.streams.get(self.last_place).is_none_or(|stream| stream.labels != *labels) {
-            self.last_place = *self.places.entry(labels.clone()).or_insert(self.streams.len());
+        if self
+            .streams
+            .get(self.last_place)
+            .is_none_or(|stream| stream.labels != *labels)
+        {
+            self.last_place = *self
+                .places
+                .entry(labels.clone())
+                .or_insert(self.streams.len());
         }
         if self.last_place == self.streams.len() {
             let (labels, entries, starts) = (labels.clone(), Vec::new(), Vec::new());
-            self.streams.push(Stream { labels, entries, starts, has_new_lines: true, waits_until: None });
+            self.streams.push(Stream {
+                labels,
+                entries,
+                starts,
+                has_new_lines: true,
+                waits_until: None,
+            });
         }
         self.new_lines += 1;
         self.new_bytes += entry.line.len();
@@ -129,8 +142,14 @@ impl<P: Clone> LineQueue<P> {
 
     /// Returns the position before the first line in the queue. It is valid once all batches that were taken are delivered.
     pub fn position(&self) -> Option<&P> {
-        let firsts = self.streams.iter().filter_map(|stream| stream.starts.first());
-        firsts.min_by_key(|(number, _)| *number).map_or(&self.end, |(_, position)| position).as_ref()
+        let firsts = self
+            .streams
+            .iter()
+            .filter_map(|stream| stream.starts.first());
+        firsts
+            .min_by_key(|(number, _)| *number)
+            .map_or(&self.end, |(_, position)| position)
+            .as_ref()
     }
 
     /// Returns the number of lines.
@@ -150,37 +169,70 @@ impl<P: Clone> LineQueue<P> {
 
     /// Returns the time at which [`LineQueue::take`] has a batch even without further lines.
     pub fn deadline(&self) -> Option<Instant> {
-        self.streams.iter().filter_map(|stream| stream.waits_until).min()
+        self.streams
+            .iter()
+            .filter_map(|stream| stream.waits_until)
+            .min()
     }
 
     /// Removes the lines to deliver next. Returns `None` if there are none.
     pub fn take(&mut self, fanout: &Fanout<LogBatch>, release: Release) -> Option<LogBatch> {
         if self.left_out > 0 {
-            discard(&Reason::filtered("configuration"), std::mem::take(&mut self.left_out), "");
+            discard(
+                &Reason::filtered("configuration"),
+                std::mem::take(&mut self.left_out),
+                "",
+            );
         }
         if self.is_empty() {
             return None;
         }
         let taken_ns = self.clock.reserve(self.len());
-        let mut batch = LogBatch { streams: Vec::new(), lane: self.lane, taken_ns, origin: None };
+        let mut batch = LogBatch {
+            streams: Vec::new(),
+            lane: self.lane,
+            taken_ns,
+            origin: None,
+        };
         self.show_earlier(fanout, &batch);
         let mut counts: Vec<usize> = Vec::new();
         if release == Release::Finished && fanout.joins() {
             let now = Instant::now();
-            counts.extend(self.streams.iter_mut().map(|stream| stream.finished(fanout, &batch, now)));
+            counts.extend(
+                self.streams
+                    .iter_mut()
+                    .map(|stream| stream.finished(fanout, &batch, now)),
+            );
         }
         if counts.is_empty() || self.holds_too_much(&counts) {
-            counts = self.streams.iter().map(|stream| stream.entries.len()).collect();
+            counts = self
+                .streams
+                .iter()
+                .map(|stream| stream.entries.len())
+                .collect();
         }
-        for (stream, count) in self.streams.iter_mut().zip(counts).filter(|(_, count)| *count > 0) {
+        for (stream, count) in self
+            .streams
+            .iter_mut()
+            .zip(counts)
+            .filter(|(_, count)| *count > 0)
+        {
             let rest = stream.entries.split_off(count);
             let entries = std::mem::replace(&mut stream.entries, rest);
             stream.starts = stream.starts.split_off(count);
-            batch.streams.push(LogStream { labels: stream.labels.clone(), entries });
+            batch.streams.push(LogStream {
+                labels: stream.labels.clone(),
+                entries,
+            });
         }
         if self.streams.iter().any(|stream| stream.entries.is_empty()) {
             self.streams.retain(|stream| !stream.entries.is_empty());
-            self.places = self.streams.iter().map(|stream| stream.labels.clone()).zip(0..).collect();
+            self.places = self
+                .streams
+                .iter()
+                .map(|stream| stream.labels.clone())
+                .zip(0..)
+                .collect();
         }
         (self.new_lines, self.new_bytes) = (0, 0);
         Some(batch).filter(|batch| !batch.streams.is_empty())
@@ -214,7 +266,10 @@ impl<P: Clone> LineQueue<P> {
         for (labels, entry) in earlier.into_iter().skip(too_old) {
             match streams.last_mut().filter(|stream| stream.labels == labels) {
                 Some(stream) => stream.entries.push(entry),
-                None => streams.push(LogStream { labels, entries: vec![entry] }),
+                None => streams.push(LogStream {
+                    labels,
+                    entries: vec![entry],
+                }),
             }
         }
         if !streams.is_empty() {
@@ -227,17 +282,26 @@ impl<P> Stream<P> {
     /// Returns the number of lines that need not wait any longer.
     fn finished(&mut self, fanout: &Fanout<LogBatch>, empty: &LogBatch, now: Instant) -> usize {
         if std::mem::take(&mut self.has_new_lines) {
-            let alone = LogStream { labels: self.labels.clone(), entries: std::mem::take(&mut self.entries) };
+            let alone = LogStream {
+                labels: self.labels.clone(),
+                entries: std::mem::take(&mut self.entries),
+            };
             let mut batch = empty.with_streams(vec![alone]);
             let unfinished = fanout.unfinished(&batch);
             self.entries = batch.streams.remove(0).entries;
-            let Some(unfinished) = unfinished else { return self.entries.len() };
+            let Some(unfinished) = unfinished else {
+                return self.entries.len();
+            };
             if unfinished.from > 0 || self.waits_until.is_none() {
                 self.waits_until = Some(now + unfinished.wait);
                 return unfinished.from.min(self.entries.len());
             }
         }
-        if self.waits_until.is_some_and(|until| now < until) { 0 } else { self.entries.len() }
+        if self.waits_until.is_some_and(|until| now < until) {
+            0
+        } else {
+            self.entries.len()
+        }
     }
 }
 

@@ -26,12 +26,19 @@ type Files = HashMap<u64, VecDeque<(Position, Origin)>>;
 
 impl FileOrder {
     pub(crate) fn new(clearance: Arc<dyn Clearance>, endpoint_log: Arc<EndpointLog>) -> Self {
-        FileOrder { clearance, endpoint_log, files: Mutex::default() }
+        FileOrder {
+            clearance,
+            endpoint_log,
+            files: Mutex::default(),
+        }
     }
 
     /// Notes the next record of the log.
     pub(crate) fn read(&self, position: Position, origin: Origin) {
-        self.lock().entry(origin.key).or_default().push_back((position, origin));
+        self.lock()
+            .entry(origin.key)
+            .or_default()
+            .push_back((position, origin));
     }
 
     /// Waits until it is known whether the first record of a lane may be sent.
@@ -52,7 +59,11 @@ impl FileOrder {
     pub(crate) fn acknowledge(&self, position: Position, origin: &Origin) {
         let mut files = self.lock();
         self.endpoint_log.acknowledge(position);
-        if files.get(&origin.key).and_then(VecDeque::back).is_some_and(|(last, _)| *last >= position) {
+        if files
+            .get(&origin.key)
+            .and_then(VecDeque::back)
+            .is_some_and(|(last, _)| *last >= position)
+        {
             self.report(&mut files, origin.key);
         } else {
             // A member that leaves hands over records that the sender has not read.
@@ -73,7 +84,9 @@ impl FileOrder {
         {
             self.clearance.delivered(&origin);
         }
-        let oldest = records.front().map(|(_, origin)| (origin.tenure, origin.sequence));
+        let oldest = records
+            .front()
+            .map(|(_, origin)| (origin.tenure, origin.sequence));
         if oldest.is_none() {
             files.remove(&key);
         }

@@ -62,12 +62,23 @@ impl Leaving<'_> {
     /// Hands the undelivered records to other members, until none stays or the time is over.
     pub(crate) async fn hand_over(&self) {
         let deadline = self.deadline.max(Instant::now() + HAND_OVER_TIME_MIN);
-        for log in self.logs.all().iter().rev().filter(|log| !log.endpoint_log.is_empty()) {
+        for log in self
+            .logs
+            .all()
+            .iter()
+            .rev()
+            .filter(|log| !log.endpoint_log.is_empty())
+        {
             let mut transfer = Transfer::new(self, log);
             if timeout_at(deadline, transfer.run()).await.is_err() && transfer.refusal.is_empty() {
                 transfer.refusal = "the time is over (--cluster.leave-timeout)".to_owned();
             }
-            let Transfer { handed: records, adopter, refusal: reason, .. } = transfer;
+            let Transfer {
+                handed: records,
+                adopter,
+                refusal: reason,
+                ..
+            } = transfer;
             let (endpoint, left) = (log.name(), log.endpoint_log.state().lag_records);
             if records > 0 {
                 tracing::info!(
@@ -137,17 +148,27 @@ impl<'a> Transfer<'a> {
     /// Returns the next records with their positions. None are left if the result is empty.
     async fn next_parcel(&mut self) -> (Vec<Position>, Parcel) {
         let endpoint_log = &self.log.endpoint_log;
-        let (from, tenant) = (self.leaving.member.clone(), self.log.tenant().map(Into::into));
-        let mut parcel = Parcel { log: self.id, from, tenant, records: Vec::new() };
+        let (from, tenant) = (
+            self.leaving.member.clone(),
+            self.log.tenant().map(Into::into),
+        );
+        let mut parcel = Parcel {
+            log: self.id,
+            from,
+            tenant,
+            records: Vec::new(),
+        };
         let (mut positions, mut bytes) = (Vec::new(), 0);
         while let Some(record) = self.next_record().await {
-            let is_full =
-                bytes + record.payload.len() > PARCEL_BYTES || !endpoint_log.is_in_window(record.position);
+            let is_full = bytes + record.payload.len() > PARCEL_BYTES
+                || !endpoint_log.is_in_window(record.position);
             if is_full && !positions.is_empty() {
                 self.read.push_front(record);
                 break;
             }
-            let Some(piece) = endpoint_log.piece_with_series(&record).await else { continue };
+            let Some(piece) = endpoint_log.piece_with_series(&record).await else {
+                continue;
+            };
             if self.is_read_again(&piece).await {
                 self.log.finish(record.position, &piece);
                 continue;
@@ -181,7 +202,9 @@ impl<'a> Transfer<'a> {
     /// Returns true if the piece has lines of a shared file that its new owner reads again. If that is not known in
     /// time, the member that takes the piece decides.
     async fn is_read_again(&self, piece: &Piece) -> bool {
-        let (Some(clearance), Some(origin)) = (self.log.clearance(), &piece.origin) else { return false };
+        let (Some(clearance), Some(origin)) = (self.log.clearance(), &piece.origin) else {
+            return false;
+        };
         clearance.waits(origin);
         loop {
             match clearance.try_clear(origin) {

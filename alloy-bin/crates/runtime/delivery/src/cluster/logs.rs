@@ -52,7 +52,10 @@ impl Logs {
             let of = || format!("cannot look for logs in {}", folder.display());
             for entry in std::fs::read_dir(&folder).with_context(of)? {
                 let path = entry.with_context(of)?.path();
-                if path.extension().is_some_and(|extension| extension == DELIVERED) {
+                if path
+                    .extension()
+                    .is_some_and(|extension| extension == DELIVERED)
+                {
                     std::fs::remove_dir_all(&path).with_context(of)?;
                 } else if path.is_dir() {
                     adopted.push(open_adopted(&own, path)?);
@@ -61,12 +64,20 @@ impl Logs {
             }
         }
         let (own, adopted) = (Arc::new(own), Mutex::new(adopted));
-        Ok(Logs { own, adopted, order: Order::default(), sending: AsyncMutex::default() })
+        Ok(Logs {
+            own,
+            adopted,
+            order: Order::default(),
+            sending: AsyncMutex::default(),
+        })
     }
 
     /// Returns all logs, beginning with the endpoint's own.
     pub(crate) fn all(&self) -> Vec<Arc<Sender>> {
-        std::iter::once(&self.own).chain(self.adopted().iter()).cloned().collect()
+        std::iter::once(&self.own)
+            .chain(self.adopted().iter())
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn has_adopted(&self) -> bool {
@@ -90,8 +101,12 @@ impl Logs {
     /// Returns the reason why the own log may take no more, if that is the space of the adopted logs.
     pub(crate) fn lack_of_room(&self) -> Option<String> {
         let state = self.has_adopted().then(|| self.state())?;
-        (state.disk_bytes > state.limit_bytes)
-            .then(|| format!("the WAL and those of members that have left take {} bytes", state.disk_bytes))
+        (state.disk_bytes > state.limit_bytes).then(|| {
+            format!(
+                "the WAL and those of members that have left take {} bytes",
+                state.disk_bytes
+            )
+        })
     }
 
     /// Sends all logs without waiting for requests to fill up, until they are delivered or `patience` is over.
@@ -99,7 +114,8 @@ impl Logs {
         let deadline = Instant::now() + patience;
         // Requests of adopted logs hardly wait, so it is enough to hurry the own log first.
         for log in self.all() {
-            log.flush(deadline.saturating_duration_since(Instant::now())).await;
+            log.flush(deadline.saturating_duration_since(Instant::now()))
+                .await;
         }
     }
 
@@ -118,12 +134,20 @@ impl Logs {
     pub(crate) async fn remove_delivered_until(&self, stop: impl Future<Output = ()>) {
         let mut stop = std::pin::pin!(stop);
         while self.has_adopted() || self.order.destination.get().is_some() {
-            if tokio::time::timeout(REMOVE_INTERVAL, &mut stop).await.is_ok() {
+            if tokio::time::timeout(REMOVE_INTERVAL, &mut stop)
+                .await
+                .is_ok()
+            {
                 return;
             }
             let mut sending = self.sending.lock().await;
-            let Some(sending) = &mut *sending else { continue };
-            while let Some(index) = sending.iter().position(|sending| sending.log.endpoint_log.is_empty()) {
+            let Some(sending) = &mut *sending else {
+                continue;
+            };
+            while let Some(index) = sending
+                .iter()
+                .position(|sending| sending.log.endpoint_log.is_empty())
+            {
                 let log = sending.swap_remove(index).finish(Instant::now()).await;
                 self.close_adopted(log).await;
             }
@@ -158,8 +182,16 @@ impl Logs {
     async fn adopt(&self, parcel: Parcel) -> anyhow::Result<()> {
         let mut sending = self.sending.lock().await;
         let sending = sending.as_mut().context("its component is not running")?;
-        let directory = self.own.options.directory.join(ADOPTED).join(format!("{:016x}", parcel.log));
-        let known = sending.iter().map(|sending| &sending.log).find(|log| log.options.directory == directory);
+        let directory = self
+            .own
+            .options
+            .directory
+            .join(ADOPTED)
+            .join(format!("{:016x}", parcel.log));
+        let known = sending
+            .iter()
+            .map(|sending| &sending.log)
+            .find(|log| log.options.directory == directory);
         let known = known.cloned();
         self.check_room(&parcel, known.is_none())?;
         let log = match known {
@@ -167,7 +199,8 @@ impl Logs {
             None => {
                 let own = self.own.clone();
                 let log = blocking(move || open_adopted(&own, directory)).await?;
-                log.gate.set_destination(self.order.destination.get().cloned());
+                log.gate
+                    .set_destination(self.order.destination.get().cloned());
                 self.adopted().push(log.clone());
                 sending.push(log.start());
                 tracing::info!(
@@ -178,7 +211,9 @@ impl Logs {
                 log
             }
         };
-        log.endpoint_log.accept_stamped(&parcel.records_for(self.own.tenant())).await?;
+        log.endpoint_log
+            .accept_stamped(&parcel.records_for(self.own.tenant()))
+            .await?;
         tokio::time::timeout(SYNC_PATIENCE, log.endpoint_log.durable())
             .await
             .context("its disk does not sync")?;
@@ -190,16 +225,33 @@ impl Logs {
         if let Some(trouble) = self.own.endpoint_log.disk_trouble().borrow().as_ref() {
             anyhow::bail!("its WAL cannot be written: {trouble}");
         }
-        ensure!(!is_new || self.adopted().len() < ADOPTED_MAX, "it has adopted {ADOPTED_MAX} logs already");
-        let LogState { disk_bytes, limit_bytes, .. } = self.state();
-        let needed = parcel.bytes() + if is_new { self.own.options.log.segment_bytes } else { 0 };
+        ensure!(
+            !is_new || self.adopted().len() < ADOPTED_MAX,
+            "it has adopted {ADOPTED_MAX} logs already"
+        );
+        let LogState {
+            disk_bytes,
+            limit_bytes,
+            ..
+        } = self.state();
+        let needed = parcel.bytes()
+            + if is_new {
+                self.own.options.log.segment_bytes
+            } else {
+                0
+            };
         // A tenth stays for the member's own data.
-        ensure!(disk_bytes + needed <= limit_bytes / 10 * 9, "its WAL has no room");
+        ensure!(
+            disk_bytes + needed <= limit_bytes / 10 * 9,
+            "its WAL has no room"
+        );
         Ok(())
     }
 
     fn adopted(&self) -> MutexGuard<'_, Vec<Arc<Sender>>> {
-        self.adopted.lock().expect("no code panics while holding it")
+        self.adopted
+            .lock()
+            .expect("no code panics while holding it")
     }
 }
 
@@ -207,18 +259,30 @@ impl Logs {
 impl Recipient for Logs {
     async fn receive(&self, content: Bytes) -> Result<(), String> {
         let parcel = Parcel::decode(content).ok_or("it cannot read the records")?;
-        self.adopt(parcel).await.map_err(|error| format!("{error:#}"))
+        self.adopt(parcel)
+            .await
+            .map_err(|error| format!("{error:#}"))
     }
 }
 
 fn open_adopted(own: &Sender, directory: PathBuf) -> anyhow::Result<Arc<Sender>> {
-    let mut options = Options { directory, ..Options::clone(&own.options) };
+    let mut options = Options {
+        directory,
+        ..Options::clone(&own.options)
+    };
     // The leaving member waits for each sync.
     let max_bytes = Some(own.endpoint_log.state().limit_bytes);
-    options.log = LogLimits { max_bytes, sync_interval: Duration::ZERO, ..options.log };
+    options.log = LogLimits {
+        max_bytes,
+        sync_interval: Duration::ZERO,
+        ..options.log
+    };
     options.batching.in_flight_bytes = options.batching.in_flight_bytes.min(IN_FLIGHT_BYTES);
     options.batching.deadline = options.batching.deadline.min(DEADLINE);
-    let log = own.adopted(EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?, options);
+    let log = own.adopted(
+        EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?,
+        options,
+    );
     log.gate.expect_other_logs();
     Ok(Arc::new(log))
 }

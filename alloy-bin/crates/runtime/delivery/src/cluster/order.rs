@@ -57,12 +57,17 @@ pub(crate) struct Order {
 impl Order {
     /// Reports the logs, forever.
     pub(crate) async fn run(&self, logs: &Logs) {
-        tokio::join!(self.keep_reporting(logs), self.keep_following(logs), self.keep_saving());
+        tokio::join!(
+            self.keep_reporting(logs),
+            self.keep_following(logs),
+            self.keep_saving()
+        );
     }
 
     /// Counts the endpoint's own log as behind until the records that it has now are delivered.
     pub(crate) fn fall_behind(&self, own: &Sender) {
-        self.behind_until.fetch_max(own.endpoint_log.written_end(), Ordering::Relaxed);
+        self.behind_until
+            .fetch_max(own.endpoint_log.written_end(), Ordering::Relaxed);
     }
 
     pub(crate) fn is_behind(&self, own: &Sender) -> bool {
@@ -75,7 +80,11 @@ impl Order {
         let call = self.asked.fetch_add(1, Ordering::AcqRel) + 1;
         self.wake.notify_one();
         let mut answered = self.answered.subscribe();
-        let _ = tokio::time::timeout(REPORT_PATIENCE, answered.wait_for(|answered| *answered >= call)).await;
+        let _ = tokio::time::timeout(
+            REPORT_PATIENCE,
+            answered.wait_for(|answered| *answered >= call),
+        )
+        .await;
     }
 
     async fn keep_reporting(&self, logs: &Logs) {
@@ -92,7 +101,11 @@ impl Order {
                 // Only a member of a cluster adopts logs.
                 return;
             }
-            let interval = if has_records { BUSY_INTERVAL } else { IDLE_INTERVAL };
+            let interval = if has_records {
+                BUSY_INTERVAL
+            } else {
+                IDLE_INTERVAL
+            };
             let _ = tokio::time::timeout(interval, self.wake.notified()).await;
         }
     }
@@ -120,12 +133,16 @@ impl Order {
             backlogs.push(Arc::new(backlog));
         }
         for (index, log) in all.iter().enumerate() {
-            log.gate.set_other_logs([&backlogs[..index], &backlogs[index + 1..]].concat());
+            log.gate
+                .set_other_logs([&backlogs[..index], &backlogs[index + 1..]].concat());
         }
         let records = backlogs.iter().map(|backlog| backlog.records()).sum();
         if let Some(destination) = self.destination.get() {
-            let delivered =
-                if records == 0 { 0 } else { all.iter().map(|log| log.endpoint_log.next_to_send(0)).sum() };
+            let delivered = if records == 0 {
+                0
+            } else {
+                all.iter().map(|log| log.endpoint_log.next_to_send(0)).sum()
+            };
             let lanes = backlogs.iter().flat_map(|backlog| backlog.keys());
             destination.set_backlog(Backlog::new(lanes, records, delivered));
         }
@@ -134,14 +151,26 @@ impl Order {
 
     /// Follows the other members. This goes on while a report reads a large log.
     async fn keep_following(&self, logs: &Logs) {
-        let Some(destination) = self.destination.get() else { return };
+        let Some(destination) = self.destination.get() else {
+            return;
+        };
         let mut statuses = Vec::new();
         loop {
-            let has_sent = logs.own.endpoint_log.figures().sent_items.load(Ordering::Relaxed) > 0;
+            let has_sent = logs
+                .own
+                .endpoint_log
+                .figures()
+                .sent_items
+                .load(Ordering::Relaxed)
+                > 0;
             destination.tick(has_sent && !logs.own.standing().is_away());
             let before = std::mem::replace(&mut statuses, destination.statuses());
             log_changes(logs.own.name(), &before, &statuses);
-            let gone: Vec<_> = statuses.iter().filter(|status| status.is_gone).cloned().collect();
+            let gone: Vec<_> = statuses
+                .iter()
+                .filter(|status| status.is_gone)
+                .cloned()
+                .collect();
             if *self.gone.borrow() != gone {
                 self.gone.send_replace(gone);
             }
@@ -150,7 +179,9 @@ impl Order {
     }
 
     async fn keep_saving(&self) {
-        let Some(destination) = self.destination.get() else { return };
+        let Some(destination) = self.destination.get() else {
+            return;
+        };
         loop {
             tokio::time::sleep(SAVE_INTERVAL).await;
             destination.save().await;
@@ -164,7 +195,10 @@ impl Order {
         }
         let all = logs.all();
         let held: usize = all.iter().map(|log| log.gate.held_records()).sum();
-        let adopted: u64 = all[1..].iter().map(|log| log.endpoint_log.state().lag_records).sum();
+        let adopted: u64 = all[1..]
+            .iter()
+            .map(|log| log.endpoint_log.state().lag_records)
+            .sum();
         let gone: u64 = self.gone.borrow().iter().map(|status| status.records).sum();
         page.labelled(labels, |page| {
             write_metrics! { page,
@@ -181,8 +215,18 @@ impl Order {
     /// Describes the backlogs of members that are gone, for status pages.
     pub(crate) fn describe_gone(&self) -> Vec<String> {
         let mut texts = Vec::new();
-        for BacklogStatus { name, records, is_awaited, .. } in self.gone.borrow().iter() {
-            let waiting = if *is_awaited { ", and newer data of the same series waits for them" } else { "" };
+        for BacklogStatus {
+            name,
+            records,
+            is_awaited,
+            ..
+        } in self.gone.borrow().iter()
+        {
+            let waiting = if *is_awaited {
+                ", and newer data of the same series waits for them"
+            } else {
+                ""
+            };
             texts.push(format!(
                 "the member {name} is gone with {records} undelivered records{waiting}; start it again with its volume"
             ));
@@ -193,7 +237,9 @@ impl Order {
 
 fn log_changes(endpoint: &str, before: &[BacklogStatus], after: &[BacklogStatus]) {
     for status in after {
-        let Some(before) = before.iter().find(|before| before.name == status.name) else { continue };
+        let Some(before) = before.iter().find(|before| before.name == status.name) else {
+            continue;
+        };
         let (member, records) = (status.name.as_str(), status.records);
         if status.is_gone && !before.is_gone {
             tracing::warn!(

@@ -33,11 +33,22 @@ impl Parcel {
         let mut out = vec![VERSION];
         out.put_u64_le(self.log);
         put_bytes(&mut out, self.from.as_bytes());
-        put_bytes(&mut out, self.tenant.as_deref().unwrap_or_default().as_bytes());
+        put_bytes(
+            &mut out,
+            self.tenant.as_deref().unwrap_or_default().as_bytes(),
+        );
         for (stamp_ms, piece) in &self.records {
             out.put_u64_le(*stamp_ms);
-            out.put_u64_le(piece.series.as_ref().map_or(0, |series| series.fingerprint as u64));
-            put_bytes(&mut out, piece.series.as_ref().map_or(&[], |series| &series.points));
+            out.put_u64_le(
+                piece
+                    .series
+                    .as_ref()
+                    .map_or(0, |series| series.fingerprint as u64),
+            );
+            put_bytes(
+                &mut out,
+                piece.series.as_ref().map_or(&[], |series| &series.points),
+            );
             put_bytes(&mut out, &piece.encode(Refers::Nothing));
         }
         out
@@ -49,21 +60,36 @@ impl Parcel {
         }
         let log = bytes.try_get_u64_le().ok()?;
         let (from, tenant) = (take_text(&mut bytes)?, take_text(&mut bytes)?);
-        let tenant = (1..=Piece::TENANT_BYTES_MAX).contains(&tenant.len()).then(|| tenant.into());
+        let tenant = (1..=Piece::TENANT_BYTES_MAX)
+            .contains(&tenant.len())
+            .then(|| tenant.into());
         let mut records = Vec::new();
         while bytes.has_remaining() {
             let (stamp_ms, base) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
             let points = take_bytes(&mut bytes)?;
-            let (piece, Refers::Nothing) = Piece::decode(&take_bytes(&mut bytes)?)? else { return None };
-            let series = (!points.is_empty()).then(|| Series { fingerprint: base.into(), points });
+            let (piece, Refers::Nothing) = Piece::decode(&take_bytes(&mut bytes)?)? else {
+                return None;
+            };
+            let series = (!points.is_empty()).then(|| Series {
+                fingerprint: base.into(),
+                points,
+            });
             records.push((stamp_ms, Piece { series, ..piece }));
         }
-        Some(Parcel { log, from, tenant, records })
+        Some(Parcel {
+            log,
+            from,
+            tenant,
+            records,
+        })
     }
 
     /// Returns the size of the bodies.
     pub(crate) fn bytes(&self) -> u64 {
-        self.records.iter().map(|(_, piece)| piece.body.len() as u64).sum()
+        self.records
+            .iter()
+            .map(|(_, piece)| piece.body.len() as u64)
+            .sum()
     }
 
     /// Returns the records for an endpoint that is configured with this tenant. Data keeps the tenant of the leaving
@@ -98,28 +124,69 @@ mod tests {
 
     fn parcel() -> Parcel {
         let (body, points) = (Bytes::from_static(b"body"), Bytes::from_static(b"points"));
-        let plain = Piece { lane: 1, items: 2, newest_ms: 3, tenant: None, origin: None, series: None, body };
-        let series = Some(Series { fingerprint: 4, points });
-        let records = vec![(5, plain.clone()), (6, Piece { tenant: Some("own".into()), series, ..plain })];
-        Parcel { log: 7, from: "a".to_owned(), tenant: Some("team".into()), records }
+        let plain = Piece {
+            lane: 1,
+            items: 2,
+            newest_ms: 3,
+            tenant: None,
+            origin: None,
+            series: None,
+            body,
+        };
+        let series = Some(Series {
+            fingerprint: 4,
+            points,
+        });
+        let records = vec![
+            (5, plain.clone()),
+            (
+                6,
+                Piece {
+                    tenant: Some("own".into()),
+                    series,
+                    ..plain
+                },
+            ),
+        ];
+        Parcel {
+            log: 7,
+            from: "a".to_owned(),
+            tenant: Some("team".into()),
+            records,
+        }
     }
 
     #[test]
     fn a_parcel_comes_back_and_a_cut_one_has_only_whole_records() {
         let bytes = Bytes::from(parcel().encode());
         let back = Parcel::decode(bytes.clone()).unwrap();
-        assert_eq!((back.log, &*back.from, back.tenant.as_deref()), (7, "a", Some("team")));
-        assert_eq!(format!("{:?}", back.records), format!("{:?}", parcel().records));
+        assert_eq!(
+            (back.log, &*back.from, back.tenant.as_deref()),
+            (7, "a", Some("team"))
+        );
+        assert_eq!(
+            format!("{:?}", back.records),
+            format!("{:?}", parcel().records)
+        );
         let cuts = (0..bytes.len()).filter_map(|len| Parcel::decode(bytes.slice(..len)));
-        assert_eq!(cuts.map(|cut| cut.records.len()).collect::<Vec<_>>(), [0, 1]);
+        assert_eq!(
+            cuts.map(|cut| cut.records.len()).collect::<Vec<_>>(),
+            [0, 1]
+        );
     }
 
     #[test]
     fn data_keeps_its_tenant() {
-        for (tenant, expected) in [(Some("team"), None), (Some("other"), Some("team")), (None, Some("team"))]
-        {
+        for (tenant, expected) in [
+            (Some("team"), None),
+            (Some("other"), Some("team")),
+            (None, Some("team")),
+        ] {
             let records = parcel().records_for(tenant);
-            let tenants: Vec<_> = records.iter().map(|(_, piece)| piece.tenant.as_deref()).collect();
+            let tenants: Vec<_> = records
+                .iter()
+                .map(|(_, piece)| piece.tenant.as_deref())
+                .collect();
             assert_eq!(tenants, [expected, Some("own")]);
         }
     }

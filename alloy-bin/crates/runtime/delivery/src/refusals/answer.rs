@@ -66,14 +66,29 @@ impl Obstacle {
     /// The obstacles that do not go away by themselves, each with the value of the metric's label
     /// and a human-readable text.
     pub(crate) const LASTING: [(Obstacle, &'static str, &'static str); 3] = [
-        (Obstacle::Credentials, "credentials", "the endpoint refuses the credentials"),
-        (Obstacle::Address, "url", "nothing at the endpoint's URL takes the data"),
-        (Obstacle::Request, "request", "the endpoint refuses every request"),
+        (
+            Obstacle::Credentials,
+            "credentials",
+            "the endpoint refuses the credentials",
+        ),
+        (
+            Obstacle::Address,
+            "url",
+            "nothing at the endpoint's URL takes the data",
+        ),
+        (
+            Obstacle::Request,
+            "request",
+            "the endpoint refuses every request",
+        ),
     ];
 
     /// The human-readable text, if the obstacle does not go away by itself.
     pub(crate) fn lasting(self) -> Option<&'static str> {
-        Obstacle::LASTING.iter().find(|(obstacle, ..)| *obstacle == self).map(|(.., words)| *words)
+        Obstacle::LASTING
+            .iter()
+            .find(|(obstacle, ..)| *obstacle == self)
+            .map(|(.., words)| *words)
     }
 }
 
@@ -109,7 +124,11 @@ mod tests {
     fn only_data_that_is_refused_for_its_content_is_dropped() {
         for status in 300..=599 {
             let is_dropped = !matches!(of(status, "no"), Verdict::Keep(_));
-            assert_eq!(is_dropped, [400, 409, 413, 422].contains(&status), "{status}");
+            assert_eq!(
+                is_dropped,
+                [400, 409, 413, 422].contains(&status),
+                "{status}"
+            );
         }
     }
 
@@ -121,7 +140,10 @@ mod tests {
             }
         };
         check(&[401, 403, 407], Obstacle::Credentials);
-        check(&[301, 303, 307, 404, 405, 410, 415, 426, 501], Obstacle::Address);
+        check(
+            &[301, 303, 307, 404, 405, 410, 415, 426, 501],
+            Obstacle::Address,
+        );
         check(&[402, 417, 431, 451], Obstacle::Request);
         check(&[429], Obstacle::TooManyRequests);
         check(&[500], Obstacle::Unclear);
@@ -133,7 +155,21 @@ mod tests {
         assert_eq!(Count::Exactly(3).among(10), (3, 0));
         assert_eq!(Count::AtLeast(3).among(10), (3, 7));
         assert_eq!(Count::AtLeast(1).among(0), (0, 0));
-        assert_eq!(Count::Series { refused: 3, total: 10 }.among(10), (3, 0));
-        assert_eq!(Count::Series { refused: 3, total: 5 }.among(10), (3, 7));
+        assert_eq!(
+            Count::Series {
+                refused: 3,
+                total: 10
+            }
+            .among(10),
+            (3, 0)
+        );
+        assert_eq!(
+            Count::Series {
+                refused: 3,
+                total: 5
+            }
+            .among(10),
+            (3, 7)
+        );
     }
 }

@@ -72,11 +72,17 @@ impl<'a> Apart<'a> {
     }
 
     async fn send(&mut self, mut part: Vec<Pending>, stage: Stage) -> Result<(), Closing> {
-        let has_culprits = part.iter().any(|pending| self.lane.culprits().has(pending.piece.lane));
+        let has_culprits = part
+            .iter()
+            .any(|pending| self.lane.culprits().has(pending.piece.lane));
         if has_culprits && stage != Stage::Failing && self.search_series(&mut part, None).await? {
             return Ok(());
         }
-        let extent = if stage == Stage::Whole { Extent::Whole(self.lane) } else { Extent::Part };
+        let extent = if stage == Stage::Whole {
+            Extent::Whole(self.lane)
+        } else {
+            Extent::Part
+        };
         let mut tries = match stage {
             Stage::Whole | Stage::Refused => self.delivery.tries(),
             Stage::LeftOver | Stage::Failing => self.delivery.tries().beyond_limit(),
@@ -91,7 +97,9 @@ impl<'a> Apart<'a> {
         match sent {
             Sent::Done if has_culprits || stage != Stage::Whole => self.note_taken(&part),
             Sent::Done => {}
-            Sent::Refused(refused) if !refused.is_worth_splitting() => self.delivery.give_up(&part, &refused),
+            Sent::Refused(refused) if !refused.is_worth_splitting() => {
+                self.delivery.give_up(&part, &refused)
+            }
             Sent::Refused(refused) => {
                 if refused.reason == Rejection::TooLarge
                     || !self.search_series(&mut part, Some(&refused)).await?
@@ -110,9 +118,12 @@ impl<'a> Apart<'a> {
         part: &mut Vec<Pending>,
         refused: Option<&Refused>,
     ) -> Result<bool, Closing> {
-        let search =
-            self.may_search_series.then(|| SeriesSearch::new(self.delivery, self.lane, self.began, part));
-        let Some(search) = search.flatten() else { return Ok(false) };
+        let search = self
+            .may_search_series
+            .then(|| SeriesSearch::new(self.delivery, self.lane, self.began, part));
+        let Some(search) = search.flatten() else {
+            return Ok(false);
+        };
         let left = Box::pin(search.run(refused)).await?;
         if left.iter().all(Option::is_none) {
             self.delivery.all_done(part);
@@ -140,7 +151,12 @@ impl<'a> Apart<'a> {
             if needs_witness {
                 let is_last_step = self.is_last_step(part);
                 let mut queued = self.lane.take_all();
-                let later = self.rest.iter_mut().rev().map(|(part, _)| part).chain([&mut queued]);
+                let later = self
+                    .rest
+                    .iter_mut()
+                    .rev()
+                    .map(|(part, _)| part)
+                    .chain([&mut queued]);
                 let (earlier, parts) = match is_last_step {
                     true => (part.as_slice(), later.collect()),
                     false => (&[][..], [&mut *part].into_iter().chain(later).collect()),
@@ -151,7 +167,13 @@ impl<'a> Apart<'a> {
             }
             needs_witness = true;
             let works = tokio::time::timeout(tries.take_wait(), successes.next());
-            let works = self.delivery.closing.run_until_cancelled(works).await.ok_or(Closing)?.is_ok();
+            let works = self
+                .delivery
+                .closing
+                .run_until_cancelled(works)
+                .await
+                .ok_or(Closing)?
+                .is_ok();
             let failures_before = tries.failures();
             for count in 1.. {
                 let sent = self.delivery.send(part, extent, tries).await?;
@@ -174,14 +196,17 @@ impl<'a> Apart<'a> {
     /// Sends the halves of the part next, or drops it if it is not split any further.
     fn halve(&mut self, mut part: Vec<Pending>, refused: &Refused, stage: Stage) {
         let is_last = refused.reason != Rejection::TooLarge && self.is_last_step(&part);
-        if !is_last && let Some(right) = split_off(&mut part, &self.delivery.options.batching.form) {
+        if !is_last && let Some(right) = split_off(&mut part, &self.delivery.options.batching.form)
+        {
             self.rest.extend([(right, stage), (part, stage)]);
             return;
         }
         self.delivery.give_up(&part, refused);
         if self.delivery.policy.has_series {
             if let (1, Some(series)) = (items(&part), self.culprits_in(&part)) {
-                series.into_iter().for_each(|culprit| self.lane.culprits().refused(culprit, self.began));
+                series
+                    .into_iter()
+                    .for_each(|culprit| self.lane.culprits().refused(culprit, self.began));
             }
             return;
         }
@@ -196,17 +221,22 @@ impl<'a> Apart<'a> {
     fn is_last_step(&self, part: &[Pending]) -> bool {
         let mut records = part.iter().filter(|pending| !pending.is_sent());
         let (first, second) = (records.next(), records.next());
-        let is_indivisible =
-            |only: &Pending| (self.delivery.options.batching.form.split)(&only.piece.body).is_none();
+        let is_indivisible = |only: &Pending| {
+            (self.delivery.options.batching.form.split)(&only.piece.body).is_none()
+        };
         if items(part) == 0 || second.is_none() && first.is_some_and(is_indivisible) {
             return true;
         }
         if !first.is_some_and(|first| self.lane.culprits().has(first.piece.lane)) {
             return false;
         }
-        let is_known = |culprit| self.lane.culprits().suspicion(culprit, self.began) == Suspicion::Known;
+        let is_known =
+            |culprit| self.lane.culprits().suspicion(culprit, self.began) == Suspicion::Known;
         let is_one_unit = second.is_none() || self.delivery.policy.has_series;
-        is_one_unit && self.culprits_in(part).is_some_and(|all| all.into_iter().all(is_known))
+        is_one_unit
+            && self
+                .culprits_in(part)
+                .is_some_and(|all| all.into_iter().all(is_known))
     }
 
     /// Returns the series of the part, or its sources if it has no series.
@@ -214,7 +244,11 @@ impl<'a> Apart<'a> {
         let mut all = Vec::new();
         for Pending { piece, .. } in part.iter().filter(|pending| !pending.is_sent()) {
             if self.delivery.policy.has_series {
-                all.extend(SeriesList::read(&piece.body)?.keys().map(|key| (piece.lane, Some(key))));
+                all.extend(
+                    SeriesList::read(&piece.body)?
+                        .keys()
+                        .map(|key| (piece.lane, Some(key))),
+                );
             } else {
                 all.push((piece.lane, None));
             }
@@ -232,7 +266,9 @@ impl<'a> Apart<'a> {
 
 /// Removes and returns the second half of the part. A record that is split is acknowledged with that half.
 fn split_off(part: &mut Vec<Pending>, form: &Form) -> Option<Vec<Pending>> {
-    let [only] = part.as_mut_slice() else { return (part.len() > 1).then(|| part.split_off(part.len() / 2)) };
+    let [only] = part.as_mut_slice() else {
+        return (part.len() > 1).then(|| part.split_off(part.len() / 2));
+    };
     let [left, right] = (form.split)(&only.piece.body)?;
     let left = only.part(left);
     only.set_content(Some(right));

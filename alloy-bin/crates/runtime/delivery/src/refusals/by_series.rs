@@ -68,7 +68,13 @@ impl<'a> SeriesSearch<'a> {
     ) -> Option<Self> {
         let read = |pending: &'a Pending| Some((pending, SeriesList::read(&pending.piece.body)?));
         let records = part.iter().map(read).collect::<Option<_>>()?;
-        Some(SeriesSearch { delivery, lane, began, records, requests: Semaphore::new(REQUESTS_MAX) })
+        Some(SeriesSearch {
+            delivery,
+            lane,
+            began,
+            records,
+            requests: Semaphore::new(REQUESTS_MAX),
+        })
     }
 
     /// Sends or drops the series. `refused` is the answer to all of them together, if they were sent. Returns what is
@@ -92,8 +98,16 @@ impl<'a> SeriesSearch<'a> {
         for (record, (pending, list)) in self.records.iter().enumerate() {
             let (target, scrape_ms) = (pending.piece.lane, pending.piece.newest_ms);
             all.extend(list.keys().enumerate().map(|(place, key)| {
-                let is_known = culprits.suspicion((target, Some(key)), self.began) == Suspicion::Known;
-                Series { record, place, target, scrape_ms, key, is_known }
+                let is_known =
+                    culprits.suspicion((target, Some(key)), self.began) == Suspicion::Known;
+                Series {
+                    record,
+                    place,
+                    target,
+                    scrape_ms,
+                    key,
+                    is_known,
+                }
             }));
         }
         all
@@ -102,10 +116,12 @@ impl<'a> SeriesSearch<'a> {
     /// Sends the known culprits, the suspected series and the others in separate requests.
     fn sort_out(&self, part: Vec<Series>) -> Step<'_> {
         // A scrape that is mostly refused is late as a whole, and the next one may not be.
-        let is_bad_scrape =
-            |scrape: &[Series]| 2 * scrape.iter().filter(|series| series.is_known).count() > scrape.len();
+        let is_bad_scrape = |scrape: &[Series]| {
+            2 * scrape.iter().filter(|series| series.is_known).count() > scrape.len()
+        };
         let has_bad_scrape = part.chunk_by(Series::has_scrape_of).any(is_bad_scrape);
-        let (mut known, mut suspected, mut good) = (Vec::new(), Vec::new(), Vec::with_capacity(part.len()));
+        let (mut known, mut suspected, mut good) =
+            (Vec::new(), Vec::new(), Vec::with_capacity(part.len()));
         let culprits = self.lane.culprits();
         for series in part {
             match series.is_known {
@@ -121,28 +137,45 @@ impl<'a> SeriesSearch<'a> {
             true => self.send(known, Next::SplitScrapes),
             false => self.send_known(known, CULPRIT_REQUESTS),
         };
-        both(self.send(good, Next::SplitScrapes), both(self.send(suspected, Next::SplitScrapes), known))
+        both(
+            self.send(good, Next::SplitScrapes),
+            both(self.send(suspected, Next::SplitScrapes), known),
+        )
     }
 
     /// Sends known culprits in at most this number of requests, and drops those that are refused.
     fn send_known(&self, part: Vec<Series>, requests: usize) -> Step<'_> {
-        match (requests > 1).then(|| by_target(&part).or_else(|| by_metric(&part))).flatten() {
-            Some([left, right]) => {
-                both(self.send_known(left, requests / 2), self.send_known(right, requests / 2))
-            }
+        match (requests > 1)
+            .then(|| by_target(&part).or_else(|| by_metric(&part)))
+            .flatten()
+        {
+            Some([left, right]) => both(
+                self.send_known(left, requests / 2),
+                self.send_known(right, requests / 2),
+            ),
             None => self.send(part, Next::Drop),
         }
     }
 
     fn send(&self, part: Vec<Series>, next: Next) -> Step<'_> {
         Box::pin(async move {
-            let Some(first) = part.first() else { return Ok(part) };
+            let Some(first) = part.first() else {
+                return Ok(part);
+            };
             let permit = self.requests.acquire().await;
-            let is_suspected = self.lane.culprits().suspicion(first.culprit(), self.began) != Suspicion::None;
+            let is_suspected =
+                self.lane.culprits().suspicion(first.culprit(), self.began) != Suspicion::None;
             let tries = self.delivery.tries();
-            let mut tries = if is_suspected { tries.beyond_limit() } else { tries };
+            let mut tries = if is_suspected {
+                tries.beyond_limit()
+            } else {
+                tries
+            };
             let mut request = self.request(&part);
-            let sent = self.delivery.send(&mut request, Extent::Part, &mut tries).await?;
+            let sent = self
+                .delivery
+                .send(&mut request, Extent::Part, &mut tries)
+                .await?;
             drop(permit);
             let refused = match sent {
                 Sent::Done => {
@@ -169,17 +202,26 @@ impl<'a> SeriesSearch<'a> {
     /// Goes on with a refused part that may have several targets and scrapes.
     async fn split_scrapes(&self, part: Vec<Series>, refused: &Refused) -> Left {
         if let Some([left, right]) = by_target(&part) {
-            return both(self.send(left, Next::SplitScrapes), self.send(right, Next::SplitScrapes)).await;
+            return both(
+                self.send(left, Next::SplitScrapes),
+                self.send(right, Next::SplitScrapes),
+            )
+            .await;
         }
         if let Some([earlier, later]) = by_scrape(&part) {
             let left = self.send(earlier, Next::SplitScrapes).await?;
-            return if left.is_empty() { self.sort_out(later).await } else { Ok([left, later].concat()) };
+            return if left.is_empty() {
+                self.sort_out(later).await
+            } else {
+                Ok([left, later].concat())
+            };
         }
         if part.iter().all(|series| series.is_known) {
             self.delivery.give_up(&self.request(&part), refused);
             return Ok(Vec::new());
         }
-        let may_be_overtaken = refused.reason == Rejection::OutOfOrder && is_shared_lane(part[0].target);
+        let may_be_overtaken =
+            refused.reason == Rejection::OutOfOrder && is_shared_lane(part[0].target);
         if may_be_overtaken && part.len() > 4 * TESTED_SERIES {
             return self.test_scrape(part, refused).await;
         }
@@ -189,16 +231,21 @@ impl<'a> SeriesSearch<'a> {
     /// Drops a scrape of a shared target if `up` and series from all over it are late: then another member has sent a
     /// newer scrape. A backlog of such scrapes would otherwise cost two requests for each sample.
     async fn test_scrape(&self, part: Vec<Series>, refused: &Refused) -> Left {
-        let keys: Vec<SeriesKey> =
-            part.iter().step_by(part.len() / TESTED_SERIES).map(|series| series.key).collect();
-        let (tested, rest): (Vec<Series>, _) =
-            part.iter().partition(|series| series.key.is_of("up") || keys.contains(&series.key));
+        let keys: Vec<SeriesKey> = part
+            .iter()
+            .step_by(part.len() / TESTED_SERIES)
+            .map(|series| series.key)
+            .collect();
+        let (tested, rest): (Vec<Series>, _) = part
+            .iter()
+            .partition(|series| series.key.is_of("up") || keys.contains(&series.key));
         let left = self.send(tested.clone(), Next::SplitSeries).await?;
         if !left.is_empty() {
             return Ok([left, rest].concat());
         }
-        let is_refused =
-            |series: &Series| self.lane.culprits().suspicion(series.culprit(), self.began) != Suspicion::None;
+        let is_refused = |series: &Series| {
+            self.lane.culprits().suspicion(series.culprit(), self.began) != Suspicion::None
+        };
         if !tested.iter().all(is_refused) {
             return self.send(rest, Next::SplitSeries).await;
         }
@@ -210,7 +257,11 @@ impl<'a> SeriesSearch<'a> {
     /// Goes on with a refused part of one scrape.
     async fn split_series(&self, part: Vec<Series>, refused: &Refused) -> Left {
         if let Some([left, right]) = by_metric(&part).or_else(|| by_labels(&part)) {
-            return both(self.send(left, Next::SplitSeries), self.send(right, Next::SplitSeries)).await;
+            return both(
+                self.send(left, Next::SplitSeries),
+                self.send(right, Next::SplitSeries),
+            )
+            .await;
         }
         if part.len() > 1 {
             let (earlier, later) = part.split_at(part.len() / 2);
@@ -231,19 +282,29 @@ impl<'a> SeriesSearch<'a> {
 
     fn forget(&self, part: &[Series]) {
         let mut culprits = self.lane.culprits();
-        part.iter().for_each(|series| culprits.forget(series.culprit()));
+        part.iter()
+            .for_each(|series| culprits.forget(series.culprit()));
     }
 
     fn request(&self, part: &[Series]) -> Vec<Pending> {
         let records = part.chunk_by(|one, other| one.record == other.record);
-        records.map(|of_record| self.records[of_record[0].record].0.part(self.content(of_record))).collect()
+        records
+            .map(|of_record| {
+                self.records[of_record[0].record]
+                    .0
+                    .part(self.content(of_record))
+            })
+            .collect()
     }
 
     /// Encodes series of one record.
     fn content(&self, series: &[Series]) -> Part {
         let (Pending { piece, .. }, list) = &self.records[series[0].record];
         if series.len() == list.keys().len() {
-            return Part { body: piece.body.clone(), items: piece.items };
+            return Part {
+                body: piece.body.clone(),
+                items: piece.items,
+            };
         }
         list.part(series.iter().map(|series| series.place))
     }
@@ -288,12 +349,17 @@ fn by_scrape(part: &[Series]) -> Option<[Vec<Series>; 2]> {
 
 /// Puts the first half of the groups into one part and the rest into another. Both keep their order, in which bad series
 /// are often neighbours. Returns `None` if there is only one group.
-fn halves<G: Eq + std::hash::Hash>(part: &[Series], group: fn(&Series) -> G) -> Option<[Vec<Series>; 2]> {
+fn halves<G: Eq + std::hash::Hash>(
+    part: &[Series],
+    group: fn(&Series) -> G,
+) -> Option<[Vec<Series>; 2]> {
     let mut ranks = HashMap::new();
     for series in part {
         let next = ranks.len();
         ranks.entry(group(series)).or_insert(next);
     }
-    let halves: (Vec<Series>, _) = part.iter().partition(|series| ranks[&group(series)] < ranks.len() / 2);
+    let halves: (Vec<Series>, _) = part
+        .iter()
+        .partition(|series| ranks[&group(series)] < ranks.len() / 2);
     (ranks.len() > 1).then(|| halves.into())
 }

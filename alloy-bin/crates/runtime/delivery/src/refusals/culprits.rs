@@ -53,26 +53,44 @@ impl Culprits {
     }
 
     pub(crate) fn suspicion(&self, (source, series): Culprit, now: Instant) -> Suspicion {
-        let Some(Refusals { first, last }) = self.sources.get(&source).and_then(|all| all.get(&series))
+        let Some(Refusals { first, last }) =
+            self.sources.get(&source).and_then(|all| all.get(&series))
         else {
             return Suspicion::None;
         };
-        let is_recent = now.duration_since(*last) < last.duration_since(*first).clamp(KNOWN_MIN, KNOWN_MAX);
-        if first < last && is_recent { Suspicion::Known } else { Suspicion::Suspected }
+        let is_recent =
+            now.duration_since(*last) < last.duration_since(*first).clamp(KNOWN_MIN, KNOWN_MAX);
+        if first < last && is_recent {
+            Suspicion::Known
+        } else {
+            Suspicion::Suspected
+        }
     }
 
     /// Notes that the search that began at this time has found the culprit.
     pub(crate) fn refused(&mut self, (source, series): Culprit, began: Instant) {
-        if let Some(refusals) = self.sources.get_mut(&source).and_then(|all| all.get_mut(&series)) {
+        if let Some(refusals) = self
+            .sources
+            .get_mut(&source)
+            .and_then(|all| all.get_mut(&series))
+        {
             refusals.last = began;
         } else if self.count < CULPRITS_MAX {
-            self.sources.entry(source).or_default().insert(series, Refusals { first: began, last: began });
+            self.sources.entry(source).or_default().insert(
+                series,
+                Refusals {
+                    first: began,
+                    last: began,
+                },
+            );
             self.count += 1;
         }
     }
 
     pub(crate) fn forget(&mut self, (source, series): Culprit) {
-        let Some(all) = self.sources.get_mut(&source) else { return };
+        let Some(all) = self.sources.get_mut(&source) else {
+            return;
+        };
         self.count -= usize::from(all.remove(&series).is_some());
         if all.is_empty() {
             self.sources.remove(&source);
@@ -81,7 +99,10 @@ impl Culprits {
 
     /// Forgets the culprits that are no longer sent, from time to time.
     pub(crate) fn sweep(&mut self, now: Instant) {
-        if self.swept.is_some_and(|swept| now.duration_since(swept) < KNOWN_MIN) {
+        if self
+            .swept
+            .is_some_and(|swept| now.duration_since(swept) < KNOWN_MIN)
+        {
             return;
         }
         self.swept = Some(now);
@@ -106,8 +127,14 @@ mod tests {
         assert_eq!(culprits.suspicion(culprit, at(1)), Suspicion::Suspected);
         for (refused, known_until) in [(15, 75), (75, 150), (1000, 1600)] {
             culprits.refused(culprit, at(refused));
-            assert_eq!(culprits.suspicion(culprit, at(known_until - 1)), Suspicion::Known);
-            assert_eq!(culprits.suspicion(culprit, at(known_until)), Suspicion::Suspected);
+            assert_eq!(
+                culprits.suspicion(culprit, at(known_until - 1)),
+                Suspicion::Known
+            );
+            assert_eq!(
+                culprits.suspicion(culprit, at(known_until)),
+                Suspicion::Suspected
+            );
         }
         culprits.sweep(at(2800));
         assert_eq!(culprits.suspicion(culprit, at(2800)), Suspicion::None);

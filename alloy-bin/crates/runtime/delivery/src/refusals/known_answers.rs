@@ -1,7 +1,9 @@
 //! The answers of known backends that mean more than their status: what the backend has stored of the request, and
 //! what to do with it. The first row that matches counts.
 
-use super::answer::Obstacle::{self, Address, Credentials, Outage, Request, TooManyRequests, Unavailable};
+use super::answer::Obstacle::{
+    self, Address, Credentials, Outage, Request, TooManyRequests, Unavailable,
+};
 use super::answer::{Count, Verdict};
 use crate::Rejection::{self, Invalid, OutOfOrder, StreamLimit, TooLarge};
 
@@ -84,10 +86,14 @@ const ROWS: &[Row] = &[
 
 /// Returns the verdict if the answer is known. `text` is in lower case.
 pub(crate) fn look_up(status: u16, text: &str) -> Option<Verdict> {
-    let says =
-        |words: &&str| words.strip_prefix('=').map_or_else(|| text.contains(words), |all| text.trim() == all);
-    let (.., meaning) =
-        ROWS.iter().find(|(statuses, texts, _)| statuses.contains(&status) && texts.iter().any(says))?;
+    let says = |words: &&str| {
+        words
+            .strip_prefix('=')
+            .map_or_else(|| text.contains(words), |all| text.trim() == all)
+    };
+    let (.., meaning) = ROWS
+        .iter()
+        .find(|(statuses, texts, _)| statuses.contains(&status) && texts.iter().any(says))?;
     Some(match *meaning {
         Keep(obstacle) => Verdict::Keep(obstacle),
         Split(reason) => Verdict::Split(reason),
@@ -108,22 +114,36 @@ fn maybe_none(_: &str) -> Count {
 /// Reads `3 series were rejected from this request of a total of 10`.
 fn rejected_series(text: &str) -> Count {
     let numbers = text.split_once(" series were rejected from this request of a total of ");
-    let count = numbers.and_then(|(before, after)| Some((last_number(before)?, first_number(after)?)));
-    count.map_or(Count::AtLeast(1), |(refused, total)| Count::Series { refused, total })
+    let count =
+        numbers.and_then(|(before, after)| Some((last_number(before)?, first_number(after)?)));
+    count.map_or(Count::AtLeast(1), |(refused, total)| Count::Series {
+        refused,
+        total,
+    })
 }
 
 /// Reads `add 3 samples`. The text has the errors of some replicas, so their numbers cannot be added.
 fn added_samples(text: &str) -> Count {
-    let errors =
-        text.split("add ").skip(1).filter_map(|error| Some((first_number(error)?, error.split(' ').nth(1)?)));
-    let samples = errors.map(|(count, unit)| if unit.starts_with("exemplars") { 0 } else { count });
+    let errors = text
+        .split("add ")
+        .skip(1)
+        .filter_map(|error| Some((first_number(error)?, error.split(' ').nth(1)?)));
+    let samples = errors.map(|(count, unit)| {
+        if unit.starts_with("exemplars") {
+            0
+        } else {
+            count
+        }
+    });
     Count::AtLeast(samples.max().unwrap_or(1))
 }
 
 /// Reads `total ignored: 3 out of 10`, which is about the last stream only.
 fn ignored_lines(text: &str) -> Count {
     Count::AtLeast(
-        text.rsplit_once("total ignored: ").and_then(|(_, after)| first_number(after)).unwrap_or(1),
+        text.rsplit_once("total ignored: ")
+            .and_then(|(_, after)| first_number(after))
+            .unwrap_or(1),
     )
 }
 
@@ -131,8 +151,15 @@ fn ignored_lines(text: &str) -> Count {
 fn grouped_errors(text: &str) -> Count {
     const ABOUT_A_LINE: [&str; 3] = ["max entry size", "has timestamp too", "structured metadata"];
     let pieces: Vec<&str> = text.split(" errors like: ").collect();
-    let (counts, errors) = (&pieces[..pieces.len() - 1], &pieces[usize::from(pieces.len() > 1)..]);
-    let count = counts.iter().filter_map(|piece| last_number(piece)).fold(0, u64::saturating_add).max(1);
+    let (counts, errors) = (
+        &pieces[..pieces.len() - 1],
+        &pieces[usize::from(pieces.len() > 1)..],
+    );
+    let count = counts
+        .iter()
+        .filter_map(|piece| last_number(piece))
+        .fold(0, u64::saturating_add)
+        .max(1);
     let is_about_a_line = |error: &&str| ABOUT_A_LINE.iter().any(|words| error.contains(words));
     let is_complete = text.len() < crate::sending::client::ANSWER_BYTES;
     if is_complete && errors.iter().all(is_about_a_line) {
@@ -143,11 +170,17 @@ fn grouped_errors(text: &str) -> Count {
 }
 
 fn first_number(text: &str) -> Option<u64> {
-    text.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+    text.split(|character: char| !character.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }
 
 fn last_number(text: &str) -> Option<u64> {
-    text.rsplit(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+    text.rsplit(|character: char| !character.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]
@@ -159,24 +192,73 @@ mod tests {
 
     #[track_caller]
     fn check(status: u16, text: &str, expected: Verdict) {
-        assert_eq!(Verdict::of(StatusCode::from_u16(status).unwrap(), text), expected, "{status} {text}");
+        assert_eq!(
+            Verdict::of(StatusCode::from_u16(status).unwrap(), text),
+            expected,
+            "{status} {text}"
+        );
     }
 
     #[test]
     fn a_backend_that_has_stored_the_good_part_is_known_by_its_answer() {
-        let check = |status, text: &str, reason, count| check(status, text, Verdict::Partial(reason, count));
+        let check = |status, text: &str, reason, count| {
+            check(status, text, Verdict::Partial(reason, count))
+        };
         let active = "set to 9. 3 series were rejected from this request of a total of 10 (err-mimir-max-active-series)";
         for status in [400, 429, 529] {
-            check(status, active, StreamLimit, Count::Series { refused: 3, total: 10 });
+            check(
+                status,
+                active,
+                StreamLimit,
+                Count::Series {
+                    refused: 3,
+                    total: 10,
+                },
+            );
         }
-        check(429, "(err-mimir-max-active-series)", StreamLimit, AtLeast(1));
-        check(400, "limit of 9 exceeded (err-mimir-max-series-per-user)", StreamLimit, AtLeast(1));
-        check(400, "samples are not allowed (err-mimir-sample-out-of-order)", OutOfOrder, AtLeast(1));
-        check(422, "(err-mimir-sample-duplicate-timestamp)", Rejection::Duplicate, AtLeast(1));
+        check(
+            429,
+            "(err-mimir-max-active-series)",
+            StreamLimit,
+            AtLeast(1),
+        );
+        check(
+            400,
+            "limit of 9 exceeded (err-mimir-max-series-per-user)",
+            StreamLimit,
+            AtLeast(1),
+        );
+        check(
+            400,
+            "samples are not allowed (err-mimir-sample-out-of-order)",
+            OutOfOrder,
+            AtLeast(1),
+        );
+        check(
+            422,
+            "(err-mimir-sample-duplicate-timestamp)",
+            Rejection::Duplicate,
+            AtLeast(1),
+        );
         check(400, "(err-mimir-label-value-too-long)", Invalid, AtLeast(1));
-        check(400, "(err-mimir-exemplar-labels-missing)", Invalid, AtLeast(0));
-        check(400, "user=a: per-metric series limit of 9 exceeded for metric b", StreamLimit, AtLeast(1));
-        check(400, "user=a: err: out of bounds. timestamp=2026, series={a=\"b\"}", OutOfOrder, AtLeast(1));
+        check(
+            400,
+            "(err-mimir-exemplar-labels-missing)",
+            Invalid,
+            AtLeast(0),
+        );
+        check(
+            400,
+            "user=a: per-metric series limit of 9 exceeded for metric b",
+            StreamLimit,
+            AtLeast(1),
+        );
+        check(
+            400,
+            "user=a: err: out of bounds. timestamp=2026, series={a=\"b\"}",
+            OutOfOrder,
+            AtLeast(1),
+        );
         check(
             409,
             "2 errors: add 7 samples: out of order sample; add 9 exemplars: x",
@@ -184,18 +266,42 @@ mod tests {
             AtLeast(7),
         );
         check(409, "conflict", Invalid, AtLeast(1));
-        let streams =
-            "Maximum active stream limit exceeded when trying to create stream {a=\"5\"}, reduce the";
+        let streams = "Maximum active stream limit exceeded when trying to create stream {a=\"5\"}, reduce the";
         check(429, streams, StreamLimit, AtLeast(1));
-        check(400, "entry too far behind, entry timestamp is: 2026", OutOfOrder, AtLeast(1));
-        check(400, "user 'a', total ignored: 4 out of 9 for stream: {a=\"b\"}", OutOfOrder, AtLeast(4));
+        check(
+            400,
+            "entry too far behind, entry timestamp is: 2026",
+            OutOfOrder,
+            AtLeast(1),
+        );
+        check(
+            400,
+            "user 'a', total ignored: 4 out of 9 for stream: {a=\"b\"}",
+            OutOfOrder,
+            AtLeast(4),
+        );
         let long = "2 errors like: Max entry size '262144' bytes exceeded for stream '{a=\"b\"}'";
         let old = "entry for stream '{a=\"b\"}' has timestamp too old: 2026";
         check(400, long, TooLarge, Exactly(2));
         check(400, old, OutOfOrder, Exactly(1));
-        check(400, &format!("{long}; 13 errors like: {old}"), TooLarge, Exactly(15));
-        check(400, &format!("{long}; 1 errors like: error parsing labels '{{'"), TooLarge, AtLeast(3));
-        check(429, "Maximum active series limit exceeded (5000/5000)", StreamLimit, AtLeast(1));
+        check(
+            400,
+            &format!("{long}; 13 errors like: {old}"),
+            TooLarge,
+            Exactly(15),
+        );
+        check(
+            400,
+            &format!("{long}; 1 errors like: error parsing labels '{{'"),
+            TooLarge,
+            AtLeast(3),
+        );
+        check(
+            429,
+            "Maximum active series limit exceeded (5000/5000)",
+            StreamLimit,
+            AtLeast(1),
+        );
     }
 
     #[test]
@@ -208,37 +314,93 @@ mod tests {
         check(400, "duplicate sample for timestamp", Rejection::Duplicate);
         check(400, "invalid label", Invalid);
         check(413, "", TooLarge);
-        check(500, "grpc: received message larger than max (5270056 vs. 4194304)\n", TooLarge);
-        check(400, "(err-mimir-distributor-max-write-message-size)", TooLarge);
+        check(
+            500,
+            "grpc: received message larger than max (5270056 vs. 4194304)\n",
+            TooLarge,
+        );
+        check(
+            400,
+            "(err-mimir-distributor-max-write-message-size)",
+            TooLarge,
+        );
         check(400, "(err-mimir-tenant-too-many-ha-clusters)", Invalid);
-        check(429, "ingestion burst size limit, set to 9 (err-mimir-tenant-max-ingestion-rate)", TooLarge);
-        check(400, "too big packed request; mustn't exceed 9 bytes", TooLarge);
+        check(
+            429,
+            "ingestion burst size limit, set to 9 (err-mimir-tenant-max-ingestion-rate)",
+            TooLarge,
+        );
+        check(
+            400,
+            "too big packed request; mustn't exceed 9 bytes",
+            TooLarge,
+        );
     }
 
     #[test]
     fn an_answer_that_is_not_about_the_data_keeps_it() {
         let check = |status, text: &str, obstacle| check(status, text, Verdict::Keep(obstacle));
-        check(400, "Client sent an HTTP request to an HTTPS server.\n", Address);
-        check(400, "<center>The plain HTTP request was sent to HTTPS port</center>", Address);
-        check(400, "<center>No required SSL certificate was sent</center>", Credentials);
-        check(400, "remoteAddr: \"10.0.0.1:42\"; unsupported path requested: \"/api/v1/wirte\"", Address);
-        check(400, "cannot read compressed request in 3 seconds: unexpected EOF", Unavailable);
+        check(
+            400,
+            "Client sent an HTTP request to an HTTPS server.\n",
+            Address,
+        );
+        check(
+            400,
+            "<center>The plain HTTP request was sent to HTTPS port</center>",
+            Address,
+        );
+        check(
+            400,
+            "<center>No required SSL certificate was sent</center>",
+            Credentials,
+        );
+        check(
+            400,
+            "remoteAddr: \"10.0.0.1:42\"; unsupported path requested: \"/api/v1/wirte\"",
+            Address,
+        );
+        check(
+            400,
+            "cannot read compressed request in 3 seconds: unexpected EOF",
+            Unavailable,
+        );
         check(400, "unexpected EOF\n", Unavailable);
-        check(400, "LIVE_TRACES_EXCEEDED: max live traces exceeded", TooManyRequests);
+        check(
+            400,
+            "LIVE_TRACES_EXCEEDED: max live traces exceeded",
+            TooManyRequests,
+        );
         check(404, "out of order", Address);
         check(429, "out of order", TooManyRequests);
-        check(429, "Ingestion rate limit exceeded for user a (limit: 4194304 bytes/sec)", TooManyRequests);
+        check(
+            429,
+            "Ingestion rate limit exceeded for user a (limit: 4194304 bytes/sec)",
+            TooManyRequests,
+        );
         check(
             429,
             "Per stream rate limit exceeded for stream '{a=\"b\"}', total ignored: 1 out of 2",
             TooManyRequests,
         );
-        check(429, "(err-mimir-tenant-max-ingestion-rate)", TooManyRequests);
+        check(
+            429,
+            "(err-mimir-tenant-max-ingestion-rate)",
+            TooManyRequests,
+        );
         check(429, "tenant is above active series limit", Request);
         check(500, "out of order sample", Obstacle::Unclear);
-        check(500, "at least 2 live replicas required, could only find 1", Outage);
+        check(
+            500,
+            "at least 2 live replicas required, could only find 1",
+            Outage,
+        );
         check(503, "(err-mimir-ingester-max-series)", Outage);
         check(503, "too old sample", Unavailable);
-        check(503, "grpc: received message larger than max (5270056 vs. 4194304)\n", Unavailable);
+        check(
+            503,
+            "grpc: received message larger than max (5270056 vs. 4194304)\n",
+            Unavailable,
+        );
     }
 }

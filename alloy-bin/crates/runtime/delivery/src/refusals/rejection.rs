@@ -68,26 +68,40 @@ impl Rejection {
                 "Check the clocks and whether two agents write the same series, or let the endpoint accept late data. \
                  After a crash, these may be items that the endpoint has already."
             }
-            Rejection::Duplicate => "Give the sources different labels: two of them write the same series.",
+            Rejection::Duplicate => {
+                "Give the sources different labels: two of them write the same series."
+            }
             Rejection::TooLarge => "Raise the endpoint's limit, or shorten the items.",
             Rejection::StreamLimit => {
                 "Raise the endpoint's limit of series or streams, or drop labels with many values."
             }
-            Rejection::TooManyRequests => "Raise the endpoint's rate limit, or set `retry_on_http_429`.",
+            Rejection::TooManyRequests => {
+                "Raise the endpoint's rate limit, or set `retry_on_http_429`."
+            }
             Rejection::Unsupported => "Let the endpoint accept the newer protocol.",
             Rejection::Tenant => "Allow the tenant at the endpoint, or correct its name.",
             Rejection::Invalid | Rejection::Other | Rejection::Partial => {
                 "Correct or drop the data that the answer names, or change the endpoint's limits."
             }
         };
-        Reason::lost(self.name(), "dropped data that the endpoint refused for good", remedy)
+        Reason::lost(
+            self.name(),
+            "dropped data that the endpoint refused for good",
+            remedy,
+        )
     }
 
     /// Finds the reason for refused content from an answer in lower case. The texts are those of Prometheus' storage,
     /// Mimir and Loki.
     pub(crate) fn of_content(text: &str) -> Self {
-        const LATE: [&str; 6] =
-            ["out of order", "out-of-order", "out of bounds", "too old", "too-old", "too far behind"];
+        const LATE: [&str; 6] = [
+            "out of order",
+            "out-of-order",
+            "out of bounds",
+            "too old",
+            "too-old",
+            "too far behind",
+        ];
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
         if says(&LATE) {
             Rejection::OutOfOrder
@@ -107,9 +121,10 @@ impl Rejection {
             | Rejection::StreamLimit
             | Rejection::Invalid
             | Rejection::Other => true,
-            Rejection::TooManyRequests | Rejection::Unsupported | Rejection::Partial | Rejection::Tenant => {
-                false
-            }
+            Rejection::TooManyRequests
+            | Rejection::Unsupported
+            | Rejection::Partial
+            | Rejection::Tenant => false,
         }
     }
 }
@@ -122,7 +137,11 @@ mod tests {
     fn every_reason_has_its_own_name_and_number() {
         for (number, reason) in Rejection::ALL.into_iter().enumerate() {
             assert_eq!(reason as usize, number);
-            assert!(Rejection::ALL[..number].iter().all(|other| other.name() != reason.name()));
+            assert!(
+                Rejection::ALL[..number]
+                    .iter()
+                    .all(|other| other.name() != reason.name())
+            );
         }
     }
 }

@@ -35,7 +35,11 @@ impl Default for Successes {
 impl Successes {
     pub(crate) fn publish(&self, tenant: Tenant, backend: Option<Uri>, began: Instant) {
         // An error means that no request is failing.
-        let _ = self.0.send(Request { tenant, backend, began });
+        let _ = self.0.send(Request {
+            tenant,
+            backend,
+            began,
+        });
     }
 
     /// Subscribes to requests for this tenant and backend that begin from now on. An earlier one may have been stored
@@ -43,7 +47,11 @@ impl Successes {
     pub(crate) fn subscribe(&self, tenant: Tenant, backend: Option<Uri>) -> Subscription {
         Subscription {
             receiver: self.0.subscribe(),
-            wanted: Request { tenant, backend, began: Instant::now() },
+            wanted: Request {
+                tenant,
+                backend,
+                began: Instant::now(),
+            },
         }
     }
 }
@@ -51,11 +59,17 @@ impl Successes {
 impl Subscription {
     /// Waits for the next success.
     pub(crate) async fn next(&mut self) {
-        let Request { tenant, backend, began } = &self.wanted;
+        let Request {
+            tenant,
+            backend,
+            began,
+        } = &self.wanted;
         loop {
             match self.receiver.recv().await {
                 Ok(taken)
-                    if taken.tenant == *tenant && taken.backend == *backend && taken.began >= *began =>
+                    if taken.tenant == *tenant
+                        && taken.backend == *backend
+                        && taken.began >= *began =>
                 {
                     return;
                 }

@@ -74,7 +74,10 @@ mod tests {
         tenants.takes(&b, now);
         tenants.takes(&a, now);
         assert_eq!(tenants.last_taken(), Some((a.clone(), now)));
-        assert_eq!((tenants.refuses(&a, now), tenants.refuses(&a, later)), (now, now));
+        assert_eq!(
+            (tenants.refuses(&a, now), tenants.refuses(&a, later)),
+            (now, now)
+        );
         assert_eq!(tenants.last_taken(), Some((b, now)), "another one");
         tenants.takes(&a, later);
         assert_eq!(tenants.refuses(&a, later), later);

@@ -43,11 +43,21 @@ impl Witnesses {
             true => series_at(self.distance, earlier, &records),
             false => item_at(self.distance, &records, &delivery.options.batching.form),
         };
-        let Some(Witness { mut record, item, mut rest, is_last }) = witness else { return Ok(()) };
+        let Some(Witness {
+            mut record,
+            item,
+            mut rest,
+            is_last,
+        }) = witness
+        else {
+            return Ok(());
+        };
         let mut request = vec![records[record].part(item)];
         let is_sent = delivery.try_clear(&request[0].piece) == Some(Clear::Send)
             && matches!(
-                delivery.send(&mut request, Extent::Part, &mut delivery.tries().once()).await?,
+                delivery
+                    .send(&mut request, Extent::Part, &mut delivery.tries().once())
+                    .await?,
                 Sent::Done
             );
         if !is_sent {
@@ -60,7 +70,10 @@ impl Witnesses {
             if let Some(pending) = part.get_mut(record) {
                 // The record keeps its place even if nothing is left of it, so that records are acknowledged in order.
                 pending.set_content(rest.pop());
-                let before: Vec<Pending> = rest.into_iter().map(|content| pending.part(content)).collect();
+                let before: Vec<Pending> = rest
+                    .into_iter()
+                    .map(|content| pending.part(content))
+                    .collect();
                 part.splice(record..record, before);
                 break;
             }
@@ -72,15 +85,30 @@ impl Witnesses {
 
 /// Returns the item at this distance, or the last one.
 fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Witness> {
-    let total: u64 = records.iter().map(|pending| u64::from(pending.piece.items)).sum();
+    let total: u64 = records
+        .iter()
+        .map(|pending| u64::from(pending.piece.items))
+        .sum();
     let (mut place, mut record) = (distance.min(total.checked_sub(1)?), 0);
     while place >= u64::from(records[record].piece.items) {
         place -= u64::from(records[record].piece.items);
         record += 1;
     }
     let piece = &records[record].piece;
-    let (item, rest) = isolate(Part { body: piece.body.clone(), items: piece.items }, place, form);
-    Some(Witness { record, item, rest, is_last: distance + 1 >= total })
+    let (item, rest) = isolate(
+        Part {
+            body: piece.body.clone(),
+            items: piece.items,
+        },
+        place,
+        form,
+    );
+    Some(Witness {
+        record,
+        item,
+        rest,
+        is_last: distance + 1 >= total,
+    })
 }
 
 /// Returns the series at this distance, or the last one. Only the oldest undelivered sample of a series counts, so a
@@ -88,13 +116,18 @@ fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Witness> 
 fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option<Witness> {
     let read = |pending: &Pending| SeriesList::read(&pending.piece.body);
     let mut seen: HashSet<SeriesKey> = HashSet::new();
-    earlier.iter().filter_map(read).for_each(|list| seen.extend(list.keys()));
+    earlier
+        .iter()
+        .filter_map(read)
+        .for_each(|list| seen.extend(list.keys()));
     let (mut found, mut passed) = (None, 0);
     for (record, pending) in records.iter().enumerate().take(RECORDS_MAX) {
         let Some(list) = read(pending) else { continue };
         let first = list.keys().enumerate().filter(|(_, key)| seen.insert(*key));
-        let places: Vec<usize> =
-            first.map(|(place, _)| place).take((distance - passed + 1) as usize).collect();
+        let places: Vec<usize> = first
+            .map(|(place, _)| place)
+            .take((distance - passed + 1) as usize)
+            .collect();
         passed += places.len() as u64;
         if let Some(place) = places.last() {
             found = Some((record, *place, list));
@@ -105,8 +138,16 @@ fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option
     }
     let (record, place, list) = found?;
     let others = (0..list.keys().len()).filter(|other| *other != place);
-    let rest = (list.keys().len() > 1).then(|| list.part(others)).into_iter().collect();
-    Some(Witness { record, item: list.part([place]), rest, is_last: passed <= distance })
+    let rest = (list.keys().len() > 1)
+        .then(|| list.part(others))
+        .into_iter()
+        .collect();
+    Some(Witness {
+        record,
+        item: list.part([place]),
+        rest,
+        is_last: passed <= distance,
+    })
 }
 
 /// Splits a body until the item at this place is alone. Returns it, and the other parts in their order.

@@ -21,7 +21,12 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(retry: Retry, policy: Policy) -> Self {
-        Backoff { retry, policy, wait: retry.min_backoff, failures: 0 }
+        Backoff {
+            retry,
+            policy,
+            wait: retry.min_backoff,
+            failures: 0,
+        }
     }
 
     /// Notes a failed try and returns the wait before the next one. `after` is the endpoint's
@@ -31,10 +36,14 @@ impl Backoff {
         let wait = self.wait;
         let longer = Duration::try_from_secs_f64(wait.as_secs_f64() * self.policy.backoff_factor);
         self.wait = longer.unwrap_or(Duration::MAX).min(self.retry.max_backoff);
-        let chance =
-            f64::from(std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), self.failures) as u32);
-        wait.mul_f64(1.0 - self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX))
-            .max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
+        let chance = f64::from(std::hash::BuildHasher::hash_one(
+            &std::hash::RandomState::new(),
+            self.failures,
+        ) as u32);
+        wait.mul_f64(
+            1.0 - self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX),
+        )
+        .max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
     }
 }
 
@@ -57,7 +66,11 @@ mod tests {
     fn waits_double_up_to_the_longest_and_their_upper_half_is_chance() {
         let mut backoff = backoff(100, 1000);
         let mut varied = false;
-        for full in [100, 200, 400, 800].into_iter().chain([1000; 30]).map(Duration::from_millis) {
+        for full in [100, 200, 400, 800]
+            .into_iter()
+            .chain([1000; 30])
+            .map(Duration::from_millis)
+        {
             let wait = backoff.next(None);
             assert!(full / 2 <= wait && wait <= full, "{wait:?} of {full:?}");
             varied |= wait > full / 2 + full / 8 && wait < full - full / 8;
@@ -67,15 +80,32 @@ mod tests {
 
     #[test]
     fn the_growth_and_the_jitter_can_be_set() {
-        let policy = Policy { backoff_factor: 3.0, backoff_jitter: 0.0, ..Policy::default() };
-        let mut backoff = Backoff { policy, ..backoff(1000, 20_000) };
-        assert_eq!([(); 4].map(|()| backoff.next(None).as_secs()), [1, 3, 9, 20]);
+        let policy = Policy {
+            backoff_factor: 3.0,
+            backoff_jitter: 0.0,
+            ..Policy::default()
+        };
+        let mut backoff = Backoff {
+            policy,
+            ..backoff(1000, 20_000)
+        };
+        assert_eq!(
+            [(); 4].map(|()| backoff.next(None).as_secs()),
+            [1, 3, 9, 20]
+        );
     }
 
     #[test]
     fn the_endpoint_can_make_a_wait_longer_but_not_endless() {
-        assert!(backoff(100, 1000).next(Some(Duration::ZERO)) >= Duration::from_millis(50), "never shorter");
-        let seconds = |after| backoff(100, 1000).next(Some(Duration::from_secs(after))).as_secs();
+        assert!(
+            backoff(100, 1000).next(Some(Duration::ZERO)) >= Duration::from_millis(50),
+            "never shorter"
+        );
+        let seconds = |after| {
+            backoff(100, 1000)
+                .next(Some(Duration::from_secs(after)))
+                .as_secs()
+        };
         assert_eq!(seconds(7), 7);
         assert_eq!(seconds(1_000_000_000), 600);
         assert_eq!(seconds(u64::MAX), 600);

@@ -76,10 +76,23 @@ pub(crate) struct Rejected {
 
 impl Outcome {
     /// The result of a request that was not successful. `written` is the number of stored items from the headers.
-    pub(crate) fn of(verdict: Verdict, why: String, after: Option<Duration>, written: Option<u64>) -> Self {
+    pub(crate) fn of(
+        verdict: Verdict,
+        why: String,
+        after: Option<Duration>,
+        written: Option<u64>,
+    ) -> Self {
         match verdict {
-            Verdict::Keep(obstacle) => Outcome::Later { obstacle, why, after },
-            Verdict::Split(reason) => Outcome::Never { why, reason, written },
+            Verdict::Keep(obstacle) => Outcome::Later {
+                obstacle,
+                why,
+                after,
+            },
+            Verdict::Split(reason) => Outcome::Never {
+                why,
+                reason,
+                written,
+            },
             // The text says that a part is stored, so a header without any item was not filled in.
             Verdict::Partial(reason, count) => Outcome::Taken {
                 written: written.filter(|written| *written > 0),
@@ -90,16 +103,22 @@ impl Outcome {
 
     /// The result of a request without a complete answer.
     pub(crate) fn unavailable(why: String) -> Self {
-        Outcome::Later { obstacle: Obstacle::Unavailable, why, after: None }
+        Outcome::Later {
+            obstacle: Obstacle::Unavailable,
+            why,
+            after: None,
+        }
     }
 
     /// The reason why the endpoint has not taken all data, or `None` if it has.
     fn trouble(&self) -> Option<&str> {
         match self {
-            Outcome::Taken { rejected, .. } => rejected.as_ref().map(|rejected| rejected.why.as_str()),
-            Outcome::Later { why, .. } | Outcome::Never { why, .. } | Outcome::NotUnderstood { why } => {
-                Some(why)
+            Outcome::Taken { rejected, .. } => {
+                rejected.as_ref().map(|rejected| rejected.why.as_str())
             }
+            Outcome::Later { why, .. }
+            | Outcome::Never { why, .. }
+            | Outcome::NotUnderstood { why } => Some(why),
         }
     }
 }
@@ -120,7 +139,14 @@ impl Client {
     pub(crate) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
         let http = HttpClient::new(&endpoint.http);
         let (standing, successes, uncertain_items) = Default::default();
-        Client { http, endpoint, on_too_many_requests, standing, successes, uncertain_items }
+        Client {
+            http,
+            endpoint,
+            on_too_many_requests,
+            standing,
+            successes,
+            uncertain_items,
+        }
     }
 
     /// Sends the body once. `newer` is the newer form, if the body has it; `tenant` is set if it is
@@ -146,7 +172,9 @@ impl Client {
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = url.clone();
-        let headers = newer.and(self.endpoint.newer_headers.as_ref()).unwrap_or(&self.endpoint.headers);
+        let headers = newer
+            .and(self.endpoint.newer_headers.as_ref())
+            .unwrap_or(&self.endpoint.headers);
         *request.headers_mut() = headers.clone();
         if let Some(unpack) = self.endpoint.unpack {
             unpack(&mut request);
@@ -163,7 +191,9 @@ impl Client {
             work.set("url.full", &url);
             work.set("http.request.body.size", request.body().len());
         }
-        let outcome = match tokio::time::timeout(self.endpoint.timeout, self.http.send(request)).await {
+        let outcome = match tokio::time::timeout(self.endpoint.timeout, self.http.send(request))
+            .await
+        {
             Ok(Ok(response)) => self.judge(response, newer).await,
             Ok(Err(error)) => {
                 let obstacle = match Failure::of(&error) {
@@ -172,7 +202,11 @@ impl Client {
                     _ => Obstacle::Unavailable,
                 };
                 // hyper puts the important part of an error into its source.
-                Outcome::Later { obstacle, why: format!("{error:#}"), after: None }
+                Outcome::Later {
+                    obstacle,
+                    why: format!("{error:#}"),
+                    after: None,
+                }
             }
             Err(_) => Outcome::unavailable(format!("no answer within {:?}", self.endpoint.timeout)),
         };
@@ -201,8 +235,15 @@ impl Client {
             false => status.is_success() && is_html(&text),
         };
         if is_page {
-            let why = format!("status {status} with a web page, such as one to log in: {}", shown(&text));
-            return Outcome::Later { obstacle: Obstacle::Credentials, why, after };
+            let why = format!(
+                "status {status} with a web page, such as one to log in: {}",
+                shown(&text)
+            );
+            return Outcome::Later {
+                obstacle: Obstacle::Credentials,
+                why,
+                after,
+            };
         }
         #[cfg(feature = "otelcol")]
         if self.endpoint.dialect == Dialect::OtlpHttp && status.is_success() {
@@ -212,10 +253,13 @@ impl Client {
             return match (newer, written) {
                 // An endpoint of the older protocol finds nothing that it knows in the request, and
                 // still answers with success.
-                (Some(_), None) => {
-                    Outcome::NotUnderstood { why: format!("status {status}, nothing written") }
-                }
-                _ => Outcome::Taken { written, rejected: None },
+                (Some(_), None) => Outcome::NotUnderstood {
+                    why: format!("status {status}, nothing written"),
+                },
+                _ => Outcome::Taken {
+                    written,
+                    rejected: None,
+                },
             };
         }
         let why = format!("status {status}: {}", shown(&text));
@@ -223,25 +267,38 @@ impl Client {
             return Outcome::NotUnderstood { why };
         }
         let verdict = Verdict::of(status, &String::from_utf8_lossy(&text));
-        let is_limited = status == StatusCode::TOO_MANY_REQUESTS && matches!(verdict, Verdict::Keep(_));
+        let is_limited =
+            status == StatusCode::TOO_MANY_REQUESTS && matches!(verdict, Verdict::Keep(_));
         if is_limited && self.on_too_many_requests == OnTooManyRequests::Drop {
-            return Outcome::Never { why, reason: Rejection::TooManyRequests, written };
+            return Outcome::Never {
+                why,
+                reason: Rejection::TooManyRequests,
+                written,
+            };
         }
         Outcome::of(verdict, why, after, written)
     }
 }
 
 fn has_html(headers: &http::HeaderMap) -> bool {
-    headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().to_ascii_lowercase().starts_with(b"text/html"))
+    headers.get(header::CONTENT_TYPE).is_some_and(|kind| {
+        kind.as_bytes()
+            .to_ascii_lowercase()
+            .starts_with(b"text/html")
+    })
 }
 
 /// Returns true if the body is a web page. The content type alone does not tell: web frameworks use HTML for any text.
 fn is_html(body: &[u8]) -> bool {
     let text = String::from_utf8_lossy(body).to_ascii_lowercase();
-    let is_markup = text.trim_start_matches('\u{feff}').trim_start().starts_with('<');
-    is_markup && ["<html", "<!doctype html", "<form", "<script"].iter().any(|tag| text.contains(tag))
+    let is_markup = text
+        .trim_start_matches('\u{feff}')
+        .trim_start()
+        .starts_with('<');
+    is_markup
+        && ["<html", "<!doctype html", "<form", "<script"]
+            .iter()
+            .any(|tag| text.contains(tag))
 }
 
 /// The beginning of a body. The body is read to its end so that the connection can be reused. If it
@@ -263,13 +320,23 @@ async fn beginning(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
 
 /// The beginning of an answer as human-readable text.
 pub(crate) fn shown(text: &[u8]) -> String {
-    String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)]).trim().to_owned()
+    String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)])
+        .trim()
+        .to_owned()
 }
 
 /// Number of items that the endpoint has written, according to its headers. `None`: the headers do
 /// not contain it.
 fn written(headers: &http::HeaderMap, newer: &NewerForm) -> Option<u64> {
-    let number = |name: &&str| headers.get(*name)?.to_str().ok()?.trim().parse::<u64>().ok();
+    let number = |name: &&str| {
+        headers
+            .get(*name)?
+            .to_str()
+            .ok()?
+            .trim()
+            .parse::<u64>()
+            .ok()
+    };
     let said = newer.written_headers.iter().filter_map(number);
     said.reduce(u64::saturating_add)
 }
@@ -280,7 +347,10 @@ pub(crate) fn retry_after(headers: &http::HeaderMap, now: SystemTime) -> Option<
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     match text.parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok(),
+        Err(_) => httpdate::parse_http_date(text)
+            .ok()?
+            .duration_since(now)
+            .ok(),
     }
 }
 
@@ -292,9 +362,15 @@ mod tests {
     fn an_endpoint_names_its_pause_in_seconds_or_as_a_date() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777 - 90);
         let check = |text: &'static str, expected: Option<u64>| {
-            let headers =
-                http::HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().expect("a header"))]);
-            assert_eq!(retry_after(&headers, now).map(|wait| wait.as_secs()), expected, "{text}");
+            let headers = http::HeaderMap::from_iter([(
+                header::RETRY_AFTER,
+                text.parse().expect("a header"),
+            )]);
+            assert_eq!(
+                retry_after(&headers, now).map(|wait| wait.as_secs()),
+                expected,
+                "{text}"
+            );
         };
         check("120", Some(120));
         check(" 0 ", Some(0));

@@ -78,7 +78,11 @@ pub(crate) struct Refused {
 
 impl Refused {
     fn new(why: String, reason: Rejection) -> Self {
-        Refused { why, reason, written: 0 }
+        Refused {
+            why,
+            reason,
+            written: 0,
+        }
     }
 
     /// True if parts of the request may be taken when they are sent alone. This is false if the
@@ -117,12 +121,18 @@ enum Repeat {
 impl Tries {
     /// Counts the retry limit as reached, for data that has failed before.
     pub(crate) fn beyond_limit(self) -> Self {
-        Tries { repeat: Repeat::InOutage, ..self }
+        Tries {
+            repeat: Repeat::InOutage,
+            ..self
+        }
     }
 
     /// Allows only one try.
     pub(crate) fn once(self) -> Self {
-        Tries { repeat: Repeat::Never, ..self }
+        Tries {
+            repeat: Repeat::Never,
+            ..self
+        }
     }
 
     pub(crate) fn failures(&self) -> u32 {
@@ -143,7 +153,10 @@ impl Delivery {
         policy: Policy,
     ) -> Self {
         Delivery {
-            files: options.clearance.clone().map(|clearance| FileOrder::new(clearance, endpoint_log.clone())),
+            files: options
+                .clearance
+                .clone()
+                .map(|clearance| FileOrder::new(clearance, endpoint_log.clone())),
             requests: Semaphore::new(options.batching.lanes.max(1) * REQUESTS_PER_LANE),
             endpoint_log,
             client,
@@ -157,12 +170,19 @@ impl Delivery {
     /// Begins the tries of a new request.
     pub(crate) fn tries(&self) -> Tries {
         let backoff = Backoff::new(self.options.retry, self.policy);
-        Tries { backoff, began: Instant::now(), wait: Duration::ZERO, repeat: Repeat::UpToLimit }
+        Tries {
+            backoff,
+            began: Instant::now(),
+            wait: Duration::ZERO,
+            repeat: Repeat::UpToLimit,
+        }
     }
 
     /// Subscribes to the successful requests that begin from now on, and that go where this piece goes.
     pub(crate) fn successes(&self, piece: &Piece) -> Subscription {
-        self.client.successes.subscribe(piece.tenant.clone(), self.backend(piece.lane))
+        self.client
+            .successes
+            .subscribe(piece.tenant.clone(), self.backend(piece.lane))
     }
 
     fn backend(&self, lane: u64) -> Option<http::Uri> {
@@ -177,14 +197,23 @@ impl Delivery {
         self.endpoint_log.sent(written);
         self.reject(batch, items, refused.reason, &refused.why);
         if written == 0 {
-            add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
+            add(
+                &figures.rejected_bytes,
+                bytes(batch, &self.options.batching.form) as u64,
+            );
         }
         self.all_done(batch);
     }
 
     fn reject(&self, batch: &[Pending], items: u64, reason: Rejection, why: &str) {
-        match batch.first().and_then(|pending| pending.piece.tenant.as_deref()) {
-            Some(tenant) => self.endpoint_log.rejected(items, reason, &format!("{why} (tenant {tenant})")),
+        match batch
+            .first()
+            .and_then(|pending| pending.piece.tenant.as_deref())
+        {
+            Some(tenant) => {
+                self.endpoint_log
+                    .rejected(items, reason, &format!("{why} (tenant {tenant})"))
+            }
             None => self.endpoint_log.rejected(items, reason, why),
         }
     }
@@ -202,7 +231,9 @@ impl Delivery {
 
     /// Acknowledges a record whose items another member sends.
     pub(crate) fn leave_to_other(&self, position: Option<u64>, piece: &Piece) {
-        self.endpoint_log.ledger.discard(&SENT_ELSEWHERE, piece.items.into(), "");
+        self.endpoint_log
+            .ledger
+            .discard(&SENT_ELSEWHERE, piece.items.into(), "");
         if let Some(position) = position {
             self.acknowledge(position, piece);
         }
@@ -226,7 +257,9 @@ impl Delivery {
 
     /// Removes the records that are too old to be sent.
     fn expire(&self, batch: &mut Vec<Pending>) {
-        let Some(limit) = self.options.retry.age_limit else { return };
+        let Some(limit) = self.options.retry.age_limit else {
+            return;
+        };
         let limit_ms = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
         let oldest_ms = (now_ms() as i64).saturating_sub(limit_ms);
         batch.retain(|pending| {
@@ -250,11 +283,18 @@ impl Delivery {
     ) -> Result<(), Closing> {
         let wait = tries.take_wait();
         if !wait.is_zero() {
-            self.closing.run_until_cancelled(tokio::time::sleep(wait)).await.ok_or(Closing)?;
+            self.closing
+                .run_until_cancelled(tokio::time::sleep(wait))
+                .await
+                .ok_or(Closing)?;
         }
         if let (Extent::Whole(lane), Some(files)) = (extent, &self.files) {
             let cleared = lane.clear(std::mem::take(batch), files, self);
-            *batch = self.closing.run_until_cancelled(cleared).await.ok_or(Closing)?;
+            *batch = self
+                .closing
+                .run_until_cancelled(cleared)
+                .await
+                .ok_or(Closing)?;
         }
         self.expire(batch);
         Ok(())
@@ -296,34 +336,55 @@ impl Delivery {
             match self.post(&request, batch).await? {
                 Outcome::Taken { written, rejected } => {
                     if tries.failures() > 0 && tries.repeat == Repeat::UpToLimit {
-                        let (endpoint, failures) = (self.options.endpoint.name.as_str(), tries.failures());
+                        let (endpoint, failures) =
+                            (self.options.endpoint.name.as_str(), tries.failures());
                         tracing::info!(endpoint, failures, "endpoint takes data again");
                     }
                     if suspects_newer {
-                        self.refuses_newer("it has refused a request that it takes in the older form");
+                        self.refuses_newer(
+                            "it has refused a request that it takes in the older form",
+                        );
                     }
                     add(&figures.sent_bytes, request.body.len() as u64);
-                    figures.request_bytes.observe(Duration::from_secs(request.body.len() as u64));
+                    figures
+                        .request_bytes
+                        .observe(Duration::from_secs(request.body.len() as u64));
                     self.taken(batch, written, rejected);
                     self.endpoint_log.note().await;
                     return Ok(Sent::Done);
                 }
                 // Receivers of the older protocol may answer 400 to a request that they cannot
                 // read. Receivers of the newer protocol report how much they have written.
-                Outcome::Never { reason: Rejection::Invalid, written: None, .. }
-                    if request.newer.is_some() && !suspects_newer =>
-                {
+                Outcome::Never {
+                    reason: Rejection::Invalid,
+                    written: None,
+                    ..
+                } if request.newer.is_some() && !suspects_newer => {
                     suspects_newer = true;
                 }
-                Outcome::Never { why, reason, written } => {
-                    return Ok(Sent::Refused(Refused { why, reason, written: written.unwrap_or(0) }));
+                Outcome::Never {
+                    why,
+                    reason,
+                    written,
+                } => {
+                    return Ok(Sent::Refused(Refused {
+                        why,
+                        reason,
+                        written: written.unwrap_or(0),
+                    }));
                 }
                 Outcome::NotUnderstood { why } => self.refuses_newer(&why),
-                Outcome::Later { obstacle, why, after } => {
+                Outcome::Later {
+                    obstacle,
+                    why,
+                    after,
+                } => {
                     tries.wait = tries.backoff.next(after);
                     // An endpoint that names a time for the next try finds nothing wrong with the data.
-                    let may_be_data = after.is_none() && self.policy.retry_limit.applies_to(obstacle);
-                    if let Some(sent) = self.failed(batch, obstacle, why, tries, may_be_data).await {
+                    let may_be_data =
+                        after.is_none() && self.policy.retry_limit.applies_to(obstacle);
+                    if let Some(sent) = self.failed(batch, obstacle, why, tries, may_be_data).await
+                    {
                         return Ok(sent);
                     }
                     ready = Some((batch.len(), request));
@@ -335,10 +396,17 @@ impl Delivery {
     /// Sends the request of a batch once.
     async fn post(&self, request: &Request, batch: &[Pending]) -> Result<Outcome, Closing> {
         let piece = &batch[0].piece;
-        let _permit = self.closing.run_until_cancelled(self.requests.acquire()).await.ok_or(Closing)?;
+        let _permit = self
+            .closing
+            .run_until_cancelled(self.requests.acquire())
+            .await
+            .ok_or(Closing)?;
         self.endpoint_log.noted().await;
-        let (figures, began, backend) =
-            (self.endpoint_log.figures(), Instant::now(), self.backend(piece.lane));
+        let (figures, began, backend) = (
+            self.endpoint_log.figures(),
+            Instant::now(),
+            self.backend(piece.lane),
+        );
         let post = self.client.post(
             request.body.clone(),
             request.newer.as_ref(),
@@ -353,7 +421,9 @@ impl Delivery {
             self.tenants.takes(&piece.tenant, began);
             // A backend that finds no valid item in a request answers without its storage.
             if rejected.is_none() || items(batch) > 1 {
-                self.client.successes.publish(piece.tenant.clone(), backend, began);
+                self.client
+                    .successes
+                    .publish(piece.tenant.clone(), backend, began);
             }
         }
         Ok(outcome)
@@ -374,7 +444,9 @@ impl Delivery {
         self.client.standing.refuses(obstacle, &why);
         add(&self.endpoint_log.figures().retried_items, items(batch));
         let failures = tries.failures();
-        if failures.is_power_of_two() && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES) {
+        if failures.is_power_of_two()
+            && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES)
+        {
             tracing::warn!(
                 problem = false,
                 endpoint = self.options.endpoint.name,
@@ -392,7 +464,10 @@ impl Delivery {
             return Some(Sent::Refused(Refused::new(why, Rejection::Tenant)));
         }
         let is_at_limit = tries.repeat == Repeat::InOutage
-            || self.policy.retry_limit.is_reached(failures, tries.began.elapsed());
+            || self
+                .policy
+                .retry_limit
+                .is_reached(failures, tries.began.elapsed());
         (may_be_data && is_at_limit).then(|| Sent::Failing(Refused::new(why, Rejection::Other)))
     }
 
@@ -406,19 +481,26 @@ impl Delivery {
             return false;
         }
         let other = match self.tenants.last_taken() {
-            last if tenant.is_some() && obstacle.lasting().is_some() => last.and_then(|(other, _)| other),
+            last if tenant.is_some() && obstacle.lasting().is_some() => {
+                last.and_then(|(other, _)| other)
+            }
             Some((other, began)) if began > since && self.is_in_the_way(batch) => other,
             _ => return false,
         };
-        let answer = self.client.post(compress(b"").into(), None, other.as_deref(), 0).await;
+        let answer = self
+            .client
+            .post(compress(b"").into(), None, other.as_deref(), 0)
+            .await;
         matches!(answer, Outcome::Taken { .. } | Outcome::Never { .. })
     }
 
     /// True if later records will soon be refused or not be sent, because the log cannot free or acknowledge them.
     fn is_in_the_way(&self, batch: &[Pending]) -> bool {
         let (state, end) = (self.endpoint_log.state(), self.endpoint_log.written_end());
-        let behind =
-            batch.iter().find_map(|pending| pending.position).map_or(0, |first| end.saturating_sub(first));
+        let behind = batch
+            .iter()
+            .find_map(|pending| pending.position)
+            .map_or(0, |first| end.saturating_sub(first));
         behind > alloy_wal::Options::default().window / 2
             || state.disk_bytes > state.limit_bytes / 4 * 3
             || self.endpoint_log.refusal().borrow().is_some()
@@ -429,7 +511,9 @@ impl Delivery {
         let bytes = bytes(batch, &self.options.batching.form);
         match items(batch) {
             0 | 1 => failures >= TRIES_OF_LARGE_ITEM && bytes > LARGE_ITEM_BYTES,
-            items => failures >= TRIES_OF_LARGE_REQUEST && (items > SMALL_ITEMS || bytes > SMALL_BYTES),
+            items => {
+                failures >= TRIES_OF_LARGE_REQUEST && (items > SMALL_ITEMS || bytes > SMALL_BYTES)
+            }
         }
     }
 
@@ -442,36 +526,60 @@ impl Delivery {
             (None, None) => (0, 0),
         };
         if refused == items && rejected.is_some() {
-            add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
+            add(
+                &figures.rejected_bytes,
+                bytes(batch, &self.options.batching.form) as u64,
+            );
         }
         add(&self.client.uncertain_items, uncertain);
         match rejected {
             Some(Rejected { reason, why, .. }) if uncertain > 0 => {
-                self.reject(batch, refused, reason, &format!("{why} (perhaps {uncertain} more items)"));
+                self.reject(
+                    batch,
+                    refused,
+                    reason,
+                    &format!("{why} (perhaps {uncertain} more items)"),
+                );
             }
             Some(Rejected { reason, why, .. }) => self.reject(batch, refused, reason, &why),
-            None if refused > 0 => {
-                self.reject(batch, refused, Rejection::Other, "it has written fewer items than it got")
-            }
+            None if refused > 0 => self.reject(
+                batch,
+                refused,
+                Rejection::Other,
+                "it has written fewer items than it got",
+            ),
             None => {}
         }
         self.endpoint_log.sent(items - refused);
         let now_ms = now_ms() as i64;
         for pending in batch.iter().filter(|pending| !pending.is_sent()) {
-            figures.newest_sent_ms.fetch_max(pending.piece.newest_ms, Ordering::Relaxed);
+            figures
+                .newest_sent_ms
+                .fetch_max(pending.piece.newest_ms, Ordering::Relaxed);
             let late_ms = now_ms.saturating_sub(pending.piece.newest_ms);
-            figures.latency_seconds.observe(Duration::from_millis(late_ms.try_into().unwrap_or_default()));
+            figures.latency_seconds.observe(Duration::from_millis(
+                late_ms.try_into().unwrap_or_default(),
+            ));
         }
         self.all_done(batch);
     }
 
     fn takes_newer(&self) -> bool {
         self.options.endpoint.newer_headers.is_some()
-            && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
+            && !self
+                .endpoint_log
+                .figures()
+                .newer_refused
+                .load(Ordering::Relaxed)
     }
 
     fn refuses_newer(&self, why: &str) {
-        if !self.endpoint_log.figures().newer_refused.swap(true, Ordering::Relaxed) {
+        if !self
+            .endpoint_log
+            .figures()
+            .newer_refused
+            .swap(true, Ordering::Relaxed)
+        {
             tracing::warn!(
                 problem = false,
                 endpoint = self.options.endpoint.name,
@@ -483,9 +591,15 @@ impl Delivery {
 }
 
 pub(crate) fn items(batch: &[Pending]) -> u64 {
-    batch.iter().map(|pending| u64::from(pending.piece.items)).sum()
+    batch
+        .iter()
+        .map(|pending| u64::from(pending.piece.items))
+        .sum()
 }
 
 fn bytes(batch: &[Pending], form: &Form) -> usize {
-    batch.iter().map(|pending| (form.weigh)(&pending.piece.body)).sum()
+    batch
+        .iter()
+        .map(|pending| (form.weigh)(&pending.piece.body))
+        .sum()
 }

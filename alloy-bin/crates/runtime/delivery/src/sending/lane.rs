@@ -34,7 +34,11 @@ impl Pending {
     pub(crate) fn part(&self, Part { body, items }: Part) -> Pending {
         Pending {
             position: None,
-            piece: Piece { body, items, ..self.piece.clone() },
+            piece: Piece {
+                body,
+                items,
+                ..self.piece.clone()
+            },
             since: self.since,
             _room: None,
         }
@@ -42,7 +46,8 @@ impl Pending {
 
     /// Replaces the content by the part of it that is still to be sent.
     pub(crate) fn set_content(&mut self, rest: Option<Part>) {
-        (self.piece.body, self.piece.items) = rest.map_or((Bytes::new(), 0), |rest| (rest.body, rest.items));
+        (self.piece.body, self.piece.items) =
+            rest.map_or((Bytes::new(), 0), |rest| (rest.body, rest.items));
     }
 
     /// Returns true if all content was sent ahead, and the record only waits to be acknowledged.
@@ -89,11 +94,16 @@ impl Lane {
     /// Returns records to the front of the queue.
     pub(crate) fn put_back(&self, records: Vec<Pending>) {
         let mut queue = self.queue();
-        records.into_iter().rev().for_each(|pending| queue.records.push_front(pending));
+        records
+            .into_iter()
+            .rev()
+            .for_each(|pending| queue.records.push_front(pending));
     }
 
     pub(crate) fn culprits(&self) -> MutexGuard<'_, Culprits> {
-        self.culprits.lock().expect("no code panics while holding it")
+        self.culprits
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     /// Sends the records that arrive until `ended` is cancelled. `flushes` is the number of callers that wait until
@@ -104,8 +114,9 @@ impl Lane {
         mut flushes: watch::Receiver<usize>,
         ended: CancellationToken,
     ) {
-        while let Some(batch) =
-            ended.run_until_cancelled(self.next_batch(&delivery.options, &mut flushes)).await
+        while let Some(batch) = ended
+            .run_until_cancelled(self.next_batch(&delivery.options, &mut flushes))
+            .await
         {
             Apart::deliver(delivery, self, batch).await;
         }
@@ -121,7 +132,9 @@ impl Lane {
         delivery: &Delivery,
     ) -> Vec<Pending> {
         // All questions are announced at once, so that the answers arrive together.
-        let origins = batch.iter().filter_map(|pending| pending.piece.origin.as_ref());
+        let origins = batch
+            .iter()
+            .filter_map(|pending| pending.piece.origin.as_ref());
         origins.for_each(|origin| files.clearance.waits(origin));
         let mut rest = VecDeque::from(batch);
         let mut cleared = Vec::with_capacity(rest.len());
@@ -131,7 +144,9 @@ impl Lane {
                 _ => delivery.try_clear(&pending.piece),
             };
             let Some(clear) = clear else { break };
-            let Some(pending) = rest.pop_front() else { break };
+            let Some(pending) = rest.pop_front() else {
+                break;
+            };
             match clear {
                 Clear::Send => cleared.push(pending),
                 Clear::Drop => delivery.leave_to_other(pending.position, &pending.piece),
@@ -142,7 +157,11 @@ impl Lane {
     }
 
     /// Waits until there is a full request, or until the oldest record has waited long enough.
-    async fn next_batch(&self, options: &Options, flushes: &mut watch::Receiver<usize>) -> Vec<Pending> {
+    async fn next_batch(
+        &self,
+        options: &Options,
+        flushes: &mut watch::Receiver<usize>,
+    ) -> Vec<Pending> {
         loop {
             let hurry = *flushes.borrow_and_update() > 0;
             match self.take(options, hurry) {
@@ -163,8 +182,13 @@ impl Lane {
 
     fn take(&self, options: &Options, hurry: bool) -> Taken {
         let batching = &options.batching;
-        let Queue { records: queue, is_due } = &mut *self.queue();
-        let Some(oldest) = queue.front() else { return Taken::Until(None) };
+        let Queue {
+            records: queue,
+            is_due,
+        } = &mut *self.queue();
+        let Some(oldest) = queue.front() else {
+            return Taken::Until(None);
+        };
         let deadline = oldest.since + batching.deadline;
         let (mut count, mut items, mut bytes) = (0, 0, 0);
         for pending in queue.iter() {

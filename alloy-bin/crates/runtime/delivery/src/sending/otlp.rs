@@ -29,7 +29,10 @@ pub(crate) fn prepare(dialect: Dialect, request: &mut Request<Bytes>) {
     if let Some(encoding) = packed.encoding {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
     }
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/x-protobuf"),
+    );
     *request.body_mut() = packed.http;
 }
 
@@ -53,7 +56,10 @@ pub(crate) fn taken(response: &[u8]) -> Outcome {
         reason: Rejection::Partial,
         why,
     });
-    Outcome::Taken { written: None, rejected }
+    Outcome::Taken {
+        written: None,
+        rejected,
+    }
 }
 
 fn judge_reply(reply: &Reply) -> Outcome {
@@ -70,7 +76,12 @@ fn judge_reply(reply: &Reply) -> Outcome {
             }
             _ => Verdict::Keep(Obstacle::Address),
         };
-        return Outcome::of(verdict, why, retry_after(&head.headers, std::time::SystemTime::now()), None);
+        return Outcome::of(
+            verdict,
+            why,
+            retry_after(&head.headers, std::time::SystemTime::now()),
+            None,
+        );
     };
     let message = reply.description();
     let after = reply.details().and_then(|details| retry_delay(&details));
@@ -124,16 +135,24 @@ mod tests {
         check(&[7, 16], Some(Verdict::Keep(Obstacle::Credentials)));
         check(&[5, 12], Some(Verdict::Keep(Obstacle::Address)));
         check(&[8], Some(Verdict::Keep(Obstacle::TooManyRequests)));
-        check(&[1, 4, 10, 11, 14, 15], Some(Verdict::Keep(Obstacle::Unavailable)));
+        check(
+            &[1, 4, 10, 11, 14, 15],
+            Some(Verdict::Keep(Obstacle::Unavailable)),
+        );
         check(&[2, 13, 99], Some(Verdict::Keep(Obstacle::Unclear)));
     }
 
     #[test]
     fn an_exhausted_quota_passes_and_a_message_that_is_too_large_does_not() {
         let too_large = "grpc: received message larger than max (5270056 vs. 4194304)";
-        assert_eq!(grpc_verdict(8, too_large, false), Some(Verdict::Split(Rejection::TooLarge)));
-        let quota =
-            "RATE_LIMITED: ingestion rate limit (local: 15000000 bytes) exceeded while adding 10 bytes";
-        assert_eq!(grpc_verdict(8, quota, false), Some(Verdict::Keep(Obstacle::TooManyRequests)));
+        assert_eq!(
+            grpc_verdict(8, too_large, false),
+            Some(Verdict::Split(Rejection::TooLarge))
+        );
+        let quota = "RATE_LIMITED: ingestion rate limit (local: 15000000 bytes) exceeded while adding 10 bytes";
+        assert_eq!(
+            grpc_verdict(8, quota, false),
+            Some(Verdict::Keep(Obstacle::TooManyRequests))
+        );
     }
 }

@@ -43,7 +43,11 @@ impl PreparedBases {
 
     /// Forgets the bases to which no further record refers.
     pub(crate) fn forget_below(&mut self, floor: Position) {
-        while let Some(oldest) = self.all.first_entry().filter(|oldest| *oldest.key() < floor) {
+        while let Some(oldest) = self
+            .all
+            .first_entry()
+            .filter(|oldest| *oldest.key() < floor)
+        {
             self.bytes -= oldest.remove().bytes();
         }
     }
@@ -54,7 +58,10 @@ impl PreparedBase {
     pub(crate) fn new(record: &Bytes) -> Option<Self> {
         let (body, mut reference) = body_and_reference(record)?;
         reference.shrink_to_fit();
-        Some(PreparedBase { request: PreparedRequest::new(&body)?, reference })
+        Some(PreparedBase {
+            request: PreparedRequest::new(&body)?,
+            reference,
+        })
     }
 
     /// Returns the body and the points of a record with this difference. `None`: it does not fit the base.
@@ -76,10 +83,15 @@ mod tests {
     fn bases_are_kept_within_the_limit_until_the_floor_passes_them() {
         // The request has one series with an empty sample.
         let request = PreparedRequest::new(&alloy_formats::compress(b"\x0a\x02\x12\0")).unwrap();
-        let base = Arc::new(PreparedBase { request, reference: vec![0; BYTES_MAX / 3] });
+        let base = Arc::new(PreparedBase {
+            request,
+            reference: vec![0; BYTES_MAX / 3],
+        });
         let mut bases = PreparedBases::default();
         let kept = |bases: &PreparedBases| [1, 2, 3].map(|position| bases.get(position).is_some());
-        [1, 1, 2, 3].into_iter().for_each(|position| bases.keep(position, base.clone()));
+        [1, 1, 2, 3]
+            .into_iter()
+            .for_each(|position| bases.keep(position, base.clone()));
         assert_eq!(kept(&bases), [true, true, false]);
         bases.forget_below(2);
         bases.keep(3, base);

@@ -49,13 +49,23 @@ impl Reader {
     /// Creates a reader that adds the tasks of the lanes to `tasks`.
     pub(crate) fn new(log: Arc<Sender>, tasks: Arc<Mutex<JoinSet<()>>>) -> Self {
         let (room, swept) = (Room::shared(&log), Instant::now());
-        Reader { log, tasks, room, tenants: HashMap::new(), swept, has_deferred: false, gathered: 0 }
+        Reader {
+            log,
+            tasks,
+            room,
+            tenants: HashMap::new(),
+            swept,
+            has_deferred: false,
+            gathered: 0,
+        }
     }
 
     /// Reads forever.
     pub(crate) async fn run(mut self) {
         let log = self.log.clone();
-        let Sender { endpoint_log, gate, .. } = &*log;
+        let Sender {
+            endpoint_log, gate, ..
+        } = &*log;
         while !gate.is_ready() {
             tokio::time::sleep(HELD_INTERVAL).await;
         }
@@ -104,8 +114,11 @@ impl Reader {
             return;
         }
         written.await;
-        let gathering =
-            if std::mem::take(&mut self.gathered) < MANY_BYTES { GATHERING } else { SHORT_GATHERING };
+        let gathering = if std::mem::take(&mut self.gathered) < MANY_BYTES {
+            GATHERING
+        } else {
+            SHORT_GATHERING
+        };
         let gathering = gathering.min(self.log.options.batching.deadline / 10);
         if gathering >= SHORT_GATHERING {
             let _ = tokio::time::timeout(gathering, self.log.hurry.notified()).await;
@@ -116,13 +129,26 @@ impl Reader {
     async fn handle_new(&mut self, record: Record) {
         self.log.endpoint_log.found(&record);
         if let Some(files) = &self.log.delivery.files
-            && let Some((Piece { origin: Some(origin), .. }, _)) = Piece::decode(&record.payload)
+            && let Some((
+                Piece {
+                    origin: Some(origin),
+                    ..
+                },
+                _,
+            )) = Piece::decode(&record.payload)
         {
             files.read(record.position, origin);
         }
         let flow = record::flow(&record.payload).unwrap_or_default();
-        let after = self.tenants.get(&flow.tenant).and_then(|tenant| tenant.last(flow.lane));
-        if self.log.gate.passes(&flow, record.position, record.stamp_ms, after) {
+        let after = self
+            .tenants
+            .get(&flow.tenant)
+            .and_then(|tenant| tenant.last(flow.lane));
+        if self
+            .log
+            .gate
+            .passes(&flow, record.position, record.stamp_ms, after)
+        {
             self.push(record).await;
         }
     }
@@ -134,12 +160,14 @@ impl Reader {
         let mut positions = released.as_slice();
         while let Some(first) = positions.first() {
             for item in endpoint_log.read(*first).await {
-                let wanted =
-                    positions.split_off(..positions.partition_point(|position| *position < item.next()));
+                let wanted = positions
+                    .split_off(..positions.partition_point(|position| *position < item.next()));
                 match (item, wanted) {
                     // A limit may have dropped them in the meantime.
                     (_, Some(wanted))
-                        if wanted.iter().all(|position| endpoint_log.is_delivered(*position)) => {}
+                        if wanted
+                            .iter()
+                            .all(|position| endpoint_log.is_delivered(*position)) => {}
                     (Item::Record(record), _) => self.push(record).await,
                     (Item::Gap(gap), _) => endpoint_log.lost(gap),
                 }
@@ -153,7 +181,9 @@ impl Reader {
     /// Puts a record into its lane, or defers it if its tenant has no memory left.
     async fn push(&mut self, record: Record) {
         let position = record.position;
-        let Some(piece) = self.log.endpoint_log.piece(&record).await else { return };
+        let Some(piece) = self.log.endpoint_log.piece(&record).await else {
+            return;
+        };
         drop(record);
         self.gathered += piece.body.len();
         if !self.tenants.contains_key(&piece.tenant) {
@@ -165,9 +195,17 @@ impl Reader {
         let room = match tenant.deferred.is_empty().then(|| tenant.try_room(size)) {
             Some(None) if !self.log.delivery.policy.has_tenants => Some(tenant.room(size).await),
             Some(None) if is_alone => {
-                let retried = || self.log.endpoint_log.figures().retried_items.load(Ordering::Relaxed);
+                let retried = || {
+                    self.log
+                        .endpoint_log
+                        .figures()
+                        .retried_items
+                        .load(Ordering::Relaxed)
+                };
                 let before = retried();
-                let room = tokio::time::timeout(ROOM_PATIENCE, tenant.room(size)).await.ok();
+                let room = tokio::time::timeout(ROOM_PATIENCE, tenant.room(size))
+                    .await
+                    .ok();
                 // A tenant at its rate limit makes progress, but must not hide another one in the log.
                 room.filter(|_| retried() == before)
             }
@@ -192,8 +230,10 @@ impl Reader {
                 tokio::time::sleep(HELD_INTERVAL).await;
             }
         }
-        self.tenants
-            .insert(tenant, TenantLanes::new(self.log.clone(), self.tasks.clone(), self.room.clone()));
+        self.tenants.insert(
+            tenant,
+            TenantLanes::new(self.log.clone(), self.tasks.clone(), self.room.clone()),
+        );
     }
 
     /// Reads the deferred records for which there is memory now.
@@ -216,8 +256,12 @@ impl Reader {
                 for item in endpoint_log.read(first).await {
                     match item {
                         Item::Record(record) => {
-                            let Some(size) = tenant.deferred.get(&record.position) else { continue };
-                            let Some(room) = tenant.try_room(*size) else { continue 'tenant };
+                            let Some(size) = tenant.deferred.get(&record.position) else {
+                                continue;
+                            };
+                            let Some(room) = tenant.try_room(*size) else {
+                                continue 'tenant;
+                            };
                             if let Some(piece) = endpoint_log.piece(&record).await {
                                 tenant.push(record.position, piece, room);
                             }
@@ -228,6 +272,9 @@ impl Reader {
                 }
             }
         }
-        self.has_deferred = self.tenants.values().any(|tenant| !tenant.deferred.is_empty());
+        self.has_deferred = self
+            .tenants
+            .values()
+            .any(|tenant| !tenant.deferred.is_empty());
     }
 }

@@ -23,9 +23,14 @@ pub(crate) fn join(
     log: &EndpointLog,
     form: &Form,
 ) -> Result<Request, SpliceError> {
-    let mut batch: Vec<&mut Pending> = batch.iter_mut().filter(|pending| !pending.is_sent()).collect();
+    let mut batch: Vec<&mut Pending> = batch
+        .iter_mut()
+        .filter(|pending| !pending.is_sent())
+        .collect();
     let has_newer = |newer: &NewerForm, pending: &Pending| (newer.is)(&pending.piece.body);
-    let newer = form.newer.filter(|newer| takes_newer && batch.iter().all(|one| has_newer(newer, one)));
+    let newer = form
+        .newer
+        .filter(|newer| takes_newer && batch.iter().all(|one| has_newer(newer, one)));
     if newer.is_none()
         && let Some(newer) = &form.newer
     {
@@ -33,16 +38,24 @@ pub(crate) fn join(
             make_older(&mut pending.piece, newer, log);
         }
     }
-    let bodies: Vec<Bytes> = batch.iter().map(|pending| pending.piece.body.clone()).collect();
+    let bodies: Vec<Bytes> = batch
+        .iter()
+        .map(|pending| pending.piece.body.clone())
+        .collect();
     let splice = newer.map_or(form.splice, |newer| newer.splice);
-    Ok(Request { body: splice(&bodies)?, newer })
+    Ok(Request {
+        body: splice(&bodies)?,
+        newer,
+    })
 }
 
 /// Converts a piece into the older form. Items that the older form cannot hold are counted as
 /// unsupported.
 fn make_older(piece: &mut Piece, newer: &NewerForm, log: &EndpointLog) {
     // A damaged record stays unchanged: the endpoint will refuse it and name the reason.
-    let Some(older) = (newer.older)(&piece.body) else { return };
+    let Some(older) = (newer.older)(&piece.body) else {
+        return;
+    };
     if piece.items > older.items {
         log.rejected(
             (piece.items - older.items).into(),

@@ -43,16 +43,33 @@ pub(crate) struct Sending {
 }
 
 impl Sender {
-    pub(crate) fn new(endpoint_log: Arc<EndpointLog>, options: Arc<Options>, policy: Policy) -> Self {
+    pub(crate) fn new(
+        endpoint_log: Arc<EndpointLog>,
+        options: Arc<Options>,
+        policy: Policy,
+    ) -> Self {
         let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
-        Sender::of(Delivery::new(endpoint_log, Arc::new(client), options, policy))
+        Sender::of(Delivery::new(
+            endpoint_log,
+            Arc::new(client),
+            options,
+            policy,
+        ))
     }
 
     /// Creates the sender of an adopted log, which uses the connections of this one.
     pub(crate) fn adopted(&self, endpoint_log: EndpointLog, options: Options) -> Self {
         let Delivery { client, policy, .. } = &self.delivery;
-        let delivery = Delivery::new(Arc::new(endpoint_log), client.clone(), Arc::new(options), *policy);
-        Sender { is_adopted: true, ..Sender::of(delivery) }
+        let delivery = Delivery::new(
+            Arc::new(endpoint_log),
+            client.clone(),
+            Arc::new(options),
+            *policy,
+        );
+        Sender {
+            is_adopted: true,
+            ..Sender::of(delivery)
+        }
     }
 
     fn of(delivery: Delivery) -> Self {
@@ -97,7 +114,11 @@ impl Sender {
 
     pub(crate) fn wants_newer(&self) -> bool {
         self.options.endpoint.newer_headers.is_some()
-            && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
+            && !self
+                .endpoint_log
+                .figures()
+                .newer_refused
+                .load(Ordering::Relaxed)
     }
 
     /// Writes the metrics of the endpoint's answers.
@@ -114,8 +135,14 @@ impl Sender {
     /// Starts to send.
     pub(crate) fn start(self: &Arc<Self>) -> Sending {
         let (mut reading, lanes) = (JoinSet::new(), Arc::default());
-        reading.spawn(alloy_system::essential(Reader::new(self.clone(), Arc::clone(&lanes)).run()));
-        Sending { log: self.clone(), reading, lanes }
+        reading.spawn(alloy_system::essential(
+            Reader::new(self.clone(), Arc::clone(&lanes)).run(),
+        ));
+        Sending {
+            log: self.clone(),
+            reading,
+            lanes,
+        }
     }
 
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
@@ -150,7 +177,8 @@ impl Sending {
         self.close();
         // The tasks must end here, since each of them holds the log.
         self.reading.shutdown().await;
-        let mut lanes = std::mem::take(&mut *self.lanes.lock().expect("no code panics while holding it"));
+        let mut lanes =
+            std::mem::take(&mut *self.lanes.lock().expect("no code panics while holding it"));
         let answered = async { while lanes.join_next().await.is_some() {} };
         let _ = tokio::time::timeout_at(deadline, answered).await;
         lanes.shutdown().await;

@@ -48,7 +48,10 @@ impl Standing {
                     true
                 }
                 None => {
-                    state.outage = Some(Outage { since: Timestamp::now(), error: why.to_owned() });
+                    state.outage = Some(Outage {
+                        since: Timestamp::now(),
+                        error: why.to_owned(),
+                    });
                     true
                 }
             };
@@ -79,7 +82,9 @@ impl Standing {
     pub(crate) fn delay(&self) -> Option<String> {
         let state = self.0.borrow();
         let Outage { since, error } = state.outage.as_ref().filter(|_| state.refusal.is_none())?;
-        Some(format!("the endpoint has taken no data since {since:.0}: {error}"))
+        Some(format!(
+            "the endpoint has taken no data since {since:.0}: {error}"
+        ))
     }
 
     /// Returns a receiver that can wait for the next change.
@@ -89,7 +94,12 @@ impl Standing {
 
     /// Writes one metric for each kind of refusal that does not go away by itself.
     pub(crate) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        let refused = self.0.borrow().refusal.as_ref().map(|(obstacle, _)| *obstacle);
+        let refused = self
+            .0
+            .borrow()
+            .refusal
+            .as_ref()
+            .map(|(obstacle, _)| *obstacle);
         for (obstacle, name, _) in Obstacle::LASTING {
             page.labelled(labels, |page| {
                 write_metrics! { page,
@@ -111,7 +121,10 @@ mod tests {
         let changes = standing.subscribe();
         standing.refuses(Obstacle::Unavailable, "connection refused");
         let delay = standing.delay().unwrap();
-        assert!(delay.starts_with("the endpoint has taken no data since 2"), "{delay}");
+        assert!(
+            delay.starts_with("the endpoint has taken no data since 2"),
+            "{delay}"
+        );
         assert!(delay.ends_with("Z: connection refused"), "{delay}");
         assert!(standing.is_away() && standing.trouble().is_none());
         assert!(changes.has_changed().unwrap());

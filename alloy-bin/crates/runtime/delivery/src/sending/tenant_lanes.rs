@@ -31,19 +31,34 @@ pub(crate) struct Room {
 impl Room {
     /// Creates the memory that the tenants of a log share.
     pub(crate) fn shared(log: &Sender) -> Self {
-        Room::new(log.options.batching.in_flight_bytes.clamp(IN_FLIGHT_MAX, u32::MAX as usize))
+        Room::new(
+            log.options
+                .batching
+                .in_flight_bytes
+                .clamp(IN_FLIGHT_MAX, u32::MAX as usize),
+        )
     }
 
     fn new(bytes: usize) -> Self {
-        Room { bytes, free: Arc::new(Semaphore::new(bytes)) }
+        Room {
+            bytes,
+            free: Arc::new(Semaphore::new(bytes)),
+        }
     }
 
     async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
-        self.free.clone().acquire_many_owned(bytes.min(self.bytes) as u32).await.expect("never closed")
+        self.free
+            .clone()
+            .acquire_many_owned(bytes.min(self.bytes) as u32)
+            .await
+            .expect("never closed")
     }
 
     fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.free.clone().try_acquire_many_owned(bytes.min(self.bytes) as u32).ok()
+        self.free
+            .clone()
+            .try_acquire_many_owned(bytes.min(self.bytes) as u32)
+            .ok()
     }
 }
 
@@ -65,7 +80,11 @@ impl TenantLanes {
         TenantLanes {
             lanes: vec![(None, None); log.options.batching.lanes.max(1)],
             ended: log.delivery.closing.child_token(),
-            reserve: log.delivery.policy.has_tenants.then(|| Room::new(shared.bytes / RESERVES)),
+            reserve: log
+                .delivery
+                .policy
+                .has_tenants
+                .then(|| Room::new(shared.bytes / RESERVES)),
             deferred: BTreeMap::new(),
             log,
             tasks,
@@ -79,11 +98,15 @@ impl TenantLanes {
     }
 
     pub(crate) fn try_room(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        self.shared.try_take(size).or_else(|| self.reserve.as_ref()?.try_take(size))
+        self.shared
+            .try_take(size)
+            .or_else(|| self.reserve.as_ref()?.try_take(size))
     }
 
     pub(crate) async fn room(&self, size: usize) -> OwnedSemaphorePermit {
-        let Some(reserve) = &self.reserve else { return self.shared.take(size).await };
+        let Some(reserve) = &self.reserve else {
+            return self.shared.take(size).await;
+        };
         tokio::select! {
             room = self.shared.take(size) => room,
             room = reserve.take(size) => room,
@@ -104,7 +127,12 @@ impl TenantLanes {
     }
 
     /// Puts a record into its lane.
-    pub(crate) fn push(&mut self, position: Position, mut piece: Piece, room: OwnedSemaphorePermit) {
+    pub(crate) fn push(
+        &mut self,
+        position: Position,
+        mut piece: Piece,
+        room: OwnedSemaphorePermit,
+    ) {
         if !piece.body.is_unique() {
             // The body is a part of a larger buffer, which it would keep until it is delivered. The records
             // of a slow lane come from many such buffers.
@@ -131,18 +159,27 @@ impl TenantLanes {
             lane
         });
         self.log.endpoint_log.ledger.read(piece.items.into());
-        lane.push(Pending { position: Some(position), piece, since: Instant::now(), _room: Some(room) });
+        lane.push(Pending {
+            position: Some(position),
+            piece,
+            since: Instant::now(),
+            _room: Some(room),
+        });
     }
 
     /// Sends the queued records without waiting for requests to fill up.
     pub(crate) fn hurry(&self) {
-        self.lanes.iter().filter_map(|(lane, _)| lane.as_ref()).for_each(|lane| lane.hurry());
+        self.lanes
+            .iter()
+            .filter_map(|(lane, _)| lane.as_ref())
+            .for_each(|lane| lane.hurry());
     }
 
     /// Returns true if all records are delivered.
     pub(crate) fn is_idle(&self) -> bool {
         let mut last = self.lanes.iter().filter_map(|(_, last)| *last);
-        self.deferred.is_empty() && last.all(|position| self.log.endpoint_log.is_delivered(position))
+        self.deferred.is_empty()
+            && last.all(|position| self.log.endpoint_log.is_delivered(position))
     }
 
     /// Returns the queue for the records of a lane. Records of release 0.1.0 have the same one as their successors,

@@ -78,7 +78,10 @@ impl EndpointBlock {
     }
 
     /// Reports an error if two endpoints of one component would use the same log.
-    pub fn check_names<'e>(body: &mut Body<'_>, endpoints: impl Iterator<Item = &'e EndpointBlock>) {
+    pub fn check_names<'e>(
+        body: &mut Body<'_>,
+        endpoints: impl Iterator<Item = &'e EndpointBlock>,
+    ) {
         let mut seen = BTreeSet::new();
         for name in endpoints.map(EndpointBlock::display_name) {
             if !seen.insert(folder(&name)) {
@@ -106,8 +109,14 @@ impl EndpointBlock {
 
     /// The name of an endpoint without a configured name: the host and a hash of the URL.
     pub(crate) fn name_by_url(&self) -> String {
-        let host = self.uri().ok().and_then(|uri| uri.authority().map(ToString::to_string));
-        let path = format!("{:08x}", twox_hash::XxHash64::oneshot(0, self.url.as_bytes()) as u32);
+        let host = self
+            .uri()
+            .ok()
+            .and_then(|uri| uri.authority().map(ToString::to_string));
+        let path = format!(
+            "{:08x}",
+            twox_hash::XxHash64::oneshot(0, self.url.as_bytes()) as u32
+        );
         format!("{}-{path}", host.unwrap_or_default())
     }
 
@@ -121,7 +130,9 @@ impl EndpointBlock {
             let name = HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("{name:?} is not a header's name"))?;
             if RESERVED.contains(&name.as_str()) {
-                return Err(format!("the header {name} is set by the protocol and cannot be changed"));
+                return Err(format!(
+                    "the header {name} is set by the protocol and cannot be changed"
+                ));
             }
             let mut value = HeaderValue::from_str(value.expose()).map_err(|_| {
                 format!("the value of header {name} has characters that a header may not have")
@@ -181,9 +192,19 @@ impl Retry {
     pub fn read(body: &mut Body<'_>) -> Self {
         let min_backoff = body.optional("min_backoff_period", Duration::from_millis(500));
         let max_backoff = body.optional("max_backoff_period", Retry::MAX_BACKOFF);
-        let on_too_many_requests = OnTooManyRequests::from_flag(body.optional("retry_on_http_429", true));
-        check_backoff(body, ("min_backoff_period", min_backoff), ("max_backoff_period", max_backoff));
-        Retry { min_backoff, max_backoff, on_too_many_requests, age_limit: None }
+        let on_too_many_requests =
+            OnTooManyRequests::from_flag(body.optional("retry_on_http_429", true));
+        check_backoff(
+            body,
+            ("min_backoff_period", min_backoff),
+            ("max_backoff_period", max_backoff),
+        );
+        Retry {
+            min_backoff,
+            max_backoff,
+            on_too_many_requests,
+            age_limit: None,
+        }
     }
 }
 
@@ -191,7 +212,11 @@ impl Retry {
 /// allows.
 pub(crate) fn folder(name: &str) -> String {
     let safe = |character: char| {
-        if character.is_ascii_alphanumeric() || "-_.".contains(character) { character } else { '_' }
+        if character.is_ascii_alphanumeric() || "-_.".contains(character) {
+            character
+        } else {
+            '_'
+        }
     };
     name.chars().map(safe).collect()
 }
@@ -239,7 +264,10 @@ pub enum WhenFull {
 
 impl FromValue for WhenFull {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("refuse", WhenFull::Refuse), ("drop", WhenFull::Drop)])
+        ConversionError::one_of(
+            value,
+            &[("refuse", WhenFull::Refuse), ("drop", WhenFull::Drop)],
+        )
     }
 }
 
@@ -265,20 +293,35 @@ impl Decode for WalBlock {
         ignore_with_warning(
             body,
             &[
-                ("drain_timeout", "what is not sent when the agent stops stays in the WAL"),
+                (
+                    "drain_timeout",
+                    "what is not sent when the agent stops stays in the WAL",
+                ),
                 ("max_read_frequency", AT_ONCE),
-                ("max_segment_age", "max_bytes and max_keepalive_time limit what is kept"),
+                (
+                    "max_segment_age",
+                    "max_bytes and max_keepalive_time limit what is kept",
+                ),
                 ("min_keepalive_time", FREED),
                 ("min_read_frequency", AT_ONCE),
                 ("truncate_frequency", FREED),
             ],
         );
-        always(body, "enabled", true, "the WAL is always on, and keeps the data while an endpoint is down");
+        always(
+            body,
+            "enabled",
+            true,
+            "the WAL is always on, and keeps the data while an endpoint is down",
+        );
         let default = LogLimits::default();
         let max_age = body.optional("max_keepalive_time", Duration::ZERO);
         let limits = LogLimits {
-            max_bytes: body.optional("max_bytes", None).map(|size: ByteSize| size.0),
-            segment_bytes: body.optional("segment_bytes", ByteSize(default.segment_bytes)).0,
+            max_bytes: body
+                .optional("max_bytes", None)
+                .map(|size: ByteSize| size.0),
+            segment_bytes: body
+                .optional("segment_bytes", ByteSize(default.segment_bytes))
+                .0,
             sync_interval: body.optional("sync_interval", default.sync_interval),
             max_age: (!max_age.is_zero()).then_some(max_age),
         };
@@ -286,7 +329,10 @@ impl Decode for WalBlock {
         if limits.segment_bytes < SEGMENT_MIN {
             body.error_at("segment_bytes", "must be at least 1MiB");
         }
-        if limits.max_bytes.is_some_and(|bytes| bytes < limits.least_bytes()) {
+        if limits
+            .max_bytes
+            .is_some_and(|bytes| bytes < limits.least_bytes())
+        {
             body.error_at("max_bytes", "must be at least five times segment_bytes");
         }
         WalBlock { limits }

@@ -141,7 +141,10 @@ impl Form {
         }
         let (mut fitting, mut rest) = (Vec::new(), Vec::from_iter(pieces.iter().rev().cloned()));
         while let Some(piece) = rest.pop() {
-            let Some([left, right]) = is_large(&piece).then(|| (self.split)(&piece.body)).flatten() else {
+            let Some([left, right]) = is_large(&piece)
+                .then(|| (self.split)(&piece.body))
+                .flatten()
+            else {
                 fitting.push(piece);
                 continue;
             };
@@ -216,7 +219,11 @@ impl Options {
 impl OnTooManyRequests {
     /// Converts the value of `retry_on_http_429`.
     pub fn from_flag(retry: bool) -> Self {
-        if retry { OnTooManyRequests::Retry } else { OnTooManyRequests::Drop }
+        if retry {
+            OnTooManyRequests::Retry
+        } else {
+            OnTooManyRequests::Drop
+        }
     }
 }
 

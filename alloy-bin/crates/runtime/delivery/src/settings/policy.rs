@@ -44,22 +44,38 @@ impl Default for Policy {
 impl Policy {
     /// Sets the retry limit.
     pub fn with_limit(self, retry_limit: RetryLimit) -> Self {
-        Policy { retry_limit, ..self }
+        Policy {
+            retry_limit,
+            ..self
+        }
     }
 
     /// Takes the kind of segments from the `wal` block.
     pub fn with_segments(self, wal: &WalSettings) -> Self {
-        Policy { segments: if wal.mmap { Segments::Mapped } else { Segments::Plain }, ..self }
+        Policy {
+            segments: if wal.mmap {
+                Segments::Mapped
+            } else {
+                Segments::Plain
+            },
+            ..self
+        }
     }
 
     /// Sets [`Policy::has_series`].
     pub fn with_series(self) -> Self {
-        Policy { has_series: true, ..self }
+        Policy {
+            has_series: true,
+            ..self
+        }
     }
 
     /// Sets [`Policy::has_tenants`].
     pub fn with_tenants(self) -> Self {
-        Policy { has_tenants: true, ..self }
+        Policy {
+            has_tenants: true,
+            ..self
+        }
     }
 }
 

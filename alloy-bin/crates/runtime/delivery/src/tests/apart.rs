@@ -13,10 +13,21 @@ pub(super) fn scrape(lane: u64, number: i64, series: usize, bad: &[usize]) -> Pi
     for index in 0..series {
         let index_text = format!("{index:05}");
         let name = if bad.contains(&index) { "" } else { "test" };
-        let labels = [("__name__", name), ("index", &index_text), ("lane", &lane_text)];
-        batch.push(labels.into_iter().filter(|(_, value)| !value.is_empty()), number, index as f64);
+        let labels = [
+            ("__name__", name),
+            ("index", &index_text),
+            ("lane", &lane_text),
+        ];
+        batch.push(
+            labels.into_iter().filter(|(_, value)| !value.is_empty()),
+            number,
+            index as f64,
+        );
     }
-    Piece { items: series as u32, ..piece(&batch, number) }
+    Piece {
+        items: series as u32,
+        ..piece(&batch, number)
+    }
 }
 
 async fn bad_series_cost_themselves(series: usize, bad: &[usize], requests_max: u64) {
@@ -27,9 +38,16 @@ async fn bad_series_cost_themselves(series: usize, bad: &[usize], requests_max: 
     bounded(outbox.flush(PATIENCE)).await;
     let counts = world.receiver.counts();
     assert_eq!(counts.samples, (series - bad.len()) as u64, "bad: {bad:?}");
-    assert!(counts.requests <= requests_max, "bad: {bad:?}, {} requests", counts.requests);
+    assert!(
+        counts.requests <= requests_max,
+        "bad: {bad:?}, {} requests",
+        counts.requests
+    );
     let figures = outbox.figures();
-    assert_eq!(count(&figures.rejected_by_reason[Rejection::Invalid as usize]), bad.len() as u64);
+    assert_eq!(
+        count(&figures.rejected_by_reason[Rejection::Invalid as usize]),
+        bad.len() as u64
+    );
     assert_eq!(
         (count(&figures.sent_items), count(&figures.rejected_items)),
         (counts.samples, bad.len() as u64)
@@ -62,7 +80,13 @@ async fn where_all_is_refused_few_requests_are_spent() {
         spent.push(world.receiver.counts().requests - before);
     }
     assert_eq!(spent, [127, 127, 1, 1, 1, 127]);
-    assert_eq!((world.receiver.counts().samples, count(&outbox.figures().rejected_items)), (65, 4 * 64 + 63));
+    assert_eq!(
+        (
+            world.receiver.counts().samples,
+            count(&outbox.figures().rejected_items)
+        ),
+        (65, 4 * 64 + 63)
+    );
     sending.stop().await;
 }
 
@@ -72,15 +96,24 @@ async fn the_scrapes_of_a_target_stay_in_order_around_a_bad_series() {
     world.options.batching.max_items = 1000;
     let outbox = world.open().await;
     for number in 0..40 {
-        outbox.accept(&[scrape(7, number, 20, &[number as usize % 20])]).await.unwrap();
+        outbox
+            .accept(&[scrape(7, number, 20, &[number as usize % 20])])
+            .await
+            .unwrap();
     }
     let sending = send(&outbox);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.out_of_order_samples, counts.duplicate_samples), (0, 0));
+    assert_eq!(
+        (counts.out_of_order_samples, counts.duplicate_samples),
+        (0, 0)
+    );
     let figures = outbox.figures();
-    assert_eq!(count(&figures.sent_items) + count(&figures.rejected_items), 800);
+    assert_eq!(
+        count(&figures.sent_items) + count(&figures.rejected_items),
+        800
+    );
     assert_eq!(counts.samples, count(&figures.sent_items));
     assert_eq!(counts.samples, 760);
 }
@@ -95,7 +128,9 @@ async fn a_crash_between_the_parts_of_a_record_loses_none() {
     outbox.accept(&[scrape(7, 1, 8, &[5])]).await.unwrap();
     // The whole record is refused, its first half is taken, and then the endpoint does not answer
     // any more.
-    world.receiver.answer_next([Answer::Accept, Answer::Accept, Answer::Hang]);
+    world
+        .receiver
+        .answer_next([Answer::Accept, Answer::Accept, Answer::Hang]);
     let sending = send(&outbox);
     let flushing = tokio::spawn({
         let outbox = outbox.clone();
@@ -112,7 +147,14 @@ async fn a_crash_between_the_parts_of_a_record_loses_none() {
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.samples, counts.duplicate_samples, counts.conflicting_samples), (11, 4, 0));
+    assert_eq!(
+        (
+            counts.samples,
+            counts.duplicate_samples,
+            counts.conflicting_samples
+        ),
+        (11, 4, 0)
+    );
 }
 
 #[test]
@@ -125,18 +167,31 @@ fn the_halves_of_a_request_are_the_whole_in_order() {
     let [left, right] = split(&whole).expect("five series");
     assert_eq!((left.items, right.items), (2, 3));
     let plain = |body: &[u8]| decompress(body).unwrap();
-    assert_eq!([plain(&left.body), plain(&right.body)].concat(), plain(&whole));
-    assert_eq!(WriteRequest::decode(plain(&right.body).as_slice()).unwrap().timeseries.len(), 3);
+    assert_eq!(
+        [plain(&left.body), plain(&right.body)].concat(),
+        plain(&whole)
+    );
+    assert_eq!(
+        WriteRequest::decode(plain(&right.body).as_slice())
+            .unwrap()
+            .timeseries
+            .len(),
+        3
+    );
     assert_eq!(split(&scrape(7, 1, 1, &[]).body), None);
     assert_eq!(split(b"no block"), None);
     assert_eq!(split(&compress(b"\x0a\x7f")), None);
 
     let stream = |label: &str, lines: i64| LogStream {
         labels: Labels::new([("a", label)]),
-        entries: (0..lines).map(|number| LogEntry::new(number, "x")).collect(),
+        entries: (0..lines)
+            .map(|number| LogEntry::new(number, "x"))
+            .collect(),
     };
-    let batch =
-        LogBatch { streams: vec![stream("1", 4), stream("2", 1), stream("3", 2)], ..LogBatch::default() };
+    let batch = LogBatch {
+        streams: vec![stream("1", 4), stream("2", 1), stream("3", 2)],
+        ..LogBatch::default()
+    };
     let mut push = Vec::new();
     LokiPushEncoder::new(&Labels::new::<&str, &str>([])).encode(&batch, &mut push);
     let [Part { items: left, .. }, Part { items: right, .. }] =
@@ -155,7 +210,10 @@ fn only_stream(streams: &[u8]) {
     let mut entries = Vec::new();
     for half in [left, right] {
         let [stream] = read(&half.body).try_into().unwrap();
-        assert_eq!((half.items, stream.entries.len(), &stream.labels), (2, 2, &whole.labels));
+        assert_eq!(
+            (half.items, stream.entries.len(), &stream.labels),
+            (2, 2, &whole.labels)
+        );
         let [one, _] = split(&half.body).expect("two lines");
         assert_eq!(split(&one.body), None);
         entries.extend(stream.entries);

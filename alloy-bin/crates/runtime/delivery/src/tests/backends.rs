@@ -30,16 +30,26 @@ async fn each_lane_has_its_backend_and_gets_another_when_that_is_gone() {
     let sending = send(&outbox);
     let accept = async |lanes: &[u64], number| {
         for lane in lanes {
-            outbox.accept(&[record("test", *lane, number)]).await.unwrap();
+            outbox
+                .accept(&[record("test", *lane, number)])
+                .await
+                .unwrap();
         }
     };
     accept(&[0, 1], 1).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(world.receiver.counts().requests + other.counts().requests, 0, "no backend is known");
+    assert_eq!(
+        world.receiver.counts().requests + other.counts().requests,
+        0,
+        "no backend is known"
+    );
 
     *backends.0.lock().unwrap() = [Some(one_url.clone()), Some(other_url)];
     world.counts(|counts| counts.samples == 1).await;
-    other.wait_for(PATIENCE, |counts| counts.samples == 1).await.unwrap();
+    other
+        .wait_for(PATIENCE, |counts| counts.samples == 1)
+        .await
+        .unwrap();
 
     // The data of lane 1 waits for a backend that does not answer, until its lane has another.
     other.down().await;

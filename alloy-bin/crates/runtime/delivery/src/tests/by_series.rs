@@ -22,7 +22,12 @@ impl Setup {
         world.options.batching.max_items = 10_000;
         let store = Store::of(&mut world).await;
         let outbox = world.open().await;
-        Setup { store, _sending: send(&outbox), outbox, _world: world }
+        Setup {
+            store,
+            _sending: send(&outbox),
+            outbox,
+            _world: world,
+        }
     }
 
     /// Delivers the pieces, and returns the numbers of requests and of stored samples.
@@ -36,7 +41,10 @@ impl Setup {
             count(&figures.sent_items) + count(&figures.rejected_items),
             count(&figures.accepted_items)
         );
-        (self.store.requests() - before.0, self.store.stored().len() - before.1)
+        (
+            self.store.requests() - before.0,
+            self.store.stored().len() - before.1,
+        )
     }
 }
 
@@ -44,11 +52,23 @@ impl Setup {
 async fn a_bad_metric_is_searched_twice_and_arrives_as_soon_as_it_is_taken() {
     let setup = Setup::new().await;
     let deliver = async |time| setup.deliver(&[page(7, time, &METRICS, 50)]).await;
-    setup.store.refuse(|sample| ["b", "c"].contains(&&*sample.metric).then_some(LATE));
-    assert_eq!(deliver(1).await, (3 + 2 * 99, 100), "the halves by metric, and each bad series alone");
+    setup
+        .store
+        .refuse(|sample| ["b", "c"].contains(&&*sample.metric).then_some(LATE));
+    assert_eq!(
+        deliver(1).await,
+        (3 + 2 * 99, 100),
+        "the halves by metric, and each bad series alone"
+    );
     assert_eq!(deliver(2).await, (2 + 2 * 99, 100));
-    assert_eq!(deliver(3).await, (3, 100), "the good series, and each bad metric");
-    setup.store.refuse(|sample| (sample.metric == "c").then_some(LATE));
+    assert_eq!(
+        deliver(3).await,
+        (3, 100),
+        "the good series, and each bad metric"
+    );
+    setup
+        .store
+        .refuse(|sample| (sample.metric == "c").then_some(LATE));
     assert_eq!(deliver(4).await, (3, 150));
     setup.store.refuse(|_| None);
     assert_eq!(deliver(5).await, (2, 200));
@@ -60,17 +80,35 @@ async fn a_bad_metric_is_searched_twice_and_arrives_as_soon_as_it_is_taken() {
 async fn no_good_sample_is_dropped_however_many_are_bad() {
     for (seed, percent) in [(1, 5), (2, 50), (3, 97)] {
         let setup = Setup::new().await;
-        let is_bad = move |Sample { metric, lane, index, time, .. }: &Sample| {
-            twox_hash::XxHash64::oneshot(seed, format!("{metric} {lane} {index} {time}").as_bytes()) % 100
+        let is_bad = move |Sample {
+                               metric,
+                               lane,
+                               index,
+                               time,
+                               ..
+                           }: &Sample| {
+            twox_hash::XxHash64::oneshot(seed, format!("{metric} {lane} {index} {time}").as_bytes())
+                % 100
                 < percent
         };
-        let pieces: Vec<Piece> =
-            (1..4).flat_map(|time| [7, 8].map(|lane| page(lane, time, &METRICS, 10))).collect();
-        setup.store.refuse(move |sample| is_bad(sample).then_some(LATE));
+        let pieces: Vec<Piece> = (1..4)
+            .flat_map(|time| [7, 8].map(|lane| page(lane, time, &METRICS, 10)))
+            .collect();
+        setup
+            .store
+            .refuse(move |sample| is_bad(sample).then_some(LATE));
         let (_, stored) = setup.deliver(&pieces).await;
         let all = Setup::new().await;
         all.deliver(&pieces).await;
-        assert_eq!(stored, all.store.stored().iter().filter(|sample| !is_bad(sample)).count(), "seed {seed}");
+        assert_eq!(
+            stored,
+            all.store
+                .stored()
+                .iter()
+                .filter(|sample| !is_bad(sample))
+                .count(),
+            "seed {seed}"
+        );
         setup.store.assert_order();
     }
 }
@@ -78,35 +116,49 @@ async fn no_good_sample_is_dropped_however_many_are_bad() {
 #[tokio::test]
 async fn a_target_that_was_late_for_a_while_loses_no_later_scrape() {
     let setup = Setup::new().await;
-    setup.store.refuse(|sample| (sample.lane == 8 || sample.time < 4).then_some(LATE));
+    setup
+        .store
+        .refuse(|sample| (sample.lane == 8 || sample.time < 4).then_some(LATE));
     let scrapes = |times: &[i64]| -> Vec<Piece> {
-        times.iter().flat_map(|time| [7, 8].map(|lane| page(lane, *time, &METRICS, 5))).collect()
+        times
+            .iter()
+            .flat_map(|time| [7, 8].map(|lane| page(lane, *time, &METRICS, 5)))
+            .collect()
     };
     setup.deliver(&scrapes(&[1])).await;
     setup.deliver(&scrapes(&[2])).await;
     let (requests, stored) = setup.deliver(&scrapes(&[3, 4, 5])).await;
-    assert!(requests < 20 && stored == 40, "{stored} samples in {requests} requests");
+    assert!(
+        requests < 20 && stored == 40,
+        "{stored} samples in {requests} requests"
+    );
 }
 
 #[tokio::test]
 async fn a_scrape_that_another_member_has_overtaken_is_not_searched() {
     let setup = Setup::new().await;
-    let scrape =
-        |time| [page(shared_lane(7), time, &["a", "b"], 200), page(shared_lane(7), time, &["up"], 1)];
+    let scrape = |time| {
+        [
+            page(shared_lane(7), time, &["a", "b"], 200),
+            page(shared_lane(7), time, &["up"], 1),
+        ]
+    };
     setup.store.refuse(|_| Some(LATE));
     let (requests, _) = setup.deliver(&scrape(1)).await;
     assert!(requests < 50, "{requests}");
     // The page has old timestamps, which is not the work of another member.
-    setup.store.refuse(|sample| (sample.metric != "up" && sample.index != 101).then_some(LATE));
+    setup
+        .store
+        .refuse(|sample| (sample.metric != "up" && sample.index != 101).then_some(LATE));
     assert_eq!(setup.deliver(&scrape(2)).await.1, 3);
 }
 
 #[tokio::test]
 async fn a_series_that_always_fails_is_given_up_and_all_others_stay_in_order() {
     let setup = Setup::new().await;
-    setup
-        .store
-        .refuse(|sample| (sample.metric == "b" && sample.index == 1).then_some((500, "internal error")));
+    setup.store.refuse(|sample| {
+        (sample.metric == "b" && sample.index == 1).then_some((500, "internal error"))
+    });
     let accept = async |piece| {
         setup.outbox.accept(&[piece]).await.unwrap();
         bounded(setup.outbox.flush(Duration::from_millis(20))).await;
@@ -129,7 +181,8 @@ async fn a_series_that_always_fails_is_given_up_and_all_others_stay_in_order() {
 #[test]
 fn a_series_has_one_key_in_both_versions() {
     let older = page(7, 1, &METRICS, 2);
-    let lists = [&older, &newer::in_newer(older.clone())].map(|piece| SeriesList::read(&piece.body).unwrap());
+    let lists = [&older, &newer::in_newer(older.clone())]
+        .map(|piece| SeriesList::read(&piece.body).unwrap());
     let keys: Vec<_> = lists[0].keys().collect();
     assert!(keys[0].is_of("up") && keys[0].metric() == keys[4].metric() && keys[0] != keys[4]);
     for list in lists {
@@ -138,5 +191,8 @@ fn a_series_has_one_key_in_both_versions() {
         let chosen: Vec<_> = SeriesList::read(&part.body).unwrap().keys().collect();
         assert_eq!((part.items, chosen), (2, vec![keys[1], keys[6]]));
     }
-    assert!(SeriesList::read(&compress(b"\x1a\x00")).is_none(), "metadata");
+    assert!(
+        SeriesList::read(&compress(b"\x1a\x00")).is_none(),
+        "metadata"
+    );
 }

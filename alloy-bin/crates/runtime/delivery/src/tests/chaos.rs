@@ -27,7 +27,10 @@ struct Chance {
 
 impl Chance {
     fn new(seed: u64) -> Self {
-        Chance { seed, drawn: Arc::default() }
+        Chance {
+            seed,
+            drawn: Arc::default(),
+        }
     }
 
     fn below(&self, limit: u64) -> u64 {
@@ -54,18 +57,28 @@ impl Way {
             async move {
                 let mut connections = JoinSet::new();
                 while let Ok((near, _)) = listener.accept().await {
-                    let fate = if is_bad.load(Ordering::Relaxed) { chance.below(8) } else { u64::MAX };
+                    let fate = if is_bad.load(Ordering::Relaxed) {
+                        chance.below(8)
+                    } else {
+                        u64::MAX
+                    };
                     connections.spawn(pass(near, endpoint, fate, 1 + chance.below(400)));
                 }
             }
         });
-        Way { address, is_bad, _task: task }
+        Way {
+            address,
+            is_bad,
+            _task: task,
+        }
     }
 }
 
 /// Forwards one connection. Its errors are ignored, because the test causes them on purpose.
 async fn pass(mut near: TcpStream, endpoint: SocketAddr, fate: u64, bytes: u64) {
-    let Ok(mut far) = TcpStream::connect(endpoint).await else { return };
+    let Ok(mut far) = TcpStream::connect(endpoint).await else {
+        return;
+    };
     match fate {
         // The connection breaks in the middle of a request.
         0 => drop(copy(&mut (&mut near).take(bytes), &mut far).await),
@@ -92,7 +105,10 @@ async fn pass(mut near: TcpStream, endpoint: SocketAddr, fate: u64, bytes: u64) 
             }
         }
         // The connection hangs without an error.
-        4 => drop((near.read(&mut [0; 16]).await, std::future::pending::<()>().await)),
+        4 => drop((
+            near.read(&mut [0; 16]).await,
+            std::future::pending::<()>().await,
+        )),
         _ => drop(copy_bidirectional(&mut near, &mut far).await),
     }
 }
@@ -142,7 +158,9 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
     let mut world = World::new().await;
     world.policy = world.policy.with_series();
     let way = Way::to(world.receiver.address(), Chance::new(!seed)).await;
-    world.options.endpoint.url = format!("http://{}/api/v1/write", way.address).parse().unwrap();
+    world.options.endpoint.url = format!("http://{}/api/v1/write", way.address)
+        .parse()
+        .unwrap();
     world.options.endpoint.timeout = Duration::from_millis(300);
     world.options.batching.lanes = 3;
     world.options.batching.deadline = Duration::from_millis(5);
@@ -161,11 +179,17 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
         let tried = count(&outbox.figures().requests);
         for number in (round as i64 * RECORDS..).take(RECORDS as usize) {
             for lane in 0..LANES {
-                outbox.accept(&[protocol.record("test", lane, number)]).await.unwrap();
+                outbox
+                    .accept(&[protocol.record("test", lane, number)])
+                    .await
+                    .unwrap();
             }
             if chance.below(8) == 0 {
                 // The endpoint answers 400 to every request that contains this record.
-                outbox.accept(&[protocol.record("", chance.below(LANES), number)]).await.unwrap();
+                outbox
+                    .accept(&[protocol.record("", chance.below(LANES), number)])
+                    .await
+                    .unwrap();
                 bad += 1;
             }
         }
@@ -197,9 +221,15 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
     let figures = outbox.figures();
     if life == AgentRun::One {
         let all = LANES * ROUNDS * RECORDS as u64;
-        assert_eq!((count(&figures.accepted_items), count(&figures.sent_items)), (all + bad, all));
+        assert_eq!(
+            (count(&figures.accepted_items), count(&figures.sent_items)),
+            (all + bad, all)
+        );
         assert_eq!(count(&figures.rejected_items), bad);
-        assert_eq!(count(&figures.rejected_by_reason[Rejection::Invalid as usize]), bad);
+        assert_eq!(
+            count(&figures.rejected_by_reason[Rejection::Invalid as usize]),
+            bad
+        );
     }
     sending.stop().await;
 }

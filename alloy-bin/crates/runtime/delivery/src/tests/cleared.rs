@@ -43,14 +43,27 @@ impl Clearance for MovingFiles {
 
 fn of_file(key: u64) -> Piece {
     let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
-    let origin = Some(Origin { component, key, tenure: 1, sequence: 0, base_ns: 1, batch });
-    Piece { origin, ..record("test", 7, key as i64) }
+    let origin = Some(Origin {
+        component,
+        key,
+        tenure: 1,
+        sequence: 0,
+        base_ns: 1,
+        batch,
+    });
+    Piece {
+        origin,
+        ..record("test", 7, key as i64)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flush_ends_only_when_the_deliveries_are_reported() {
     let mut world = World::new().await;
-    let files = Arc::new(MovingFiles { delay: Duration::from_millis(100), ..MovingFiles::default() });
+    let files = Arc::new(MovingFiles {
+        delay: Duration::from_millis(100),
+        ..MovingFiles::default()
+    });
     world.options.clearance = Some(files.clone());
     let outbox = world.open().await;
     outbox.accept(&[of_file(2)]).await.unwrap();

@@ -11,14 +11,20 @@ async fn a_closed_outbox_refuses_instead_of_hanging() {
     assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");
     assert_eq!(count(&outbox.figures().refused_items), 1);
     drop(outbox);
-    assert_eq!(world.open().await.log().lag_records, 0, "what was refused is not in the log");
+    assert_eq!(
+        world.open().await.log().lag_records,
+        0,
+        "what was refused is not in the log"
+    );
 }
 
 #[tokio::test]
 async fn two_outboxes_do_not_share_a_log() {
     let world = World::new().await;
     let _first = world.open().await;
-    let Err(error) = Outbox::open(world.options.clone()) else { panic!("the log is open already") };
+    let Err(error) = Outbox::open(world.options.clone()) else {
+        panic!("the log is open already")
+    };
     assert!(format!("{error:#}").contains("log"), "{error:#}");
 }
 

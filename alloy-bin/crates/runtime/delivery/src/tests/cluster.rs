@@ -31,19 +31,32 @@ async fn member_with_deadline(
         enabled: true,
         node_name: Some(name.to_owned()),
         gossip_listen: Some(address),
-        join_addresses: other.iter().map(|other| other.ownership.peers()[0].address.clone()).collect(),
+        join_addresses: other
+            .iter()
+            .map(|other| other.ownership.peers()[0].address.clone())
+            .collect(),
         ..ClusterFlags::default()
     };
-    let Joined { ownership, member, .. } = ownership::start(&flags, name, address).await.unwrap();
+    let Joined {
+        ownership, member, ..
+    } = ownership::start(&flags, name, address).await.unwrap();
     ownership.set_backlog_wait(wait);
     let folder = world.folder.path().join(name);
-    let mut options = Options { directory: folder.join("log"), ..world.options.clone() };
+    let mut options = Options {
+        directory: folder.join("log"),
+        ..world.options.clone()
+    };
     options.batching.deadline = deadline;
     let outbox = Outbox::open(options.clone()).unwrap();
     outbox.join_cluster(&ownership, "endpoint", &folder);
     let membership = tokio::spawn(member.run(CancellationToken::new()));
     ownership.activate().await;
-    Member { ownership, options, outbox, membership }
+    Member {
+        ownership,
+        options,
+        outbox,
+        membership,
+    }
 }
 
 impl Member {
@@ -57,19 +70,33 @@ impl Member {
 
     async fn sees_staying(&self, count: usize) {
         let destination = self.outbox.logs.order.destination.get().unwrap();
-        eventually("they meet", async || (destination.staying_members().len() == count).then_some(())).await;
+        eventually("they meet", async || {
+            (destination.staying_members().len() == count).then_some(())
+        })
+        .await;
     }
 
     async fn leave(self, sending: Sending, timeout: Duration) -> Outbox {
-        self.ownership.begin_leaving(tokio::time::Instant::now() + timeout);
+        self.ownership
+            .begin_leaving(tokio::time::Instant::now() + timeout);
         bounded(sending.stop()).await;
         self.ownership.leave().await;
         self.outbox
     }
 
     async fn holds(&self, records: usize) {
-        let held = || self.outbox.logs.all().iter().map(|log| log.gate.held_records()).sum::<usize>();
-        eventually("records are held", async || (held() == records).then_some(())).await;
+        let held = || {
+            self.outbox
+                .logs
+                .all()
+                .iter()
+                .map(|log| log.gate.held_records())
+                .sum::<usize>()
+        };
+        eventually("records are held", async || {
+            (held() == records).then_some(())
+        })
+        .await;
     }
 }
 
@@ -121,17 +148,26 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     world.counts(|counts| counts.samples == 10).await;
     two.holds(5).await;
     let report = "the member one is gone with 10 undelivered records, and newer data";
-    eventually("it is reported", async || two.outbox.delay().filter(|text| text.contains(report))).await;
+    eventually("it is reported", async || {
+        two.outbox.delay().filter(|text| text.contains(report))
+    })
+    .await;
     assert!(arrived(&world.receiver, moved).is_empty());
 
     drop(one);
     let directory = world.folder.path().join("one/log");
-    eventually("the log is free", async || (!crate::wal::open_logs::is_open(&directory)).then_some(())).await;
+    eventually("the log is free", async || {
+        (!crate::wal::open_logs::is_open(&directory)).then_some(())
+    })
+    .await;
     let one = member(&world, "one", Some(&two), LONG).await;
     let _sending = send(&one.outbox);
     world.counts(|counts| counts.samples == 25).await;
     assert_eq!(arrived(&world.receiver, moved), Vec::from_iter(0..10));
-    eventually("the report ends", async || two.outbox.delay().is_none().then_some(())).await;
+    eventually("the report ends", async || {
+        two.outbox.delay().is_none().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,12 +185,21 @@ async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late()
     three.accept(shared_lane(1), 5..10).await;
     three.holds(5).await;
     let destination = two.outbox.logs.order.destination.get().unwrap();
-    let is_reported = || destination.statuses().iter().any(|status| status.name.as_str() == "three");
-    eventually("the held records are reported", async || is_reported().then_some(())).await;
+    let is_reported = || {
+        destination
+            .statuses()
+            .iter()
+            .any(|status| status.name.as_str() == "three")
+    };
+    eventually("the held records are reported", async || {
+        is_reported().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_that_waited_for_it() {
+async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_that_waited_for_it()
+{
     let world = World::new().await;
     let ([one, two], [_sending, crashing]) = pair(&world, LONG).await;
     one.accept(shared_lane(1), 0..5).await;
@@ -169,13 +214,19 @@ async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_
 
     drop(two);
     let directory = world.folder.path().join("two/log");
-    eventually("the log is free", async || (!crate::wal::open_logs::is_open(&directory)).then_some(())).await;
+    eventually("the log is free", async || {
+        (!crate::wal::open_logs::is_open(&directory)).then_some(())
+    })
+    .await;
     let two = member(&world, "two", Some(&one), LONG).await;
     let _sending = send(&two.outbox);
     two.holds(5).await;
     world.receiver.answer(Answer::Accept);
     world.counts(|counts| counts.samples == 15).await;
-    assert_eq!(arrived(&world.receiver, shared_lane(1)), Vec::from_iter(0..15));
+    assert_eq!(
+        arrived(&world.receiver, shared_lane(1)),
+        Vec::from_iter(0..15)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +257,10 @@ async fn the_wait_for_a_dead_member_ends() {
     one.membership.abort();
     world.receiver.answer(Answer::Accept);
     world.counts(|counts| counts.samples == 5).await;
-    assert_eq!(arrived(&world.receiver, shared_lane(1)), Vec::from_iter(5..10));
+    assert_eq!(
+        arrived(&world.receiver, shared_lane(1)),
+        Vec::from_iter(5..10)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,12 +290,21 @@ async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
     let options = three.options.clone();
     drop(three);
     world.receiver.answer(Answer::Accept);
-    let outbox = eventually("the log is free", async || Outbox::open(options.clone()).ok()).await;
+    let outbox = eventually("the log is free", async || {
+        Outbox::open(options.clone()).ok()
+    })
+    .await;
     let _sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples == 1800).await;
-    assert_eq!((counts.out_of_order_samples, counts.duplicate_samples), (0, 0));
+    assert_eq!(
+        (counts.out_of_order_samples, counts.duplicate_samples),
+        (0, 0)
+    );
     let adopted = options.directory.join("adopted");
-    eventually("delivered logs are removed", async || (!adopted.exists()).then_some(())).await;
+    eventually("delivered logs are removed", async || {
+        (!adopted.exists()).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,9 +317,15 @@ async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
         number += 1;
     }
     one.accept(shared_lane(1), 0..5).await;
-    assert_eq!(one.leave(leaving, Duration::ZERO).await.log().lag_records, 5);
+    assert_eq!(
+        one.leave(leaving, Duration::ZERO).await.log().lag_records,
+        5
+    );
     let report = "the member one is gone with 5 undelivered records";
-    eventually("it is reported", async || two.outbox.delay().filter(|text| text.contains(report))).await;
+    eventually("it is reported", async || {
+        two.outbox.delay().filter(|text| text.contains(report))
+    })
+    .await;
     assert!(!two.outbox.logs.has_adopted());
 }
 
@@ -266,10 +335,15 @@ async fn records_that_another_member_has_sent_cost_no_others() {
     let mut world = World::new().await;
     world.options.batching.max_items = 300;
     let outbox = world.open().await;
-    let pieces: Vec<Piece> = (0..300).map(|key| record("test", shared_lane(key), 1)).collect();
+    let pieces: Vec<Piece> = (0..300)
+        .map(|key| record("test", shared_lane(key), 1))
+        .collect();
     outbox.accept(&pieces).await.unwrap();
     // Each request with one of the first 299 records is refused.
-    world.receiver.answer_next(vec![Answer::RefuseSaying(400, "out of order sample"); 2 * 300 - 2]);
+    world.receiver.answer_next(vec![
+        Answer::RefuseSaying(400, "out of order sample");
+        2 * 300 - 2
+    ]);
     let _sending = send(&outbox);
     world.counts(|counts| counts.samples == 1).await;
     assert_eq!(arrived(&world.receiver, shared_lane(299)), [1]);
@@ -282,7 +356,10 @@ async fn a_tenant_that_is_behind_stays_in_order_when_its_lane_moves() {
     let store = store::Store::of(&mut world).await;
     store.refuse(|sample| (sample.tenant == "limited" && sample.time == 0).then_some((429, "")));
     let ([one, two], _sending) = pair(&world, LONG).await;
-    let limited = |time| Piece { tenant: Some("limited".into()), ..record("test", shared_lane(1), time) };
+    let limited = |time| Piece {
+        tenant: Some("limited".into()),
+        ..record("test", shared_lane(1), time)
+    };
     one.outbox.accept(&[limited(0)]).await.unwrap();
     one.accept(shared_lane(1), 0..5).await;
     store.has(5).await;

@@ -15,14 +15,19 @@ async fn start(limit: RetryLimit) -> (World, Store, Outbox) {
 
 #[tokio::test]
 async fn bad_items_are_given_up_wherever_they_are() {
-    let limits =
-        [(RetryLimit::Unset, 500), (RetryLimit::Retries(2), 502), (RetryLimit::Elapsed(Duration::ZERO), 403)];
+    let limits = [
+        (RetryLimit::Unset, 500),
+        (RetryLimit::Retries(2), 502),
+        (RetryLimit::Elapsed(Duration::ZERO), 403),
+    ];
     for (limit, status) in limits {
         for bad in [0..1, 4..5, 9..10, 7..13] {
             let (_world, store, outbox) = start(limit).await;
             let is_bad = bad.clone();
             store.refuse(move |sample| {
-                is_bad.contains(&(5 * sample.time + sample.index as i64)).then_some((status, ""))
+                is_bad
+                    .contains(&(5 * sample.time + sample.index as i64))
+                    .then_some((status, ""))
             });
             let pieces: Vec<Piece> = (0..12).map(|time| page(7, time, &["a"], 5)).collect();
             outbox.accept(&pieces).await.unwrap();
@@ -30,8 +35,11 @@ async fn bad_items_are_given_up_wherever_they_are() {
             bounded(outbox.flush(PATIENCE)).await;
             sending.stop().await;
             let (figures, lost) = (outbox.figures(), (bad.end - bad.start) as u64);
-            let counts =
-                (store.stored().len() as u64, count(&figures.sent_items), count(&figures.rejected_items));
+            let counts = (
+                store.stored().len() as u64,
+                count(&figures.sent_items),
+                count(&figures.rejected_items),
+            );
             assert_eq!(counts, (60 - lost, 60 - lost, lost), "{limit:?} {bad:?}");
             assert_eq!(outbox.log().lag_records, 0);
         }
@@ -50,7 +58,14 @@ async fn an_outage_drops_nothing_whatever_the_limit_says() {
         store.refuse(|_| None);
         bounded(outbox.flush(PATIENCE)).await;
         sending.stop().await;
-        assert_eq!((store.stored().len(), count(&outbox.figures().rejected_items)), (25, 0), "{status}");
+        assert_eq!(
+            (
+                store.stored().len(),
+                count(&outbox.figures().rejected_items)
+            ),
+            (25, 0),
+            "{status}"
+        );
     }
 }
 
@@ -70,7 +85,10 @@ async fn an_item_stays_if_the_answer_is_not_about_it_or_there_is_no_limit() {
         let sending = send(&outbox);
         store.gets(30).await;
         assert_eq!(
-            (store.stored().len(), count(&outbox.figures().rejected_items)),
+            (
+                store.stored().len(),
+                count(&outbox.figures().rejected_items)
+            ),
             (0, 0),
             "{limit:?} {status}"
         );

@@ -16,9 +16,19 @@ async fn fill(group: &Group<()>, attempt: Attempt) -> (u64, Vec<u64>) {
     let mut accepted = 0;
     for number in 0..60 {
         let pieces = [large_record(number)];
-        accepted += u64::from(bounded(attempt.scope(group.accept_all(&pieces))).await.is_ok());
+        accepted += u64::from(
+            bounded(attempt.scope(group.accept_all(&pieces)))
+                .await
+                .is_ok(),
+        );
     }
-    (accepted, group.iter().map(|(outbox, ())| count(&outbox.figures().accepted_items)).collect())
+    (
+        accepted,
+        group
+            .iter()
+            .map(|(outbox, ())| count(&outbox.figures().accepted_items))
+            .collect(),
+    )
 }
 
 #[tokio::test]
@@ -35,7 +45,10 @@ async fn all_logs_take_a_batch_or_none_does() {
 async fn a_full_log_keeps_no_scrape_from_the_others() {
     let (group, _worlds) = group(WhenFull::Refuse).await;
     let (accepted, stored) = fill(&group, Attempt::Last).await;
-    assert!(accepted == 60 && stored[0] == 60 && stored[1] < 30, "{accepted} {stored:?}");
+    assert!(
+        accepted == 60 && stored[0] == 60 && stored[1] < 30,
+        "{accepted} {stored:?}"
+    );
 }
 
 #[tokio::test]
@@ -43,11 +56,21 @@ async fn an_optional_log_drops_what_has_no_room_unless_it_is_closed() {
     let (group, _worlds) = group(WhenFull::Drop).await;
     let (accepted, stored) = fill(&group, Attempt::Repeatable).await;
     let (small, ()) = group.iter().nth(1).unwrap();
-    assert!(accepted == 60 && stored[0] == 60 && stored[1] < 40, "{accepted} {stored:?}");
+    assert!(
+        accepted == 60 && stored[0] == 60 && stored[1] < 40,
+        "{accepted} {stored:?}"
+    );
     assert_eq!(count(&small.figures().refused_items), 60 - stored[1]);
-    assert!(small.delay().is_some_and(|delay| delay.contains("new data is dropped: the log is full")));
+    assert!(
+        small
+            .delay()
+            .is_some_and(|delay| delay.contains("new data is dropped: the log is full"))
+    );
     small.endpoint_log.close().await;
-    assert!(matches!(bounded(group.accept_all(&[large_record(0)])).await, Err(Error::Failed(_))));
+    assert!(matches!(
+        bounded(group.accept_all(&[large_record(0)])).await,
+        Err(Error::Failed(_))
+    ));
 }
 
 #[tokio::test]
@@ -55,12 +78,17 @@ async fn a_piece_that_is_too_large_for_the_log_is_stored_in_parts() {
     let world = World::new().await;
     let group = Group::new(vec![(world.open().await, ())], Vec::new());
     let bodies: Vec<Bytes> = (0..200).map(|number| large_record(number).body).collect();
-    let large = Piece { items: 400, body: join(&bodies).unwrap(), ..large_record(199) };
+    let large = Piece {
+        items: 400,
+        body: join(&bodies).unwrap(),
+        ..large_record(199)
+    };
     assert!(large.body.len() > world.options.log.batch_bytes());
     group.accept_all(&[large]).await.unwrap();
     let figures = group.iter().next().unwrap().0.figures();
     assert_eq!(
-        [&figures.accepted_items, &figures.rejected_items].map(|count| count.load(Ordering::Relaxed)),
+        [&figures.accepted_items, &figures.rejected_items]
+            .map(|count| count.load(Ordering::Relaxed)),
         [400, 0]
     );
 }

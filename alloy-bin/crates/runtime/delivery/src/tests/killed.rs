@@ -21,7 +21,10 @@ async fn after_a_kill_at_most_the_request_in_flight_is_sent_again() {
         }
         let log = alloy_wal::Log::open(left.path(), alloy_wal::Options::default()).unwrap();
         let again = alloy_wal::Wal::consumers(&log)[0].cursor.lag_records;
-        assert!(again <= 10, "{again} records would be sent again in round {round}");
+        assert!(
+            again <= 10,
+            "{again} records would be sent again in round {round}"
+        );
     }
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..400));

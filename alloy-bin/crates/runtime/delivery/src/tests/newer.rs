@@ -35,13 +35,19 @@ pub(super) fn in_newer(older: Piece) -> Piece {
     let request = <WriteRequest as prost::Message>::decode(plain.as_slice()).unwrap();
     let mut batch = SampleBatch::new(older.lane);
     for series in &request.timeseries {
-        let labels = series.labels.iter().map(|label| (label.name.as_str(), label.value.as_str()));
+        let labels = series
+            .labels
+            .iter()
+            .map(|label| (label.name.as_str(), label.value.as_str()));
         batch.push(labels, series.samples[0].timestamp, series.samples[0].value);
     }
     let mut plain = Vec::new();
     let encoder = RemoteWrite2Encoder::new(&Labels::new::<&str, &str>([]), Sends::default());
     assert_eq!(encoder.encode(batch.iter(), &[], &mut plain), older.items);
-    Piece { body: Bytes::from(compress(&plain)), ..older }
+    Piece {
+        body: Bytes::from(compress(&plain)),
+        ..older
+    }
 }
 
 /// A record with two series. If `name` is empty, the first series has no metric name and the
@@ -49,14 +55,24 @@ pub(super) fn in_newer(older: Piece) -> Piece {
 fn newer_record(name: &str, number: i64) -> Piece {
     let mut batch = SampleBatch::new(7);
     let labels = [("__name__", name), ("lane", "7")];
-    batch.push(labels.into_iter().filter(|(_, value)| !value.is_empty()), number, number as f64);
+    batch.push(
+        labels.into_iter().filter(|(_, value)| !value.is_empty()),
+        number,
+        number as f64,
+    );
     batch.push([("__name__", "other")], number, 1.0);
-    in_newer(Piece { items: 2, ..piece(&batch, number) })
+    in_newer(Piece {
+        items: 2,
+        ..piece(&batch, number)
+    })
 }
 
 async fn accept_newer(outbox: &Outbox, numbers: std::ops::Range<i64>) {
     for number in numbers {
-        outbox.accept(&[newer_record("test", number)]).await.unwrap();
+        outbox
+            .accept(&[newer_record("test", number)])
+            .await
+            .unwrap();
     }
 }
 
@@ -69,9 +85,19 @@ async fn an_endpoint_that_takes_2_0_gets_it_in_full_requests() {
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.requests, counts.newer_requests, counts.malformed_requests), (2, 2, 0));
+    assert_eq!(
+        (
+            counts.requests,
+            counts.newer_requests,
+            counts.malformed_requests
+        ),
+        (2, 2, 0)
+    );
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10));
-    assert_eq!((count(&outbox.figures().sent_items), outbox.wants_newer()), (20, true));
+    assert_eq!(
+        (count(&outbox.figures().sent_items), outbox.wants_newer()),
+        (20, true)
+    );
 }
 
 /// The endpoint either refuses version 2.0 or finds nothing in the request. All records in the log
@@ -90,9 +116,24 @@ async fn an_endpoint_that_does_not_take_2_0_gets_1_0_until_the_next_start() {
         bounded(outbox.flush(PATIENCE)).await;
         sending.stop().await;
         let counts = world.receiver.counts();
-        assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..40), "{newer:?}");
-        assert_eq!((counts.newer_requests, counts.duplicate_samples, counts.malformed_requests), (0, 0, 0));
-        assert_eq!(counts.requests, counts.recorded_requests + 1, "{newer:?}: it is asked once");
+        assert_eq!(
+            arrived(&world.receiver, 7),
+            Vec::from_iter(0..40),
+            "{newer:?}"
+        );
+        assert_eq!(
+            (
+                counts.newer_requests,
+                counts.duplicate_samples,
+                counts.malformed_requests
+            ),
+            (0, 0, 0)
+        );
+        assert_eq!(
+            counts.requests,
+            counts.recorded_requests + 1,
+            "{newer:?}: it is asked once"
+        );
         assert_eq!(count(&outbox.figures().sent_items), 5 + 2 * 35);
         assert!(!outbox.wants_newer());
         drop(outbox);
@@ -112,7 +153,9 @@ async fn an_endpoint_that_does_not_take_2_0_gets_1_0_until_the_next_start() {
 #[tokio::test]
 async fn an_endpoint_that_says_400_to_2_0_gets_1_0_if_it_takes_that() {
     let world = world().await;
-    world.receiver.answer_next([Answer::RefuseSaying(400, "proto: illegal wireType 6")]);
+    world
+        .receiver
+        .answer_next([Answer::RefuseSaying(400, "proto: illegal wireType 6")]);
     let outbox = world.open().await;
     accept_newer(&outbox, 0..20).await;
     let sending = send(&outbox);
@@ -120,7 +163,13 @@ async fn an_endpoint_that_says_400_to_2_0_gets_1_0_if_it_takes_that() {
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..20));
-    assert_eq!((counts.newer_requests, count(&outbox.figures().rejected_items)), (0, 0));
+    assert_eq!(
+        (
+            counts.newer_requests,
+            count(&outbox.figures().rejected_items)
+        ),
+        (0, 0)
+    );
     assert!(!outbox.wants_newer());
 }
 
@@ -137,8 +186,17 @@ async fn an_endpoint_that_refuses_bad_data_in_both_forms_still_gets_2_0() {
     accept_newer(&outbox, 1..2).await;
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
-    assert_eq!((world.receiver.counts().newer_requests, outbox.wants_newer()), (1, true));
-    assert_eq!((arrived(&world.receiver, 7), count(&outbox.figures().rejected_items)), (vec![1], 2));
+    assert_eq!(
+        (world.receiver.counts().newer_requests, outbox.wants_newer()),
+        (1, true)
+    );
+    assert_eq!(
+        (
+            arrived(&world.receiver, 7),
+            count(&outbox.figures().rejected_items)
+        ),
+        (vec![1], 2)
+    );
 }
 
 #[tokio::test]
@@ -167,9 +225,15 @@ async fn what_the_endpoint_has_written_of_a_refused_request_is_counted_as_sent()
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.requests, counts.samples, counts.duplicate_samples), (1, 9, 0));
+    assert_eq!(
+        (counts.requests, counts.samples, counts.duplicate_samples),
+        (1, 9, 0)
+    );
     let figures = outbox.figures();
-    assert_eq!((count(&figures.sent_items), count(&figures.rejected_items)), (9, 1));
+    assert_eq!(
+        (count(&figures.sent_items), count(&figures.rejected_items)),
+        (9, 1)
+    );
     assert_eq!(outbox.log().lag_records, 0);
 }
 
@@ -177,13 +241,18 @@ async fn what_the_endpoint_has_written_of_a_refused_request_is_counted_as_sent()
 #[tokio::test]
 async fn a_record_of_2_0_is_taken_apart_where_nothing_of_it_was_written() {
     let world = world().await;
-    world.receiver.answer_next([Answer::RefuseSaying(400, "out of order sample")]);
+    world
+        .receiver
+        .answer_next([Answer::RefuseSaying(400, "out of order sample")]);
     let outbox = world.open().await;
     outbox.accept(&[newer_record("test", 1)]).await.unwrap();
     let sending = send(&outbox);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.requests, counts.newer_requests, counts.samples), (3, 2, 2));
+    assert_eq!(
+        (counts.requests, counts.newer_requests, counts.samples),
+        (3, 2, 2)
+    );
     assert_eq!(count(&outbox.figures().rejected_items), 0);
 }

@@ -9,15 +9,27 @@ use super::*;
 use crate::wal::endpoint_log::EndpointLog;
 
 async fn outage(kind: ErrorKind) {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());
+    let (folder, receiver) = (
+        tempfile::tempdir().unwrap(),
+        Receiver::start().await.unwrap(),
+    );
     let disk = FaultyStorage::new(1);
-    let limits = alloy_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
+    let limits = alloy_wal::Options {
+        segment_bytes: 64 << 10,
+        ..Default::default()
+    };
     let log = Log::open_on(Arc::new(disk.clone()), limits).unwrap();
     let endpoint_log = {
         let options = options(folder.path(), &receiver);
         let form = options.batching.form;
-        EndpointLog::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
-            .unwrap()
+        EndpointLog::of(
+            Arc::new(log),
+            folder.path(),
+            &options.endpoint.name,
+            &options.log,
+            form.with_points,
+        )
+        .unwrap()
     };
     let mut trouble = endpoint_log.disk_trouble();
     let accept = async |number| bounded(endpoint_log.accept(&[record("a", 7, number)])).await;
@@ -35,44 +47,79 @@ async fn outage(kind: ErrorKind) {
     }
     assert_eq!(count(&endpoint_log.figures().refused_items), 6, "{kind:?}");
     let items = endpoint_log.read(0).await;
-    assert!(items.iter().all(|item| matches!(item, Item::Record(_))), "{items:?}");
+    assert!(
+        items.iter().all(|item| matches!(item, Item::Record(_))),
+        "{items:?}"
+    );
     assert_eq!(items.len(), 3, "{kind:?}: what was refused is not there");
 }
 
 #[tokio::test]
 async fn a_disk_that_takes_nothing_refuses_and_is_used_again_by_itself() {
-    let kinds =
-        [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::ReadOnlyFilesystem, ErrorKind::Other];
-    tokio::join!(outage(kinds[0]), outage(kinds[1]), outage(kinds[2]), outage(kinds[3]));
+    let kinds = [
+        ErrorKind::StorageFull,
+        ErrorKind::QuotaExceeded,
+        ErrorKind::ReadOnlyFilesystem,
+        ErrorKind::Other,
+    ];
+    tokio::join!(
+        outage(kinds[0]),
+        outage(kinds[1]),
+        outage(kinds[2]),
+        outage(kinds[3])
+    );
 }
 
 /// The first batch that does not fit on the disk is already staged when the write fails.
 #[tokio::test]
 async fn who_waits_for_a_disk_that_fills_up_is_told_in_time() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());
+    let (folder, receiver) = (
+        tempfile::tempdir().unwrap(),
+        Receiver::start().await.unwrap(),
+    );
     let disk = FaultyStorage::new(1);
-    let limits = alloy_wal::Options { segment_bytes: 64 << 10, spares: 0, ..Default::default() };
+    let limits = alloy_wal::Options {
+        segment_bytes: 64 << 10,
+        spares: 0,
+        ..Default::default()
+    };
     let log = Log::open_on(Arc::new(disk.clone()), limits).unwrap();
     let endpoint_log = {
         let options = options(folder.path(), &receiver);
         let form = options.batching.form;
-        EndpointLog::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
-            .unwrap()
+        EndpointLog::of(
+            Arc::new(log),
+            folder.path(),
+            &options.endpoint.name,
+            &options.log,
+            form.with_points,
+        )
+        .unwrap()
     };
-    bounded(endpoint_log.accept(&[large_record(0)])).await.unwrap();
+    bounded(endpoint_log.accept(&[large_record(0)]))
+        .await
+        .unwrap();
     disk.set_capacity(Some(disk.files().iter().map(|(_, bytes)| bytes).sum()));
     let mut taken = 1;
-    while bounded(endpoint_log.accept(&[large_record(taken)])).await.is_ok() {
+    while bounded(endpoint_log.accept(&[large_record(taken)]))
+        .await
+        .is_ok()
+    {
         taken += 1;
     }
-    assert!((5..20).contains(&taken), "{taken} records of 4 KiB in a segment of 64 KiB");
+    assert!(
+        (5..20).contains(&taken),
+        "{taken} records of 4 KiB in a segment of 64 KiB"
+    );
     // Only delivered records make room.
     for position in 0..taken as u64 {
         endpoint_log.acknowledge(position);
     }
     let mut trouble = endpoint_log.disk_trouble();
     bounded(trouble.wait_for(Option::is_none)).await.unwrap();
-    bounded(endpoint_log.accept(&[large_record(taken)])).await.unwrap();
+    bounded(endpoint_log.accept(&[large_record(taken)]))
+        .await
+        .unwrap();
     let items = endpoint_log.read(taken as u64).await;
     assert_eq!(items.len(), 1, "what was refused is not there");
 }
@@ -81,16 +128,29 @@ async fn who_waits_for_a_disk_that_fills_up_is_told_in_time() {
 /// records only when the disk refuses more.
 async fn one_segment(with_points: Option<crate::WithPoints>) {
     let (folder, disk) = (tempfile::tempdir().unwrap(), FaultyStorage::new(1));
-    let limits = alloy_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
+    let limits = alloy_wal::Options {
+        segment_bytes: 64 << 10,
+        ..Default::default()
+    };
     let log = Arc::new(Log::open_on(Arc::new(disk.clone()), limits).unwrap());
     alloy_wal::Wal::prepare(&*log).unwrap();
     disk.set_capacity(Some(disk.files().iter().map(|(_, bytes)| bytes).sum()));
-    let endpoint_log = EndpointLog::of(log, folder.path(), "a", &LogLimits::default(), with_points).unwrap();
-    let series = Series { fingerprint: 1, points: Bytes::from(vec![7; 4096]) };
+    let endpoint_log =
+        EndpointLog::of(log, folder.path(), "a", &LogLimits::default(), with_points).unwrap();
+    let series = Series {
+        fingerprint: 1,
+        points: Bytes::from(vec![7; 4096]),
+    };
     let accepting = async {
         for number in 0..24 {
-            let piece = [Piece { series: Some(series.clone()), ..large_record(number) }];
-            eventually("the log goes on", async || endpoint_log.accept(&piece).await.ok()).await;
+            let piece = [Piece {
+                series: Some(series.clone()),
+                ..large_record(number)
+            }];
+            eventually("the log goes on", async || {
+                endpoint_log.accept(&piece).await.ok()
+            })
+            .await;
         }
     };
     let delivering = async {
@@ -102,12 +162,18 @@ async fn one_segment(with_points: Option<crate::WithPoints>) {
         }
     };
     tokio::select! { () = accepting => {}, () = delivering => panic!("the log has ended") }
-    assert_eq!((endpoint_log.written_end(), endpoint_log.state().segments), (24, 1));
+    assert_eq!(
+        (endpoint_log.written_end(), endpoint_log.state().segments),
+        (24, 1)
+    );
 }
 
 #[tokio::test]
 async fn a_log_with_one_segment_goes_on_when_the_volume_is_full() {
-    tokio::join!(one_segment(None), one_segment(Some(alloy_formats::with_points)));
+    tokio::join!(
+        one_segment(None),
+        one_segment(Some(alloy_formats::with_points))
+    );
 }
 
 /// The log lines of this thread.
@@ -134,7 +200,10 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
     let outbox = alloy_system::Account::default().scope(world.open()).await;
     let said = CapturedLog::default();
     let writer = said.clone();
-    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(move || writer.clone())
+        .finish();
     // NOTE: while there is only one subscriber, a thread without it that reaches a log line first
     // disables that line for all threads.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
@@ -145,10 +214,15 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
     let refused = count(&outbox.figures().refused_items);
     assert!((50..90).contains(&refused), "{refused}");
     let said = String::from_utf8(said.0.lock().unwrap().clone()).unwrap();
-    let lines: Vec<&str> = said.lines().filter(|line| line.contains("the WAL refuses data")).collect();
+    let lines: Vec<&str> = said
+        .lines()
+        .filter(|line| line.contains("the WAL refuses data"))
+        .collect();
     assert_eq!(lines.len(), 1, "{said}");
     assert!(
-        lines[0].contains("WARN") && lines[0].contains("the log is full") && lines[0].contains("test"),
+        lines[0].contains("WARN")
+            && lines[0].contains("the log is full")
+            && lines[0].contains("test"),
         "{said}"
     );
 }

@@ -11,7 +11,9 @@ async fn what_came_too_late_is_counted_as_out_of_order() {
     let world = World::new().await;
     // The refused requests are the one with ten records, the one with its first five, and those
     // that these five are split into; the other five are taken together.
-    world.receiver.answer_next(vec![Answer::RefuseSaying(400, "out of order sample\n"); 10]);
+    world
+        .receiver
+        .answer_next(vec![Answer::RefuseSaying(400, "out of order sample\n"); 10]);
     let outbox = world.open().await;
     accept(&outbox, 0..20).await;
     let sending = send(&outbox);
@@ -21,8 +23,15 @@ async fn what_came_too_late_is_counted_as_out_of_order() {
     assert_eq!(by_reason(&outbox, Rejection::OutOfOrder), 5);
     assert_eq!(count(&outbox.figures().rejected_items), 5);
     let mut page = Page::default();
-    outbox.figures().collect_rejected(&mut page, "x_total", &[("url", "u")]);
-    assert!(page.render().contains("x_total{url=\"u\",reason=\"out_of_order\"} 5\n"), "{}", page.render());
+    outbox
+        .figures()
+        .collect_rejected(&mut page, "x_total", &[("url", "u")]);
+    assert!(
+        page.render()
+            .contains("x_total{url=\"u\",reason=\"out_of_order\"} 5\n"),
+        "{}",
+        page.render()
+    );
 }
 
 /// The endpoint would always answer this way to any request that contains the old sample.
@@ -37,7 +46,13 @@ async fn what_prometheus_will_never_take_does_not_stand_in_the_way() {
     world.counts(|counts| counts.samples == 19).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(1..20));
-    assert_eq!((by_reason(&outbox, Rejection::OutOfOrder), count(&outbox.figures().retried_items)), (1, 0));
+    assert_eq!(
+        (
+            by_reason(&outbox, Rejection::OutOfOrder),
+            count(&outbox.figures().retried_items)
+        ),
+        (1, 0)
+    );
 }
 
 /// Loki has taken the other streams of the request, and would always give this answer, whether 429
@@ -45,8 +60,10 @@ async fn what_prometheus_will_never_take_does_not_stand_in_the_way() {
 #[tokio::test]
 async fn a_stream_too_many_does_not_stand_in_the_way() {
     let world = World::new().await;
-    let limit =
-        Answer::RefuseSaying(429, "Maximum active stream limit exceeded when trying to create stream");
+    let limit = Answer::RefuseSaying(
+        429,
+        "Maximum active stream limit exceeded when trying to create stream",
+    );
     world.receiver.answer_next([limit]);
     let outbox = world.open().await;
     accept(&outbox, 0..20).await;
@@ -54,13 +71,21 @@ async fn a_stream_too_many_does_not_stand_in_the_way() {
     figure(&outbox, |figures| &figures.sent_items, 19).await;
     sending.stop().await;
     assert_eq!(world.receiver.counts().requests, 2);
-    assert_eq!((by_reason(&outbox, Rejection::StreamLimit), count(&outbox.figures().retried_items)), (1, 0));
+    assert_eq!(
+        (
+            by_reason(&outbox, Rejection::StreamLimit),
+            count(&outbox.figures().retried_items)
+        ),
+        (1, 0)
+    );
 }
 
 /// With an expired token or a missing route, nothing is wrong with the data.
 #[tokio::test]
 async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
-    for status in [301, 401, 402, 403, 404, 405, 407, 408, 410, 415, 425, 451, 501] {
+    for status in [
+        301, 401, 402, 403, 404, 405, 407, 408, 410, 415, 425, 451, 501,
+    ] {
         let world = World::new().await;
         world.receiver.answer_next(vec![Answer::Refuse(status); 3]);
         let outbox = world.open().await;
@@ -68,21 +93,37 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
         let sending = send(&outbox);
         let counts = world.counts(|counts| counts.samples == 10).await;
         sending.stop().await;
-        assert_eq!(counts.requests, 4, "{status}: the same request again, with a wait before it");
-        assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10), "{status}");
+        assert_eq!(
+            counts.requests, 4,
+            "{status}: the same request again, with a wait before it"
+        );
+        assert_eq!(
+            arrived(&world.receiver, 7),
+            Vec::from_iter(0..10),
+            "{status}"
+        );
         let figures = outbox.figures();
-        assert_eq!((count(&figures.rejected_items), count(&figures.retried_items)), (0, 30), "{status}");
+        assert_eq!(
+            (
+                count(&figures.rejected_items),
+                count(&figures.retried_items)
+            ),
+            (0, 30),
+            "{status}"
+        );
     }
 }
 
 #[tokio::test]
 async fn an_endpoint_that_refuses_the_credentials_is_shown_with_its_words_until_it_takes_data() {
     let world = World::new().await;
-    world.receiver.answer(Answer::RefuseSaying(401, "the token has expired"));
+    world
+        .receiver
+        .answer(Answer::RefuseSaying(401, "the token has expired"));
     let outbox = world.open().await;
     let health = alloy_component::Health::default();
-    let group =
-        Group::new(vec![(outbox.clone(), ())], Vec::new()).of_component(health.clone(), Default::default());
+    let group = Group::new(vec![(outbox.clone(), ())], Vec::new())
+        .of_component(health.clone(), Default::default());
     let stop = CancellationToken::new();
     let running = tokio::spawn({
         let stop = stop.clone();
@@ -100,7 +141,10 @@ async fn an_endpoint_that_refuses_the_credentials_is_shown_with_its_words_until_
     };
     figure(1);
     world.receiver.answer(Answer::Accept);
-    eventually("it is healthy again", async || health.trouble().is_none().then_some(())).await;
+    eventually("it is healthy again", async || {
+        health.trouble().is_none().then_some(())
+    })
+    .await;
     figure(0);
     stop.cancel();
     bounded(running).await.unwrap();
@@ -113,13 +157,21 @@ async fn an_endpoint_that_refuses_the_credentials_is_shown_with_its_words_until_
 async fn an_answer_whose_body_never_ends_counts_by_its_status() {
     let mut world = World::new().await;
     world.options.batching.max_items = 1;
-    world.receiver.answer_next([Answer::WithoutEnd(200), Answer::WithoutEnd(400)]);
+    world
+        .receiver
+        .answer_next([Answer::WithoutEnd(200), Answer::WithoutEnd(400)]);
     let outbox = world.open().await;
     accept(&outbox, 0..3).await;
     let sending = send(&outbox);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
-    assert_eq!((arrived(&world.receiver, 7), world.receiver.counts().requests), (vec![0, 2], 3));
+    assert_eq!(
+        (
+            arrived(&world.receiver, 7),
+            world.receiver.counts().requests
+        ),
+        (vec![0, 2], 3)
+    );
     assert_eq!(by_reason(&outbox, Rejection::Invalid), 1);
 }
 
@@ -128,7 +180,9 @@ async fn an_answer_whose_body_never_ends_counts_by_its_status() {
 async fn the_reason_is_found_at_the_end_of_a_long_answer() {
     let world = World::new().await;
     let text = format!("{} out of order sample", "series ".repeat(1000));
-    world.receiver.answer_next([Answer::RefuseSaying(400, text.leak())]);
+    world
+        .receiver
+        .answer_next([Answer::RefuseSaying(400, text.leak())]);
     let outbox = world.open().await;
     accept(&outbox, 0..1).await;
     let sending = send(&outbox);
@@ -150,10 +204,22 @@ async fn a_tenant_that_is_refused_alone_is_given_up() {
         Answer::Accept,
     ]);
     let outbox = world.open().await;
-    outbox.accept(&[Piece { tenant: Some("a".into()), ..record("test", 7, 0) }]).await.unwrap();
+    outbox
+        .accept(&[Piece {
+            tenant: Some("a".into()),
+            ..record("test", 7, 0)
+        }])
+        .await
+        .unwrap();
     let sending = send(&outbox);
     bounded(outbox.flush(PATIENCE)).await;
-    assert_eq!((by_reason(&outbox, Rejection::Tenant), world.receiver.counts().requests), (1, 4));
+    assert_eq!(
+        (
+            by_reason(&outbox, Rejection::Tenant),
+            world.receiver.counts().requests
+        ),
+        (1, 4)
+    );
     accept(&outbox, 1..3).await;
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
@@ -176,7 +242,10 @@ async fn what_is_taken_in_parts_is_taken_as_a_whole() {
         async move { outbox.accept_all(&pieces, false).await }
     });
     let offered_again = || count(&outbox.figures().offered_again_items);
-    eventually("the log is full", async || (offered_again() > 0).then_some(())).await;
+    eventually("the log is full", async || {
+        (offered_again() > 0).then_some(())
+    })
+    .await;
     world.receiver.answer(Answer::Accept);
     bounded(taking).await.unwrap().expect("all of it is taken");
     bounded(outbox.flush(PATIENCE)).await;
@@ -194,14 +263,28 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
     // The refused requests are the whole, and then its first half.
     world.receiver.answer_next(vec![limit; 8]);
     let outbox = world.open().await;
-    outbox.accept(&[apart::scrape(7, 1, 4000, &[])]).await.unwrap();
+    outbox
+        .accept(&[apart::scrape(7, 1, 4000, &[])])
+        .await
+        .unwrap();
     accept(&outbox, 2..3).await;
     let sending = send(&outbox);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
-    assert_eq!((counts.samples, counts.duplicate_samples, counts.out_of_order_samples), (4001, 0, 0));
-    assert_eq!(counts.requests, 8 + 3 + 1, "two quarters and a half, and what was behind them");
+    assert_eq!(
+        (
+            counts.samples,
+            counts.duplicate_samples,
+            counts.out_of_order_samples
+        ),
+        (4001, 0, 0)
+    );
+    assert_eq!(
+        counts.requests,
+        8 + 3 + 1,
+        "two quarters and a half, and what was behind them"
+    );
     assert_eq!(count(&outbox.figures().rejected_items), 0);
 }
 
@@ -222,7 +305,13 @@ async fn an_item_that_exceeds_the_burst_is_dropped_and_counted_as_too_large() {
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), [2]);
-    assert_eq!((by_reason(&outbox, Rejection::TooLarge), outbox.log().lag_records), (1, 0));
+    assert_eq!(
+        (
+            by_reason(&outbox, Rejection::TooLarge),
+            outbox.log().lag_records
+        ),
+        (1, 0)
+    );
 }
 
 /// The component that replaces this one continues with the log at once.
@@ -243,7 +332,11 @@ async fn an_outbox_with_a_successor_does_not_wait_for_an_endpoint_that_is_away()
     let began = Instant::now();
     stop.cancel();
     bounded(running).await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(3),
+        "{:?}",
+        began.elapsed()
+    );
     assert_eq!(outbox.log().lag_records, 10);
 }
 
@@ -270,8 +363,17 @@ async fn what_grows_too_old_on_the_way_is_dropped_and_counted() {
     bounded(async { tokio::join!(flushing, healing) }).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), [young]);
-    assert!(count(&outbox.figures().retried_items) > 0, "the second one was tried while it was young");
-    assert_eq!((count(&outbox.figures().sent_items), count(&outbox.figures().rejected_items)), (1, 0));
+    assert!(
+        count(&outbox.figures().retried_items) > 0,
+        "the second one was tried while it was young"
+    );
+    assert_eq!(
+        (
+            count(&outbox.figures().sent_items),
+            count(&outbox.figures().rejected_items)
+        ),
+        (1, 0)
+    );
     assert_eq!(outbox.log().lag_records, 0);
 }
 
@@ -294,6 +396,14 @@ async fn what_is_kept_too_long_leaves_the_log_and_is_counted() {
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     let arrived = arrived(&world.receiver, 7);
-    assert_eq!(arrived.len() as u64 + dropped(), 600, "delivered or counted");
-    assert!(arrived.is_empty() || arrived.last() == Some(&599), "the oldest went: {:?}", arrived.first());
+    assert_eq!(
+        arrived.len() as u64 + dropped(),
+        600,
+        "delivered or counted"
+    );
+    assert!(
+        arrived.is_empty() || arrived.last() == Some(&599),
+        "the oldest went: {:?}",
+        arrived.first()
+    );
 }

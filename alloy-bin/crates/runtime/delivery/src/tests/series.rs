@@ -22,14 +22,35 @@ fn page(lane: u64, number: i64) -> Piece {
     for index in 0..SERIES {
         let word = twox_hash::XxHash64::oneshot(lane, &index.to_le_bytes());
         let id = format!("{word:016x}{:016x}", word.rotate_left(7));
-        batch.push([("__name__", "test"), ("id", id.as_str()), ("lane", &lane_text)], number, number as f64);
+        batch.push(
+            [
+                ("__name__", "test"),
+                ("id", id.as_str()),
+                ("lane", &lane_text),
+            ],
+            number,
+            number as f64,
+        );
     }
-    let points: Vec<_> = batch.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
+    let points: Vec<_> = batch
+        .iter()
+        .map(|sample| (sample.timestamp_ms, sample.value))
+        .collect();
     // The log stores raw samples as differences, and packed ones as they are.
-    let packed =
-        if lane.is_multiple_of(2) { raw_samples(&points, &Changes::default()) } else { pack_points(&points) };
-    let series = Series { fingerprint: lane.into(), points: packed.into() };
-    Piece { items: SERIES as u32, series: Some(series), ..piece(&batch, number) }
+    let packed = if lane.is_multiple_of(2) {
+        raw_samples(&points, &Changes::default())
+    } else {
+        pack_points(&points)
+    };
+    let series = Series {
+        fingerprint: lane.into(),
+        points: packed.into(),
+    };
+    Piece {
+        items: SERIES as u32,
+        series: Some(series),
+        ..piece(&batch, number)
+    }
 }
 
 /// Checks that each series of the lane has all samples in order, and returns the number of series.
@@ -39,7 +60,12 @@ fn check(receiver: &Receiver, lane: u64, numbers: std::ops::Range<i64>) {
         let mut count = 0;
         for (_, series) in recorded.series_with(&[("__name__", "test"), ("lane", lane.as_str())]) {
             let arrivals = series.arrivals.iter();
-            assert_eq!(arrivals.map(|arrival| arrival.timestamp_ms).collect::<Vec<_>>(), expected);
+            assert_eq!(
+                arrivals
+                    .map(|arrival| arrival.timestamp_ms)
+                    .collect::<Vec<_>>(),
+                expected
+            );
             assert!(
                 series
                     .arrivals
@@ -56,16 +82,30 @@ fn check(receiver: &Receiver, lane: u64, numbers: std::ops::Range<i64>) {
 async fn a_tool_reads_the_bodies_of_records_that_have_only_points() {
     let world = world().await;
     let outbox = world.open().await;
-    let pages: Vec<Piece> = (0..40).map(|number| page(number as u64 % 2, number)).collect();
+    let pages: Vec<Piece> = (0..40)
+        .map(|number| page(number as u64 % 2, number))
+        .collect();
     for page in &pages {
-        outbox.accept(std::slice::from_ref(page)).await.expect("there is room");
+        outbox
+            .accept(std::slice::from_ref(page))
+            .await
+            .expect("there is room");
     }
-    assert!(outbox.log().lag_bytes < 20 * pages[0].body.len() as u64, "most records refer to others");
+    assert!(
+        outbox.log().lag_bytes < 20 * pages[0].body.len() as u64,
+        "most records refer to others"
+    );
     let log = alloy_wal::Inspection::open(&world.options.directory).expect("a log");
     let mut bodies = Vec::new();
     let unreadable = crate::read_bodies(&log, with_points, |body| bodies.push(decompress(body)));
     assert_eq!(unreadable.expect("readable"), 0);
-    assert_eq!(bodies, pages.iter().map(|page| decompress(&page.body)).collect::<Vec<_>>());
+    assert_eq!(
+        bodies,
+        pages
+            .iter()
+            .map(|page| decompress(&page.body))
+            .collect::<Vec<_>>()
+    );
 }
 
 /// The endpoint is away, the agent dies and comes back: all that was accepted arrives with its labels, in
@@ -81,7 +121,9 @@ async fn points_find_their_series_after_a_crash() {
         let lanes = if newer { 10..12 } else { 0..2 };
         let pages = |number| {
             let pages = lanes.clone().map(move |lane| page(lane, number));
-            pages.map(|page| if newer { in_newer(page) } else { page }).collect::<Vec<_>>()
+            pages
+                .map(|page| if newer { in_newer(page) } else { page })
+                .collect::<Vec<_>>()
         };
         world.receiver.answer(Answer::Refuse(500));
         let outbox = world.open().await;
@@ -101,8 +143,13 @@ async fn points_find_their_series_after_a_crash() {
         world.receiver.answer(Answer::Accept);
         let before = world.receiver.counts().samples;
         let sending = send(&outbox);
-        let counts = world.counts(|counts| counts.samples == before + (2 * 120 * SERIES) as u64).await;
-        assert_eq!((counts.duplicate_samples, counts.out_of_order_samples), (0, 0));
+        let counts = world
+            .counts(|counts| counts.samples == before + (2 * 120 * SERIES) as u64)
+            .await;
+        assert_eq!(
+            (counts.duplicate_samples, counts.out_of_order_samples),
+            (0, 0)
+        );
         sending.stop().await;
         lanes.for_each(|lane| check(&world.receiver, lane, 0..120));
         assert_eq!(count(&outbox.figures().rejected_items), 0);
@@ -121,12 +168,18 @@ async fn a_small_log_goes_on_forever() {
     let sending = send(&outbox);
     for number in 0..1000 {
         let pages: Vec<Piece> = (0..2).map(|lane| page(lane, number)).collect();
-        eventually("the log has room", async || outbox.accept(&pages).await.ok()).await;
+        eventually("the log has room", async || {
+            outbox.accept(&pages).await.ok()
+        })
+        .await;
     }
     sending.stop().await;
     (0..2).for_each(|lane| check(&world.receiver, lane, 0..1000));
     let log = outbox.log();
-    assert!(log.disk_bytes <= 160 << 10 && log.damaged_records + log.dropped_records == 0, "{log:?}");
+    assert!(
+        log.disk_bytes <= 160 << 10 && log.damaged_records + log.dropped_records == 0,
+        "{log:?}"
+    );
 }
 
 /// A log that is full of undelivered data takes new data when the endpoint is back.
@@ -145,7 +198,10 @@ async fn a_full_log_with_references_takes_again_when_the_endpoint_is_back() {
     }
     world.receiver.answer(Answer::Accept);
     for number in next..next + 200 {
-        eventually("there is room again", async || outbox.accept(&[page(0, number)]).await.ok()).await;
+        eventually("there is room again", async || {
+            outbox.accept(&[page(0, number)]).await.ok()
+        })
+        .await;
     }
     sending.stop().await;
     check(&world.receiver, 0, 0..next + 200);
@@ -160,11 +216,15 @@ async fn a_damaged_record_costs_only_its_own_samples() {
         world.options.batching.deadline = Duration::from_millis(1);
         let outbox = world.open().await;
         for number in 0..PAGES {
-            outbox.accept(&[page(0, number), page(1, number)]).await.expect("there is room");
+            outbox
+                .accept(&[page(0, number), page(1, number)])
+                .await
+                .expect("there is room");
         }
         outbox.durable().await;
         let log = outbox.endpoint_log.clone();
-        let Some(alloy_wal::Item::Record(record)) = log.read(2 * damaged as u64).await.into_iter().next()
+        let Some(alloy_wal::Item::Record(record)) =
+            log.read(2 * damaged as u64).await.into_iter().next()
         else {
             panic!("a record")
         };
@@ -179,7 +239,11 @@ async fn a_damaged_record_costs_only_its_own_samples() {
         send(&outbox).stop().await;
         let expected = Vec::from_iter((delivered..PAGES).filter(|number| *number != damaged));
         let arrived = arrived(&world.receiver, 0);
-        assert_eq!(arrived, expected.repeat(SERIES), "record {damaged}, {delivered} are delivered");
+        assert_eq!(
+            arrived,
+            expected.repeat(SERIES),
+            "record {damaged}, {delivered} are delivered"
+        );
         check(&world.receiver, 1, delivered..PAGES);
         assert_eq!(count(&outbox.figures().rejected_items), 0);
     }
@@ -190,7 +254,11 @@ fn flip_bit(directory: &Path, payload: &[u8]) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let mut bytes = std::fs::read(&path).unwrap();
-        if let Some(at) = bytes.windows(payload.len()).take(64 << 10).position(|window| window == payload) {
+        if let Some(at) = bytes
+            .windows(payload.len())
+            .take(64 << 10)
+            .position(|window| window == payload)
+        {
             bytes[at + payload.len() / 2] ^= 1;
             return std::fs::write(path, bytes).unwrap();
         }
@@ -202,11 +270,20 @@ fn flip_bit(directory: &Path, payload: &[u8]) {
 #[tokio::test]
 async fn records_of_an_earlier_version_are_delivered_before_those_with_other_lanes() {
     let mut world = world().await;
-    (world.options.batching.lanes, world.options.batching.max_items) = (2, SERIES);
+    (
+        world.options.batching.lanes,
+        world.options.batching.max_items,
+    ) = (2, SERIES);
     for (lane, numbers) in [(0, 0..20), (1, 20..30), (1, 30..40)] {
         let outbox = world.open().await;
         for number in numbers {
-            outbox.accept(&[Piece { lane, ..page(0, number) }]).await.expect("there is room");
+            outbox
+                .accept(&[Piece {
+                    lane,
+                    ..page(0, number)
+                }])
+                .await
+                .expect("there is room");
         }
         outbox.endpoint_log.close().await;
         if lane == 0 {
@@ -226,7 +303,10 @@ async fn a_log_has_records_of_both_kinds() {
         world.options.batching.form.with_points = with;
         let outbox = world.open().await;
         for number in numbers {
-            outbox.accept(&[page(0, number)]).await.expect("there is room");
+            outbox
+                .accept(&[page(0, number)])
+                .await
+                .expect("there is room");
         }
         outbox.durable().await;
     }
@@ -240,7 +320,8 @@ async fn a_log_has_records_of_both_kinds() {
 #[test]
 fn the_body_for_other_points_is_that_of_the_other_page() {
     let series = page(0, 7).series.expect("it has some");
-    let plain = decompress(&with_points(&page(0, 3).body, &series.points).expect("as many")).expect("whole");
+    let plain = decompress(&with_points(&page(0, 3).body, &series.points).expect("as many"))
+        .expect("whole");
     assert_eq!(plain, decompress(&page(0, 7).body).expect("whole"));
     let request = <WriteRequest as prost::Message>::decode(plain.as_slice()).expect("whole");
     assert_eq!(request.timeseries.len(), SERIES);

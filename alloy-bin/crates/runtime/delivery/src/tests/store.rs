@@ -42,12 +42,17 @@ pub(super) struct Store(Server<Shared>);
 impl Store {
     /// Starts a store, and makes it the endpoint of the world.
     pub(super) async fn of(world: &mut World) -> Store {
-        let server = Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Shared::default())).await.unwrap();
+        let server = Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Shared::default()))
+            .await
+            .unwrap();
         world.options.endpoint.url = format!("http://{}/", server.address()).parse().unwrap();
         Store(server)
     }
 
-    pub(super) fn refuse(&self, rule: impl FnMut(&Sample) -> Option<(u16, &'static str)> + Send + 'static) {
+    pub(super) fn refuse(
+        &self,
+        rule: impl FnMut(&Sample) -> Option<(u16, &'static str)> + Send + 'static,
+    ) {
         self.0.handler().0.lock().unwrap().rule = Some(Box::new(rule));
     }
 
@@ -60,32 +65,63 @@ impl Store {
     }
 
     pub(super) async fn has(&self, samples: usize) {
-        eventually("the samples are stored", async || (self.stored().len() >= samples).then_some(())).await;
+        eventually("the samples are stored", async || {
+            (self.stored().len() >= samples).then_some(())
+        })
+        .await;
     }
 
     pub(super) async fn gets(&self, requests: usize) {
-        eventually("the requests come", async || (self.requests() >= requests).then_some(())).await;
+        eventually("the requests come", async || {
+            (self.requests() >= requests).then_some(())
+        })
+        .await;
     }
 
     /// Checks that each series has arrived in order, and no sample twice.
     pub(super) fn assert_order(&self) {
         let mut newest = HashMap::new();
         for sample in self.stored() {
-            let before = newest.insert(Sample { time: 0, ..sample.clone() }, sample.time);
+            let before = newest.insert(
+                Sample {
+                    time: 0,
+                    ..sample.clone()
+                },
+                sample.time,
+            );
             assert!(before < Some(sample.time), "{sample:?} after {before:?}");
         }
     }
 }
 
 impl Handler for Shared {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
-        let tenant =
-            request.headers().get("x-scope-orgid").map_or("", |name| name.to_str().unwrap()).to_owned();
-        let body = request.into_body().collect().await.map_err(|_| HangUp)?.to_bytes();
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
+        let tenant = request
+            .headers()
+            .get("x-scope-orgid")
+            .map_or("", |name| name.to_str().unwrap())
+            .to_owned();
+        let body = request
+            .into_body()
+            .collect()
+            .await
+            .map_err(|_| HangUp)?
+            .to_bytes();
         let mut samples = Vec::new();
-        for series in WriteRequest::decode(decompress(&body).unwrap().as_slice()).unwrap().timeseries {
+        for series in WriteRequest::decode(decompress(&body).unwrap().as_slice())
+            .unwrap()
+            .timeseries
+        {
             let label = |name: &str| {
-                series.labels.iter().find(|label| label.name == name).map_or("0", |label| &label.value)
+                series
+                    .labels
+                    .iter()
+                    .find(|label| label.name == name)
+                    .map_or("0", |label| &label.value)
             };
             samples.extend(series.samples.iter().map(|sample| Sample {
                 tenant: tenant.clone(),
@@ -97,7 +133,11 @@ impl Handler for Shared {
         }
         let mut state = self.0.lock().unwrap();
         state.requests += 1;
-        if let Some((status, text)) = state.rule.as_mut().and_then(|rule| samples.iter().find_map(rule)) {
+        if let Some((status, text)) = state
+            .rule
+            .as_mut()
+            .and_then(|rule| samples.iter().find_map(rule))
+        {
             return Ok(answer(status, text));
         }
         state.stored.extend(samples);
@@ -111,11 +151,18 @@ pub(super) fn page(lane: u64, time: i64, metrics: &[&str], containers: usize) ->
     for index in 0..containers {
         for metric in metrics {
             batch.push(
-                [("__name__", *metric), ("index", &index.to_string()), ("lane", &lane.to_string())],
+                [
+                    ("__name__", *metric),
+                    ("index", &index.to_string()),
+                    ("lane", &lane.to_string()),
+                ],
                 time,
                 1.0,
             );
         }
     }
-    Piece { items: (metrics.len() * containers) as u32, ..piece(&batch, time) }
+    Piece {
+        items: (metrics.len() * containers) as u32,
+        ..piece(&batch, time)
+    }
 }

@@ -23,7 +23,12 @@ async fn open(world: &World, blocks: &[&EndpointBlock]) -> (Vec<Outbox>, Vec<Uno
     })
     .await;
     let outboxes = blocks.iter().map(|block| {
-        let Options { retry, batching, log, .. } = world.options.clone();
+        let Options {
+            retry,
+            batching,
+            log,
+            ..
+        } = world.options.clone();
         let wal = WalBlock { limits: log };
         let options = block.options(&REMOTE_WRITE_HEADERS, retry, batching, &wal, &storage);
         Outbox::open(options.expect("valid")).expect("a log")
@@ -61,7 +66,10 @@ async fn what_waits_goes_to_the_endpoint_whose_url_or_name_was_corrected() {
         let sending = send(&outboxes[0]);
         bounded(outboxes[0].flush(PATIENCE)).await;
         sending.stop().await;
-        assert!(arrived(&world.receiver, 7).ends_with(&Vec::from_iter(numbers)), "case {number}");
+        assert!(
+            arrived(&world.receiver, 7).ends_with(&Vec::from_iter(numbers)),
+            "case {number}"
+        );
     }
 }
 
@@ -72,9 +80,14 @@ async fn what_waits_for_an_endpoint_that_is_gone_stays_and_is_reported() {
     let (gone, other) = (block("http://gone.invalid/push", None), block(&url, None));
     leave(&world, &[&gone, &other], 0..10).await;
     let (outboxes, unowned) = open(&world, &[&other]).await;
-    let [log] = unowned.as_slice() else { panic!("one log has no endpoint: {unowned:?}") };
+    let [log] = unowned.as_slice() else {
+        panic!("one log has no endpoint: {unowned:?}")
+    };
     let said = log.to_string();
-    assert!(said.contains("10 records") && said.contains("set name = \"gone.invalid-"), "{said}");
+    assert!(
+        said.contains("10 records") && said.contains("set name = \"gone.invalid-"),
+        "{said}"
+    );
 
     let logs = UnownedLogs::new(world.folder.path().to_owned());
     let shown = || {
@@ -83,10 +96,21 @@ async fn what_waits_for_an_endpoint_that_is_gone_stays_and_is_reported() {
         page.render()
     };
     logs.look();
-    assert!(shown().contains("alloy_wal_unowned_logs 0\n"), "it may be on its way to another component");
+    assert!(
+        shown().contains("alloy_wal_unowned_logs 0\n"),
+        "it may be on its way to another component"
+    );
     logs.look();
-    assert!(shown().contains("alloy_wal_unowned_logs 1\n"), "{}", shown());
-    assert!(shown().contains("alloy_wal_unowned_records{log=\"component/wal/gone.invalid-"), "{}", shown());
+    assert!(
+        shown().contains("alloy_wal_unowned_logs 1\n"),
+        "{}",
+        shown()
+    );
+    assert!(
+        shown().contains("alloy_wal_unowned_records{log=\"component/wal/gone.invalid-"),
+        "{}",
+        shown()
+    );
     assert_eq!(shown().matches("} 10\n").count(), 1, "{}", shown());
     drop(outboxes);
 
@@ -114,13 +138,19 @@ async fn the_log_of_an_endpoint_that_has_everything_is_removed_with_it() {
     let wal = world.folder.path().join("component/wal");
     assert!(wal.join("gone").exists());
     let (_outboxes, unowned) = open(&world, &[&other]).await;
-    assert!(unowned.is_empty() && !wal.join("gone").exists(), "{unowned:?}");
+    assert!(
+        unowned.is_empty() && !wal.join("gone").exists(),
+        "{unowned:?}"
+    );
 }
 
 #[tokio::test]
 async fn what_cannot_be_read_or_is_no_log_is_left_alone() {
     let world = World::new().await;
-    let (gone, other) = (block("http://a.invalid", Some("gone")), block("http://b.invalid", Some("other")));
+    let (gone, other) = (
+        block("http://a.invalid", Some("gone")),
+        block("http://b.invalid", Some("other")),
+    );
     leave(&world, &[&gone, &other], 0..10).await;
     let wal = world.folder.path().join("component/wal");
     std::fs::create_dir(wal.join("notes")).unwrap();

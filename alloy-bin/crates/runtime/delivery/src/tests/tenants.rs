@@ -16,21 +16,30 @@ async fn world() -> (World, Store) {
 }
 
 fn of(tenant: &str, piece: Piece) -> Piece {
-    Piece { tenant: Some(tenant.into()), ..piece }
+    Piece {
+        tenant: Some(tenant.into()),
+        ..piece
+    }
 }
 
 #[tokio::test]
 async fn tenants_that_take_turns_get_full_requests() {
     let (world, store) = world().await;
     let outbox = world.open().await;
-    let pieces: Vec<Piece> =
-        (0..200).map(|time| of(&format!("t{}", time % 10), record("test", 7, time))).collect();
+    let pieces: Vec<Piece> = (0..200)
+        .map(|time| of(&format!("t{}", time % 10), record("test", 7, time)))
+        .collect();
     outbox.accept(&pieces).await.unwrap();
     let sending = send(&outbox);
     store.has(200).await;
     sending.stop().await;
     assert_eq!(store.requests(), 20);
-    assert!(store.stored().iter().all(|sample| sample.tenant == format!("t{}", sample.time % 10)));
+    assert!(
+        store
+            .stored()
+            .iter()
+            .all(|sample| sample.tenant == format!("t{}", sample.time % 10))
+    );
     store.assert_order();
 }
 
@@ -47,14 +56,21 @@ async fn tenants_whose_backlog_is_larger_than_the_memory_delay_no_other_and_lose
     let outbox = world.open().await;
     let sending = send(&outbox);
     for tenants in [["limited", "broken"], ["quiet", "calm"]] {
-        let pieces = (0..300).flat_map(|time| tenants.map(|tenant| of(tenant, record("test", 7, time))));
+        let pieces =
+            (0..300).flat_map(|time| tenants.map(|tenant| of(tenant, record("test", 7, time))));
         outbox.accept(&pieces.collect::<Vec<_>>()).await.unwrap();
     }
     store.has(600).await;
     store.refuse(|_| None);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
-    assert_eq!((store.stored().len(), count(&outbox.figures().rejected_items)), (1200, 0));
+    assert_eq!(
+        (
+            store.stored().len(),
+            count(&outbox.figures().rejected_items)
+        ),
+        (1200, 0)
+    );
     store.assert_order();
 }
 
@@ -67,7 +83,10 @@ async fn a_limited_tenant_is_given_up_only_when_it_fills_the_log() {
     store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
     let outbox = world.open().await;
     let sending = send(&outbox);
-    outbox.accept(&[of("limited", record("test", 7, 0))]).await.unwrap();
+    outbox
+        .accept(&[of("limited", record("test", 7, 0))])
+        .await
+        .unwrap();
     store.gets(2).await;
     accept(&outbox, 0..1).await;
     store.gets(10).await;
@@ -76,7 +95,10 @@ async fn a_limited_tenant_is_given_up_only_when_it_fills_the_log() {
     bounded(outbox.accept_all(&pieces, true)).await.unwrap();
     store.has(1 + 2 * 199).await;
     sending.stop().await;
-    assert_eq!(count(&outbox.figures().rejected_by_reason[Rejection::Tenant as usize]), 1);
+    assert_eq!(
+        count(&outbox.figures().rejected_by_reason[Rejection::Tenant as usize]),
+        1
+    );
 }
 
 /// Allows everything, and notes the batches that it takes as proof for all earlier ones.
@@ -118,12 +140,36 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
     let outbox = world.open().await;
     for (sequence, tenant) in (0..).zip(["limited", "quiet", "quiet"]) {
         let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
-        let origin = Some(Origin { component, key: 1, tenure: 1, sequence, base_ns: sequence as i64, batch });
-        outbox.accept(&[of(tenant, Piece { origin, ..record("test", 7, sequence as i64) })]).await.unwrap();
+        let origin = Some(Origin {
+            component,
+            key: 1,
+            tenure: 1,
+            sequence,
+            base_ns: sequence as i64,
+            batch,
+        });
+        outbox
+            .accept(&[of(
+                tenant,
+                Piece {
+                    origin,
+                    ..record("test", 7, sequence as i64)
+                },
+            )])
+            .await
+            .unwrap();
     }
     let sending = send(&outbox);
     figure(&outbox, |figures| &figures.sent_items, 2).await;
-    assert!(progress.0.lock().unwrap().iter().all(|sequence| *sequence == 0), "{progress:?}");
+    assert!(
+        progress
+            .0
+            .lock()
+            .unwrap()
+            .iter()
+            .all(|sequence| *sequence == 0),
+        "{progress:?}"
+    );
     store.refuse(|_| None);
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;

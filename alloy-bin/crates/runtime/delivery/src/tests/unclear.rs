@@ -22,9 +22,22 @@ struct Picky {
 }
 
 impl Handler for Picky {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
-        let body = request.into_body().collect().await.map_err(|_| HangUp)?.to_bytes();
-        let has = |text: &[u8]| body.windows(text.len()).filter(|window| *window == text).count() as u64;
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
+        let body = request
+            .into_body()
+            .collect()
+            .await
+            .map_err(|_| HangUp)?
+            .to_bytes();
+        let has = |text: &[u8]| {
+            body.windows(text.len())
+                .filter(|window| *window == text)
+                .count() as u64
+        };
         if self.fails.load(Ordering::Relaxed) || has(b"poison") > 0 {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return Ok(answer(500, "it failed"));
@@ -42,16 +55,28 @@ fn line(lane: u64, text: &str) -> Piece {
         .iter()
         .fold(text.as_bytes().to_vec(), |inner, tag| field(*tag, &inner));
     let body = Packing::None.pack(Signal::Logs, &message);
-    Piece { lane, items: 1, newest_ms: 0, tenant: None, origin: None, series: None, body }
+    Piece {
+        lane,
+        items: 1,
+        newest_ms: 0,
+        tenant: None,
+        origin: None,
+        series: None,
+        body,
+    }
 }
 
 #[tokio::test]
 async fn a_500_drops_what_alone_gets_it_and_nothing_while_the_receiver_fails() {
     let world = World::new().await;
     let receiver = Arc::new(Picky::default());
-    let server = Server::start(([127, 0, 0, 1], 0).into(), receiver.clone()).await.unwrap();
+    let server = Server::start(([127, 0, 0, 1], 0).into(), receiver.clone())
+        .await
+        .unwrap();
     let mut options = world.options.clone();
-    options.endpoint.url = format!("http://{}/v1/logs", server.address()).parse().unwrap();
+    options.endpoint.url = format!("http://{}/v1/logs", server.address())
+        .parse()
+        .unwrap();
     options.endpoint.dialect = Dialect::OtlpHttp;
     options.batching.lanes = 4;
     options.batching.max_items = 1;
@@ -72,7 +97,11 @@ async fn a_500_drops_what_alone_gets_it_and_nothing_while_the_receiver_fails() {
     }
     let has_tried = async || (receiver.refused.load(Ordering::Relaxed) > 100).then_some(());
     eventually("every line was refused often", has_tried).await;
-    assert_eq!(rejected(), 0, "a failing receiver says nothing about the data");
+    assert_eq!(
+        rejected(),
+        0,
+        "a failing receiver says nothing about the data"
+    );
     receiver.fails.store(false, Ordering::Relaxed);
 
     outbox.accept(&[line(0, "poison")]).await.unwrap();
@@ -87,8 +116,9 @@ async fn a_500_drops_what_alone_gets_it_and_nothing_while_the_receiver_fails() {
     eventually("the line that is always refused is given up", is_given_up).await;
     outbox.accept(&[line(0, "good")]).await.unwrap();
     good.fetch_add(1, Ordering::Relaxed);
-    let is_delivered =
-        async || (receiver.taken.load(Ordering::Relaxed) >= good.load(Ordering::Relaxed)).then_some(());
+    let is_delivered = async || {
+        (receiver.taken.load(Ordering::Relaxed) >= good.load(Ordering::Relaxed)).then_some(())
+    };
     eventually("all others arrive", is_delivered).await;
     assert_eq!(rejected(), 1);
     sending.stop().await;

@@ -41,13 +41,24 @@ impl Backlog {
         let oldest = self.0.front().copied();
         self.0.push_back((now, log.lag_bytes));
         let (since, bytes_then) = oldest.filter(|_| log.lag > deadline.saturating_add(LATE))?;
-        let behind = format!("{} behind, with {} bytes", roughly(log.lag.as_secs()), log.lag_bytes);
+        let behind = format!(
+            "{} behind, with {} bytes",
+            roughly(log.lag.as_secs()),
+            log.lag_bytes
+        );
         if log.lag_bytes <= bytes_then {
             return Some((STAYS, behind));
         }
-        let per_second = (log.lag_bytes - bytes_then) as f64 / now.duration_since(since).as_secs_f64();
+        let per_second =
+            (log.lag_bytes - bytes_then) as f64 / now.duration_since(since).as_secs_f64();
         let left_s = log.limit_bytes.saturating_sub(log.lag_bytes) as f64 / per_second;
-        Some((GROWS, format!("{behind}; at this rate the WAL is full in {}", roughly(left_s as u64))))
+        Some((
+            GROWS,
+            format!(
+                "{behind}; at this rate the WAL is full in {}",
+                roughly(left_s as u64)
+            ),
+        ))
     }
 }
 
@@ -69,10 +80,23 @@ mod tests {
         let (mut backlog, start) = (Backlog::default(), Instant::now());
         let mut check = |second, lag_s, lag_bytes| {
             let lag = Duration::from_secs(lag_s);
-            let log = LogState { lag, lag_bytes, limit_bytes: 63_000, ..LogState::default() };
-            backlog.check(&log, Duration::from_secs(5), start + Duration::from_secs(second))
+            let log = LogState {
+                lag,
+                lag_bytes,
+                limit_bytes: 63_000,
+                ..LogState::default()
+            };
+            backlog.check(
+                &log,
+                Duration::from_secs(5),
+                start + Duration::from_secs(second),
+            )
         };
-        assert_eq!(check(0, 900, 0), None, "old records at the start are no backlog yet");
+        assert_eq!(
+            check(0, 900, 0),
+            None,
+            "old records at the start are no backlog yet"
+        );
         assert_eq!(check(15, 15, 1500), None);
         let text = "30 s behind, with 3000 bytes; at this rate the WAL is full in 10 min";
         assert_eq!(check(30, 30, 3000), Some((GROWS, text.to_owned())));

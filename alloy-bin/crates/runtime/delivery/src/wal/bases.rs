@@ -126,7 +126,10 @@ struct Base {
 
 impl Bases {
     pub(crate) fn new(consumer: ConsumerId) -> Self {
-        Bases { consumer, state: Mutex::default() }
+        Bases {
+            consumer,
+            state: Mutex::default(),
+        }
     }
 
     /// Locks the bases. The lock is held while records are staged, so that the sender finds the body of
@@ -138,8 +141,18 @@ impl Bases {
 
 impl State {
     /// Prepares for records that will be staged from the position `next` on.
-    pub(crate) fn begin(&mut self, next: Position, round: &Arc<Round>, limits: Limits, now_ms: u64) {
-        if !self.round.as_ref().is_some_and(|last| Arc::ptr_eq(last, round)) {
+    pub(crate) fn begin(
+        &mut self,
+        next: Position,
+        round: &Arc<Round>,
+        limits: Limits,
+        now_ms: u64,
+    ) {
+        if !self
+            .round
+            .as_ref()
+            .is_some_and(|last| Arc::ptr_eq(last, round))
+        {
             self.round = Some(round.clone());
             self.forget();
             // Other records get the positions of the withdrawn ones.
@@ -152,17 +165,24 @@ impl State {
             let log_bytes = self.log_bytes;
             let idle_max = (IDLE_FACTOR * self.base_bytes).max(limits.segment_bytes);
             let seen = &mut self.seen;
-            self.first.retain(|_, first| log_bytes - first.used <= idle_max);
+            self.first
+                .retain(|_, first| log_bytes - first.used <= idle_max);
             self.known.retain(|fingerprint, base| {
-                let is_usable = base.is_usable(*fingerprint, window, log_bytes, limits.age_ms, now_ms)
-                    && log_bytes - base.used <= idle_max;
+                let is_usable =
+                    base.is_usable(*fingerprint, window, log_bytes, limits.age_ms, now_ms)
+                        && log_bytes - base.used <= idle_max;
                 if !is_usable {
                     seen.insert(*fingerprint);
                 }
                 is_usable
             });
             self.base_bytes = self.known.values().map(|base| base.bytes).sum();
-            self.floor = self.known.values().map(|base| base.position).min().unwrap_or(next);
+            self.floor = self
+                .known
+                .values()
+                .map(|base| base.position)
+                .min()
+                .unwrap_or(next);
             self.next_check = log_bytes + window / 16;
         }
         if self.known.is_empty() {
@@ -171,28 +191,58 @@ impl State {
     }
 
     /// Returns what a record with this piece refers to, if it gets this position.
-    pub(crate) fn link(&self, piece: &Piece, position: Position, limits: Limits, now_ms: u64) -> Link {
+    pub(crate) fn link(
+        &self,
+        piece: &Piece,
+        position: Position,
+        limits: Limits,
+        now_ms: u64,
+    ) -> Link {
         let floor = Refers::Floor(self.floor);
         let Some(series) = piece.series.as_ref().filter(|_| self.makes_bases) else {
-            return Link { refers: floor, reference: None };
+            return Link {
+                refers: floor,
+                reference: None,
+            };
         };
         let window = self.window(limits);
         // IMPORTANT: records below the floor may have been freed.
-        let first = || self.first.get(&series.fingerprint).filter(|first| first.position >= self.floor);
-        let base = self.known.get(&series.fingerprint).or_else(first).filter(|base| {
-            piece.items <= base.items
-                && base.is_usable(series.fingerprint, window, self.log_bytes, limits.age_ms, now_ms)
-        });
+        let first = || {
+            self.first
+                .get(&series.fingerprint)
+                .filter(|first| first.position >= self.floor)
+        };
+        let base = self
+            .known
+            .get(&series.fingerprint)
+            .or_else(first)
+            .filter(|base| {
+                piece.items <= base.items
+                    && base.is_usable(
+                        series.fingerprint,
+                        window,
+                        self.log_bytes,
+                        limits.age_ms,
+                        now_ms,
+                    )
+            });
         let link = base.and_then(|base| {
             let refers = match base.copy {
                 Some(_) => Refers::Base(base.position),
                 None => Refers::CopyOf(u16::try_from(position - base.position).ok()?),
             };
-            Some(Link { refers, reference: base.reference.clone() })
+            Some(Link {
+                refers,
+                reference: base.reference.clone(),
+            })
         });
         link.unwrap_or_else(|| {
-            let reference = reference_samples(&series.points).map(|packed| Bytes::copy_from_slice(&packed));
-            Link { refers: floor, reference }
+            let reference =
+                reference_samples(&series.points).map(|packed| Bytes::copy_from_slice(&packed));
+            Link {
+                refers: floor,
+                reference,
+            }
         })
     }
 
@@ -209,8 +259,10 @@ impl State {
         let Some(series) = piece.series.as_ref().filter(|_| self.makes_bases) else {
             return;
         };
-        if let Some(first) =
-            self.first.remove(&series.fingerprint).filter(|_| matches!(refers, Refers::CopyOf(_)))
+        if let Some(first) = self
+            .first
+            .remove(&series.fingerprint)
+            .filter(|_| matches!(refers, Refers::CopyOf(_)))
         {
             self.seen.remove(&series.fingerprint);
             self.add(series.fingerprint, first);
@@ -227,7 +279,8 @@ impl State {
         }
         if let Refers::CopyOf(distance) = refers {
             let base = self.known.get_mut(&series.fingerprint);
-            if let Some(base) = base.filter(|base| base.position + u64::from(distance) == position) {
+            if let Some(base) = base.filter(|base| base.position + u64::from(distance) == position)
+            {
                 (base.copy, base.items) = (Some(position), piece.items);
             }
             return;
@@ -267,7 +320,8 @@ impl State {
 
     /// Makes all series be written anew.
     pub(crate) fn forget(&mut self) {
-        self.seen.extend(self.known.drain().map(|(fingerprint, _)| fingerprint));
+        self.seen
+            .extend(self.known.drain().map(|(fingerprint, _)| fingerprint));
         self.first.clear();
         self.base_bytes = 0;
     }
@@ -295,7 +349,11 @@ impl State {
     /// Notes the floor in a record that the sender has read.
     pub(crate) fn read_floor(&mut self, position: Position, floor: Position) {
         self.prepared.forget_below(floor);
-        if self.floors.back().is_none_or(|(at, last)| *at < position && *last < floor) {
+        if self
+            .floors
+            .back()
+            .is_none_or(|(at, last)| *at < position && *last < floor)
+        {
             self.floors.push_back((position, floor));
         }
     }
@@ -304,19 +362,31 @@ impl State {
     /// delivered; `staged`: the end of the log. `None`: nothing is known about the records in between.
     pub(crate) fn needed(&mut self, delivered: Position, staged: Position) -> Option<Position> {
         let mut needed = None;
-        while let Some((_, floor)) = self.floors.pop_front_if(|(position, _)| *position <= delivered) {
+        while let Some((_, floor)) = self
+            .floors
+            .pop_front_if(|(position, _)| *position <= delivered)
+        {
             needed = Some(floor);
         }
         if delivered < staged {
             return needed;
         }
-        Some(if self.known.is_empty() { staged } else { self.floor })
+        Some(if self.known.is_empty() {
+            staged
+        } else {
+            self.floor
+        })
     }
 
     /// Returns by how many bytes the log may grow while a base is used.
     fn window(&self, limits: Limits) -> u64 {
         let wanted = (WINDOW_FACTOR * self.base_bytes).max(limits.segment_bytes / 2);
-        wanted.min(limits.log_bytes.saturating_sub(limits.segment_bytes / 2 * OTHER_HALF_SEGMENTS) / LOG_PART)
+        wanted.min(
+            limits
+                .log_bytes
+                .saturating_sub(limits.segment_bytes / 2 * OTHER_HALF_SEGMENTS)
+                / LOG_PART,
+        )
     }
 }
 
@@ -331,8 +401,8 @@ impl Base {
     ) -> bool {
         // From half of the window to all of it.
         let own = window / 512 * (256 + (fingerprint as u64 & 0xff));
-        let is_young =
-            age_ms.is_none_or(|age_ms| now_ms.saturating_sub(self.stamp_ms) <= age_ms / (AGE_PART + 1));
+        let is_young = age_ms
+            .is_none_or(|age_ms| now_ms.saturating_sub(self.stamp_ms) <= age_ms / (AGE_PART + 1));
         is_young && log_bytes - self.log_bytes <= own
     }
 }
@@ -342,13 +412,28 @@ mod tests {
     use super::*;
     use crate::wal::record::Series;
 
-    const LIMITS: Limits =
-        Limits { log_bytes: 10 << 20, segment_bytes: 1 << 20, age_ms: Some(90_000), complete_bytes: 0 };
+    const LIMITS: Limits = Limits {
+        log_bytes: 10 << 20,
+        segment_bytes: 1 << 20,
+        age_ms: Some(90_000),
+        complete_bytes: 0,
+    };
 
     fn piece(fingerprint: u128) -> Piece {
         let (body, points) = (Bytes::from_static(b"body"), Bytes::from_static(b"points"));
-        let series = Some(Series { fingerprint, points });
-        Piece { lane: 0, items: 1, newest_ms: 0, tenant: None, origin: None, series, body }
+        let series = Some(Series {
+            fingerprint,
+            points,
+        });
+        Piece {
+            lane: 0,
+            items: 1,
+            newest_ms: 0,
+            tenant: None,
+            origin: None,
+            series,
+            body,
+        }
     }
 
     /// Stages one record, and returns what it refers to.
@@ -380,12 +465,23 @@ mod tests {
 
     #[test]
     fn the_first_records_after_a_start_are_complete() {
-        let limits = Limits { complete_bytes: 50_000, ..LIMITS };
+        let limits = Limits {
+            complete_bytes: 50_000,
+            ..LIMITS
+        };
         let (mut state, round) = (State::default(), Arc::default());
         let stage = |position| stage_within(limits, &mut state, &round, &piece(7), position, 0);
         let refers: Vec<Refers> = (0..10).map(stage).collect();
-        assert!(refers[..7].iter().all(|refers| matches!(refers, Refers::Floor(_))), "{refers:?}");
-        assert_eq!(refers[7..], [Refers::CopyOf(1), Refers::Base(6), Refers::Base(6)]);
+        assert!(
+            refers[..7]
+                .iter()
+                .all(|refers| matches!(refers, Refers::Floor(_))),
+            "{refers:?}"
+        );
+        assert_eq!(
+            refers[7..],
+            [Refers::CopyOf(1), Refers::Base(6), Refers::Base(6)]
+        );
     }
 
     #[test]
@@ -396,11 +492,17 @@ mod tests {
         assert_eq!(refers(6, 0), Refers::Floor(6), "a base from now on");
         assert_eq!(refers(7, 0), Refers::CopyOf(1));
         assert_eq!(refers(8, 10_000), Refers::Base(6));
-        assert_eq!(refers(9, 10_001), Refers::Floor(9), "it is older than a ninth of the log's age limit");
+        assert_eq!(
+            refers(9, 10_001),
+            Refers::Floor(9),
+            "it is older than a ninth of the log's age limit"
+        );
         assert_eq!(refers(10, 10_001), Refers::CopyOf(1));
         assert_eq!(refers(11, 10_001), Refers::Base(9));
         // Half of a segment is 52 records. The fingerprint decides which part of them is the limit.
-        let last = (12..100).take_while(|position| refers(*position, 10_001) == Refers::Base(9)).last();
+        let last = (12..100)
+            .take_while(|position| refers(*position, 10_001) == Refers::Base(9))
+            .last();
         assert!((30..60).contains(&last.expect("one")), "{last:?}");
     }
 
@@ -408,22 +510,50 @@ mod tests {
     fn the_first_record_of_new_series_becomes_their_base_if_an_older_base_keeps_it() {
         let (mut state, round) = (State::default(), Arc::default());
         let mut refers = |fingerprint, items, position| {
-            stage_within(LIMITS, &mut state, &round, &Piece { items, ..piece(fingerprint) }, position, 0)
+            stage_within(
+                LIMITS,
+                &mut state,
+                &round,
+                &Piece {
+                    items,
+                    ..piece(fingerprint)
+                },
+                position,
+                0,
+            )
         };
-        assert_eq!([1, 2, 3].map(|position| refers(7, 1, position))[2], Refers::CopyOf(1));
+        assert_eq!(
+            [1, 2, 3].map(|position| refers(7, 1, position))[2],
+            Refers::CopyOf(1)
+        );
         assert_eq!(refers(8, 5, 4), Refers::Floor(2));
         assert_eq!(refers(8, 4, 5), Refers::CopyOf(1));
         assert_eq!(refers(8, 3, 6), Refers::Base(4));
-        assert_eq!(refers(8, 5, 7), Refers::Floor(2), "the copy lacks one of these series");
+        assert_eq!(
+            refers(8, 5, 7),
+            Refers::Floor(2),
+            "the copy lacks one of these series"
+        );
     }
 
     #[test]
     fn bases_of_series_that_have_ended_do_not_add_up() {
-        let limits = Limits { log_bytes: 1 << 40, age_ms: None, ..LIMITS };
+        let limits = Limits {
+            log_bytes: 1 << 40,
+            age_ms: None,
+            ..LIMITS
+        };
         let (mut state, round) = (State::default(), Arc::default());
         for position in 0..20_000 {
             // Each series comes in six records.
-            stage_within(limits, &mut state, &round, &piece((position / 6).into()), position, 0);
+            stage_within(
+                limits,
+                &mut state,
+                &round,
+                &piece((position / 6).into()),
+                position,
+                0,
+            );
         }
         assert!(state.known.len() < 200, "{} bases", state.known.len());
     }
@@ -438,7 +568,10 @@ mod tests {
         assert_eq!(stage(&mut state, &other, 7, 3, 0), Refers::CopyOf(1));
         assert_eq!(stage(&mut state, &other, 7, 4, 0), Refers::Base(2));
         stage(&mut state, &Arc::default(), 7, 4, 0);
-        assert!(state.take_body(4).is_none(), "the body of the withdrawn record");
+        assert!(
+            state.take_body(4).is_none(),
+            "the body of the withdrawn record"
+        );
     }
 
     #[test]
@@ -453,7 +586,10 @@ mod tests {
         assert_eq!(stage(&mut state, &round, 7, 5, 0), Refers::Floor(5));
         assert_eq!(stage(&mut state, &round, 7, 70_000, 0), Refers::Floor(5));
         assert_eq!(stage(&mut state, &round, 7, 70_009, 0), Refers::CopyOf(9));
-        assert_eq!(stage(&mut state, &round, 7, 70_010, 0), Refers::Base(70_000));
+        assert_eq!(
+            stage(&mut state, &round, 7, 70_010, 0),
+            Refers::Base(70_000)
+        );
     }
 
     #[test]
@@ -466,8 +602,15 @@ mod tests {
         for (position, floor) in [(1, 1), (2, 1), (5, 2), (9, 4)] {
             state.read_floor(position, floor);
         }
-        assert_eq!([0, 1, 4, 8].map(|delivered| state.needed(delivered, 20)), [None, Some(1), None, Some(2)]);
-        assert_eq!(state.needed(20, 20), Some(2), "the next records may refer to it");
+        assert_eq!(
+            [0, 1, 4, 8].map(|delivered| state.needed(delivered, 20)),
+            [None, Some(1), None, Some(2)]
+        );
+        assert_eq!(
+            state.needed(20, 20),
+            Some(2),
+            "the next records may refer to it"
+        );
         state.forget();
         assert_eq!(state.needed(20, 20), Some(20));
     }
@@ -478,8 +621,15 @@ mod tests {
         for position in 0..6 {
             stage(&mut state, &round, 7, position, 0);
         }
-        assert!(state.take_body(1).is_none(), "a complete record has its body");
-        assert!([3, 5].iter().all(|position| state.take_body(*position).is_some()));
+        assert!(
+            state.take_body(1).is_none(),
+            "a complete record has its body"
+        );
+        assert!(
+            [3, 5]
+                .iter()
+                .all(|position| state.take_body(*position).is_some())
+        );
         assert_eq!((state.take_body(5), state.bodies_bytes), (None, 0));
     }
 }

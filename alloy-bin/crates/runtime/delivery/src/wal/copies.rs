@@ -30,7 +30,10 @@ impl Copies {
         end: Position,
     ) -> Option<Position> {
         if !self.searched.contains(&base) || self.found.len() > COPIES_MAX {
-            *self = Copies { searched: base..base + 1, found: HashMap::new() };
+            *self = Copies {
+                searched: base..base + 1,
+                found: HashMap::new(),
+            };
         }
         let end = end.min(base + 1 + COPY_DISTANCE_MAX);
         while !self.found.contains_key(&base) && self.searched.end < end {

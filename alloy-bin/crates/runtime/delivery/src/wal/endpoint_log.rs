@@ -17,8 +17,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use alloy_wal::{
-    Access, ConsumerId, FileStorage, Item, Log, MappedStorage, Policy, Position, Read, Start, Storage, Wal,
-    Watermarks,
+    Access, ConsumerId, FileStorage, Item, Log, MappedStorage, Policy, Position, Read, Start,
+    Storage, Wal, Watermarks,
 };
 use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -114,7 +114,8 @@ impl EndpointLog {
         segments: Segments,
     ) -> anyhow::Result<Self> {
         let of = || format!("cannot open the WAL {}", directory.display());
-        let log = open_log(directory, name, limits, with_points.is_some(), segments).with_context(of)?;
+        let log =
+            open_log(directory, name, limits, with_points.is_some(), segments).with_context(of)?;
         EndpointLog::of(log, directory, name, limits, with_points).with_context(of)
     }
 
@@ -141,13 +142,26 @@ impl EndpointLog {
         own: &EndpointLog,
         segments: Segments,
     ) -> anyhow::Result<Self> {
-        let Options { directory, endpoint, log: limits, batching, .. } = options;
+        let Options {
+            directory,
+            endpoint,
+            log: limits,
+            batching,
+            ..
+        } = options;
         let of = || format!("cannot open the WAL {}", directory.display());
         let with_points = batching.form.with_points;
-        let log =
-            open_log(directory, &endpoint.name, limits, with_points.is_some(), segments).with_context(of)?;
+        let log = open_log(
+            directory,
+            &endpoint.name,
+            limits,
+            with_points.is_some(),
+            segments,
+        )
+        .with_context(of)?;
         let mut endpoint_log =
-            EndpointLog::start(log, directory, &endpoint.name, limits, with_points).with_context(of)?;
+            EndpointLog::start(log, directory, &endpoint.name, limits, with_points)
+                .with_context(of)?;
         endpoint_log.figures = own.figures.clone();
         Ok(endpoint_log)
     }
@@ -166,7 +180,10 @@ impl EndpointLog {
                 // Earlier agents would drop records that they cannot read. They refuse these segments.
                 wal.refuse_version_1();
                 alloy_system::storage::raise_format(directory)?;
-                Some((Bases::new(wal.consumer(bases::CONSUMER, Start::Oldest)?), with_points))
+                Some((
+                    Bases::new(wal.consumer(bases::CONSUMER, Start::Oldest)?),
+                    with_points,
+                ))
             }
             None => None,
         };
@@ -245,7 +262,10 @@ impl EndpointLog {
 
     /// Waits until there is a written record at `position` or after it.
     pub(crate) async fn written_behind(&self, position: Position) {
-        if !self.reached(position + 1, |watermarks| watermarks.written).await {
+        if !self
+            .reached(position + 1, |watermarks| watermarks.written)
+            .await
+        {
             std::future::pending().await
         }
     }
@@ -271,7 +291,9 @@ impl EndpointLog {
 
     /// The first position, from `position` on, that is not acknowledged.
     pub(crate) fn next_to_send(&self, position: Position) -> Position {
-        self.wal.next_unacknowledged(self.consumer, position).expect("the consumer lives as long as its log")
+        self.wal
+            .next_unacknowledged(self.consumer, position)
+            .expect("the consumer lives as long as its log")
     }
 
     pub(crate) fn is_delivered(&self, position: Position) -> bool {
@@ -348,7 +370,9 @@ impl EndpointLog {
     pub(crate) fn state(&self) -> LogState {
         let stats = self.wal.stats();
         let cursor = self.wal.cursor(self.consumer).unwrap_or_default();
-        let lag = cursor.oldest_stamp_ms.map_or(0, |stamp| now_ms().saturating_sub(stamp));
+        let lag = cursor
+            .oldest_stamp_ms
+            .map_or(0, |stamp| now_ms().saturating_sub(stamp));
         LogState {
             lag_records: cursor.lag_records,
             lag_bytes: cursor.lag_bytes,
@@ -367,7 +391,11 @@ impl EndpointLog {
     /// belong to lanes that were stopped: the log must be released before it is opened again.
     /// Records that are accepted later are refused.
     pub(crate) async fn close(&self) {
-        let handle = self.keeper_thread.lock().expect("no code panics while holding it").take();
+        let handle = self
+            .keeper_thread
+            .lock()
+            .expect("no code panics while holding it")
+            .take();
         let Some(handle) = handle else { return };
         self.keeper.stop();
         handle.thread().unpark();
@@ -389,7 +417,8 @@ impl EndpointLog {
             None => {
                 let wal = self.wal.clone();
                 let read = tokio::task::spawn_blocking(move || wal.read(position, limit));
-                read.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+                read.await
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
             }
         };
         match result {
@@ -458,7 +487,9 @@ fn open_log(
 ) -> anyhow::Result<Arc<Log>> {
     let limits = alloy_wal::Options {
         segment_bytes: limits.segment_bytes / PAGE_BYTES * PAGE_BYTES,
-        max_bytes: limits.max_bytes.unwrap_or(MAX_BYTES.max(limits.least_bytes())),
+        max_bytes: limits
+            .max_bytes
+            .unwrap_or(MAX_BYTES.max(limits.least_bytes())),
         max_age_ms: limits.max_age.map(|age| age_ms(age, has_bases)),
         policy: Policy::Refuse,
         max_unsynced_bytes: UNSYNCED_BYTES,
@@ -480,7 +511,11 @@ fn open_log(
         records = recovery.positions.end - recovery.positions.start,
         segments = recovery.segments,
         cut_records = recovery.cut_records,
-        damaged_records = recovery.damaged.iter().map(|range| range.end - range.start).sum::<u64>(),
+        damaged_records = recovery
+            .damaged
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum::<u64>(),
         unreadable_segments = recovery.unreadable_segments.len(),
         cursors_lost = recovery.cursors_lost,
         "opened the WAL"
@@ -490,11 +525,17 @@ fn open_log(
 
 /// The age at which the log drops segments. The bases are older than the records that refer to them.
 fn age_ms(age: Duration, has_bases: bool) -> u64 {
-    let longer = if has_bases { age / bases::AGE_PART as u32 } else { Duration::ZERO };
+    let longer = if has_bases {
+        age / bases::AGE_PART as u32
+    } else {
+        Duration::ZERO
+    };
     (age + longer).as_millis() as u64
 }
 
 /// The current time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_millis() as u64)
 }

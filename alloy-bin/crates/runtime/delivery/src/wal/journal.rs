@@ -54,16 +54,30 @@ impl Journal {
 
     /// Opens or creates the log in a directory, and passes the records that were not released to `found`, in their
     /// order. `name` is the name in messages.
-    pub fn open(directory: &Path, name: &str, mut found: impl FnMut(StoredRecord)) -> anyhow::Result<Self> {
-        let endpoint_log =
-            Arc::new(EndpointLog::open(directory, name, &LogLimits::default(), None, Segments::Plain)?);
+    pub fn open(
+        directory: &Path,
+        name: &str,
+        mut found: impl FnMut(StoredRecord),
+    ) -> anyhow::Result<Self> {
+        let endpoint_log = Arc::new(EndpointLog::open(
+            directory,
+            name,
+            &LogLimits::default(),
+            None,
+            Segments::Plain,
+        )?);
         open_logs::note(directory, Arc::downgrade(&endpoint_log));
-        let journal = Journal { endpoint_log, kept: Mutex::default() };
+        let journal = Journal {
+            endpoint_log,
+            kept: Mutex::default(),
+        };
         let mut position = journal.endpoint_log.next_to_send(0);
         loop {
             let of = || format!("cannot read the WAL {}", directory.display());
             let items = journal.endpoint_log.read_now(position).with_context(of)?;
-            let Some(last) = items.last() else { return Ok(journal) };
+            let Some(last) = items.last() else {
+                return Ok(journal);
+            };
             position = last.next();
             for item in items {
                 let end = item.next();
@@ -71,8 +85,15 @@ impl Journal {
                     Item::Record(record) => match Piece::decode(&record.payload) {
                         Some((piece, _)) => {
                             // A slice would keep the whole segment of the log in memory.
-                            let piece = Piece { body: Bytes::copy_from_slice(&piece.body), ..piece };
-                            found(StoredRecord { piece, end, hold: journal.keep(end) });
+                            let piece = Piece {
+                                body: Bytes::copy_from_slice(&piece.body),
+                                ..piece
+                            };
+                            found(StoredRecord {
+                                piece,
+                                end,
+                                hold: journal.keep(end),
+                            });
                         }
                         None => journal.endpoint_log.undecodable(
                             record.position,
@@ -94,10 +115,14 @@ impl Journal {
         let hold: Arc<dyn Any + Send + Sync> = Arc::new(());
         let mut rest = pieces;
         loop {
-            let (group, behind) = rest.split_at(first_group(rest, Journal::PIECE_BYTES_MAX).min(rest.len()));
+            let (group, behind) =
+                rest.split_at(first_group(rest, Journal::PIECE_BYTES_MAX).min(rest.len()));
             let (end, round) = self.endpoint_log.append(group)?;
             // Positions of records that the disk did not take are used again.
-            while kept.back().is_some_and(|(last, _)| *last > end - group.len() as u64) {
+            while kept
+                .back()
+                .is_some_and(|(last, _)| *last > end - group.len() as u64)
+            {
                 kept.pop_back();
             }
             kept.push_back((end, Arc::downgrade(&hold)));
@@ -143,10 +168,16 @@ impl Journal {
 
     /// Releases what is no longer needed, and ends the work on the log. It can be opened again afterwards.
     pub async fn close(&self) {
-        let last = self.kept.lock().unwrap_or_else(PoisonError::into_inner).back().map(|(end, _)| *end);
+        let last = self
+            .kept
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .back()
+            .map(|(end, _)| *end);
         if let Some(last) = last.and_then(|end| end.checked_sub(1)) {
             // The last records may still be on their way to the disk.
-            let _ = tokio::time::timeout(CLOSE_PATIENCE, self.endpoint_log.written_behind(last)).await;
+            let _ =
+                tokio::time::timeout(CLOSE_PATIENCE, self.endpoint_log.written_behind(last)).await;
         }
         self.release();
         self.endpoint_log.close().await;
@@ -159,6 +190,7 @@ impl Journal {
 
     /// Writes the metrics of the log.
     pub fn collect(&self, page: &mut Page) {
-        self.endpoint_log.collect(self.endpoint_log.state(), page, &[]);
+        self.endpoint_log
+            .collect(self.endpoint_log.state(), page, &[]);
     }
 }

@@ -55,7 +55,10 @@ impl Round {
 
     /// The reason why the records that end at `end` were withdrawn, or `None` if they were not.
     pub(crate) fn refusal(&self, end: Position) -> Option<String> {
-        self.withdrawn.get().filter(|(from, _)| *from < end).map(|(_, reason)| reason.clone())
+        self.withdrawn
+            .get()
+            .filter(|(from, _)| *from < end)
+            .map(|(_, reason)| reason.clone())
     }
 }
 
@@ -90,7 +93,10 @@ impl Keeper {
 
     /// Stages records with `stage`, which gets the current round. If the disk cannot be written, returns
     /// the reason instead.
-    pub(crate) fn stage<T>(&self, stage: impl FnOnce(&Arc<Round>) -> T) -> Result<(T, Arc<Round>), String> {
+    pub(crate) fn stage<T>(
+        &self,
+        stage: impl FnOnce(&Arc<Round>) -> T,
+    ) -> Result<(T, Arc<Round>), String> {
         let round = self.round();
         match self.trouble() {
             Some(reason) => Err(reason),
@@ -113,7 +119,9 @@ impl Keeper {
             let written_before = log.watermarks().written;
             let mut done = write(log);
             let mut seen = log.watermarks();
-            if done.is_ok() && seen.durable < seen.written && (stop || synced.elapsed() >= self.sync_interval)
+            if done.is_ok()
+                && seen.durable < seen.written
+                && (stop || synced.elapsed() >= self.sync_interval)
             {
                 done = log.sync().map(|watermarks| seen = watermarks);
                 synced = Instant::now();
@@ -148,13 +156,17 @@ impl Keeper {
     fn withdraw(&self, log: &Log) {
         let mut round = self.round();
         // A log that has failed notifies these tasks itself.
-        let Ok(withdrawn) = log.withdraw_staged() else { return };
+        let Ok(withdrawn) = log.withdraw_staged() else {
+            return;
+        };
         if withdrawn.is_empty() {
             return;
         }
         let last = std::mem::take(&mut *round);
         let reason = self.trouble().unwrap_or_default();
-        last.withdrawn.set((withdrawn.start, reason)).expect("a round ends once");
+        last.withdrawn
+            .set((withdrawn.start, reason))
+            .expect("a round ends once");
         last.ended.cancel();
     }
 
@@ -174,7 +186,9 @@ impl Keeper {
                     "the WAL cannot be written; new data is refused until it can"
                 );
             }
-            (true, None) => tracing::info!(endpoint = &*self.endpoint, "the WAL can be written again"),
+            (true, None) => {
+                tracing::info!(endpoint = &*self.endpoint, "the WAL can be written again")
+            }
             _ => {}
         }
         self.trouble.send_if_modified(|trouble| {
@@ -188,7 +202,11 @@ impl Keeper {
 /// Writes the staged records.
 fn write(log: &Log) -> alloy_wal::Result<()> {
     let seen = log.watermarks();
-    if seen.staged > seen.written { log.write().map(drop) } else { Ok(()) }
+    if seen.staged > seen.written {
+        log.write().map(drop)
+    } else {
+        Ok(())
+    }
 }
 
 /// Saves the cursor, frees delivered segments, writes records that found no room before, and
@@ -206,8 +224,13 @@ fn tidy(log: &Log, is_well: bool, written_before: Position) -> alloy_wal::Result
     if is_well && log.segment_room() > log.options().segment_bytes / 2 {
         return Ok(());
     }
-    log.prepare_with(Fill::Reserve)
-        .or_else(|error| if is_well && error.is_full() { Ok(()) } else { Err(error) })
+    log.prepare_with(Fill::Reserve).or_else(|error| {
+        if is_well && error.is_full() {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 /// Wakes a thread in the way an executor wakes a task.

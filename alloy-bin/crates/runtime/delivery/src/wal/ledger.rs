@@ -50,7 +50,13 @@ impl Ledger {
     /// Creates the ledger of a log of the current component.
     pub(crate) fn new(endpoint: &str) -> Self {
         let (account, endpoint) = (Account::current(), endpoint.to_owned());
-        Ledger { account, endpoint, stored: 0.into(), read: 0.into(), settled: 0.into() }
+        Ledger {
+            account,
+            endpoint,
+            stored: 0.into(),
+            read: 0.into(),
+            settled: 0.into(),
+        }
     }
 
     pub(crate) fn store(&self, items: u64) {
@@ -84,12 +90,14 @@ impl Ledger {
 
     /// Discards items that have not entered the log.
     pub(crate) fn turn_away(&self, reason: &Reason, items: u64, detail: impl Display) {
-        self.account.discard(reason, items, format_args!("{}: {detail}", self.endpoint));
+        self.account
+            .discard(reason, items, format_args!("{}: {detail}", self.endpoint));
     }
 }
 
 impl Drop for Ledger {
     fn drop(&mut self) {
-        self.account.left_in_log(self.stored().saturating_sub(self.settled.load(SeqCst)));
+        self.account
+            .left_in_log(self.stored().saturating_sub(self.settled.load(SeqCst)));
     }
 }

@@ -16,20 +16,26 @@ pub(crate) fn note(directory: &Path, endpoint_log: Weak<EndpointLog>) {
 
 /// True if an endpoint has this log open.
 pub(crate) fn is_open(directory: &Path) -> bool {
-    lock().iter().any(|(open, endpoint_log)| open == directory && endpoint_log.strong_count() > 0)
+    lock()
+        .iter()
+        .any(|(open, endpoint_log)| open == directory && endpoint_log.strong_count() > 0)
 }
 
 /// True if a log of the same component is open.
 pub(crate) fn is_sibling_open(directory: &Path) -> bool {
-    lock()
-        .iter()
-        .any(|(open, endpoint_log)| open.parent() == directory.parent() && endpoint_log.strong_count() > 0)
+    lock().iter().any(|(open, endpoint_log)| {
+        open.parent() == directory.parent() && endpoint_log.strong_count() > 0
+    })
 }
 
 /// Returns false if a log of this process would probably refuse data: it is full, or its disk cannot be written.
 pub fn logs_have_room() -> bool {
-    let open: Vec<_> = lock().iter().filter_map(|(_, endpoint_log)| endpoint_log.upgrade()).collect();
-    open.iter().all(|endpoint_log| endpoint_log.is_optional() || endpoint_log.has_room())
+    let open: Vec<_> = lock()
+        .iter()
+        .filter_map(|(_, endpoint_log)| endpoint_log.upgrade())
+        .collect();
+    open.iter()
+        .all(|endpoint_log| endpoint_log.is_optional() || endpoint_log.has_room())
 }
 
 fn lock() -> MutexGuard<'static, Vec<(PathBuf, Weak<EndpointLog>)>> {

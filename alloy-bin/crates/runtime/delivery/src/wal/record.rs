@@ -100,16 +100,27 @@ impl Piece {
             Refers::CopyOf(distance) if origin.is_empty() => distance,
             _ => origin.len() as u16,
         };
-        let points = self.series.as_ref().map_or(&self.body, |series| &series.points);
+        let points = self
+            .series
+            .as_ref()
+            .map_or(&self.body, |series| &series.points);
         let difference = reference.filter(|_| matches!(refers, Refers::Base(_)));
         let difference = difference.and_then(|reference| pack_difference(reference, points));
         let (version, position, body) = match (refers, reference) {
-            (Refers::CopyOf(_), Some(_)) if origin.is_empty() => (VERSION_WITH_REFERENCE, None, &*self.body),
-            (Refers::Nothing | Refers::CopyOf(_), _) if origin.is_empty() => (VERSION, None, &*self.body),
+            (Refers::CopyOf(_), Some(_)) if origin.is_empty() => {
+                (VERSION_WITH_REFERENCE, None, &*self.body)
+            }
+            (Refers::Nothing | Refers::CopyOf(_), _) if origin.is_empty() => {
+                (VERSION, None, &*self.body)
+            }
             (Refers::Nothing | Refers::CopyOf(_), _) => (VERSION_WITH_ORIGIN, None, &*self.body),
             (Refers::Floor(position), _) => (VERSION_WITH_FLOOR, Some(position), &*self.body),
             (Refers::Base(position), _) => match &difference {
-                Some(difference) => (VERSION_WITH_DIFFERENCE, Some(position), difference.as_slice()),
+                Some(difference) => (
+                    VERSION_WITH_DIFFERENCE,
+                    Some(position),
+                    difference.as_slice(),
+                ),
                 None => (VERSION_WITH_BASE, Some(position), &**points),
             },
         };
@@ -145,11 +156,22 @@ impl Piece {
             }
             _ => return None,
         };
-        let position = || record.get(origin_end..)?.first_chunk().copied().map(Position::from_le_bytes);
+        let position = || {
+            record
+                .get(origin_end..)?
+                .first_chunk()
+                .copied()
+                .map(Position::from_le_bytes)
+        };
         let (refers, body_at) = match header[0] {
             VERSION_WITH_FLOOR => (Refers::Floor(position()?), origin_end + 8),
-            VERSION_WITH_BASE | VERSION_WITH_DIFFERENCE => (Refers::Base(position()?), origin_end + 8),
-            _ => (copy_distance(header).map_or(Refers::Nothing, Refers::CopyOf), origin_end),
+            VERSION_WITH_BASE | VERSION_WITH_DIFFERENCE => {
+                (Refers::Base(position()?), origin_end + 8)
+            }
+            _ => (
+                copy_distance(header).map_or(Refers::Nothing, Refers::CopyOf),
+                origin_end,
+            ),
         };
         let tenant = std::str::from_utf8(record.get(HEADER_BYTES..origin_at)?).ok()?;
         let has_origin = origin_end > origin_at;
@@ -180,10 +202,18 @@ pub(crate) struct Flow {
 
 /// Returns the flow of a record without decoding the rest.
 pub(crate) fn flow(record: &[u8]) -> Option<Flow> {
-    let lane = record.get(8..)?.first_chunk().copied().map(u64::from_le_bytes)?;
+    let lane = record
+        .get(8..)?
+        .first_chunk()
+        .copied()
+        .map(u64::from_le_bytes)?;
     let tenant =
-        std::str::from_utf8(record.get(HEADER_BYTES..HEADER_BYTES + usize::from(record[1]))?).ok()?;
-    Some(Flow { lane, tenant: (!tenant.is_empty()).then(|| tenant.into()) })
+        std::str::from_utf8(record.get(HEADER_BYTES..HEADER_BYTES + usize::from(record[1]))?)
+            .ok()?;
+    Some(Flow {
+        lane,
+        tenant: (!tenant.is_empty()).then(|| tenant.into()),
+    })
 }
 
 /// Returns the body of the record `base`, and the points that `record` has for its series. A copy can stand for the base.
@@ -218,7 +248,12 @@ fn split_reference(record: &[u8]) -> Option<(&[u8], &[u8])> {
         return Some((record, &[]));
     }
     let (rest, length) = record.split_last_chunk()?;
-    Some(rest.split_at(rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?))
+    Some(
+        rest.split_at(
+            rest.len()
+                .checked_sub(u32::from_le_bytes(*length) as usize)?,
+        ),
+    )
 }
 
 /// Returns the position of the base if the record at `position` is a copy.
@@ -227,14 +262,18 @@ pub(crate) fn base_of_copy(record: &[u8], position: Position) -> Option<Position
 }
 
 fn copy_distance(record: &[u8]) -> Option<u16> {
-    let [VERSION | VERSION_WITH_REFERENCE, _, low, high, ..] = *record else { return None };
+    let [VERSION | VERSION_WITH_REFERENCE, _, low, high, ..] = *record else {
+        return None;
+    };
     Some(u16::from_le_bytes([low, high])).filter(|distance| *distance > 0)
 }
 
 /// Encodes the origin. The result is empty if the origin does not fit; the record then has no
 /// origin.
 fn encode_origin(origin: &Origin) -> Vec<u8> {
-    let Ok(batch_bytes) = u8::try_from(origin.batch.len()) else { return Vec::new() };
+    let Ok(batch_bytes) = u8::try_from(origin.batch.len()) else {
+        return Vec::new();
+    };
     let mut out = Vec::with_capacity(33 + origin.batch.len() + origin.component.len());
     out.extend_from_slice(&origin.key.to_le_bytes());
     out.extend_from_slice(&origin.tenure.to_le_bytes());
@@ -243,7 +282,11 @@ fn encode_origin(origin: &Origin) -> Vec<u8> {
     out.push(batch_bytes);
     out.extend_from_slice(&origin.batch);
     out.extend_from_slice(origin.component.as_bytes());
-    if out.len() > usize::from(u16::MAX) { Vec::new() } else { out }
+    if out.len() > usize::from(u16::MAX) {
+        Vec::new()
+    } else {
+        out
+    }
 }
 
 fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
@@ -254,7 +297,14 @@ fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
     let component = std::str::from_utf8(bytes.get(batch_bytes..)?).ok()?.into();
     // The bytes are copied: a slice would keep the whole segment of the log in memory.
     let batch = Bytes::copy_from_slice(&bytes[..batch_bytes]);
-    Some(Origin { component, key, tenure, sequence, base_ns, batch })
+    Some(Origin {
+        component,
+        key,
+        tenure,
+        sequence,
+        base_ns,
+        batch,
+    })
 }
 
 #[cfg(test)]
@@ -275,20 +325,41 @@ mod tests {
             base_ns: -5,
             batch: Bytes::from_static(b"batch"),
         };
-        for (origin, tenant) in
-            [(None, None), (None, Some("team")), (Some(origin.clone()), None), (Some(origin), Some("team"))]
-        {
+        for (origin, tenant) in [
+            (None, None),
+            (None, Some("team")),
+            (Some(origin.clone()), None),
+            (Some(origin), Some("team")),
+        ] {
             let (body, tenant) = (Bytes::from_static(b"body"), tenant.map(Arc::from));
-            let series = Some(Series { fingerprint: 1, points: Bytes::from_static(b"points") });
-            let piece = Piece { lane: u64::MAX - 1, items: 7, newest_ms: -5, tenant, origin, series, body };
+            let series = Some(Series {
+                fingerprint: 1,
+                points: Bytes::from_static(b"points"),
+            });
+            let piece = Piece {
+                lane: u64::MAX - 1,
+                items: 7,
+                newest_ms: -5,
+                tenant,
+                origin,
+                series,
+                body,
+            };
             for refers in [Refers::Nothing, Refers::Floor(5), Refers::Base(u64::MAX)] {
                 let record = Bytes::from(piece.encode(refers));
                 let (back, to) = Piece::decode(&record).expect("same version");
-                assert_eq!((back.lane, back.items, back.newest_ms, to), (piece.lane, 7, -5, refers));
+                assert_eq!(
+                    (back.lane, back.items, back.newest_ms, to),
+                    (piece.lane, 7, -5, refers)
+                );
                 assert_eq!((&back.tenant, &back.origin), (&piece.tenant, &piece.origin));
                 assert_eq!(
                     &back.body[..],
-                    if matches!(to, Refers::Base(_)) { &b"points"[..] } else { b"body" }
+                    if matches!(to, Refers::Base(_)) {
+                        &b"points"[..]
+                    } else {
+                        b"body"
+                    }
                 );
                 let cut = record.len() - back.body.len() - 1;
                 assert!(
@@ -299,17 +370,26 @@ mod tests {
             if piece.origin.is_none() {
                 let copy = Bytes::from(piece.encode(Refers::CopyOf(300)));
                 let (back, to) = Piece::decode(&copy).expect("same version");
-                assert_eq!((copy[0], &back.body[..], to), (VERSION, &b"body"[..], Refers::CopyOf(300)));
+                assert_eq!(
+                    (copy[0], &back.body[..], to),
+                    (VERSION, &b"body"[..], Refers::CopyOf(300))
+                );
                 assert_eq!(base_of_copy(&copy, 305), Some(5));
             }
             let record = Bytes::from(piece.encode(Refers::Nothing));
             assert_eq!(base_of_copy(&record, 305), None);
             assert!(Piece::decode(&record.slice(..20)).is_none());
             if piece.tenant.is_some() {
-                assert!(Piece::decode(&record.slice(..26)).is_none(), "cut in its tenant");
+                assert!(
+                    Piece::decode(&record.slice(..26)).is_none(),
+                    "cut in its tenant"
+                );
             }
             if piece.origin.is_some() {
-                assert!(Piece::decode(&record.slice(..34)).is_none(), "cut in its origin");
+                assert!(
+                    Piece::decode(&record.slice(..34)).is_none(),
+                    "cut in its origin"
+                );
             }
         }
         assert!(Piece::decode(&Bytes::from_static(&[9; 40])).is_none());
@@ -320,31 +400,66 @@ mod tests {
     fn a_difference_is_read_with_its_base_or_the_copy() {
         let piece = |time: i64, values: &[f64], ended: &[u32]| {
             let (mut batch, mut plain) = (SampleBatch::new(0), Vec::new());
-            values.iter().for_each(|value| batch.push([("__name__", "a")], time, *value));
-            RemoteWriteEncoder::new(&Labels::new::<&str, &str>([])).encode(batch.iter(), &mut plain);
+            values
+                .iter()
+                .for_each(|value| batch.push([("__name__", "a")], time, *value));
+            RemoteWriteEncoder::new(&Labels::new::<&str, &str>([]))
+                .encode(batch.iter(), &mut plain);
             let points: Vec<_> = values.iter().map(|value| (time, *value)).collect();
-            let changes = Changes { ended, extras: Vec::new() };
-            let series = Some(Series { fingerprint: 1, points: raw_samples(&points, &changes).into() });
+            let changes = Changes {
+                ended,
+                extras: Vec::new(),
+            };
+            let series = Some(Series {
+                fingerprint: 1,
+                points: raw_samples(&points, &changes).into(),
+            });
             let body = compress(&plain).into();
-            let piece = Piece { lane: 2, items: 3, newest_ms: 4, tenant: None, origin: None, series, body };
+            let piece = Piece {
+                lane: 2,
+                items: 3,
+                newest_ms: 4,
+                tenant: None,
+                origin: None,
+                series,
+                body,
+            };
             (piece, Bytes::from(pack_samples(&points, &changes)))
         };
         let (first, _) = piece(5, &[70_000.0, 0.5, 0.5, 9.0], &[]);
         let (later, expected) = piece(6, &[70_000.0, 0.75, 0.75], &[3]);
         let reference = reference_samples(&first.series.as_ref().unwrap().points).unwrap();
-        let records = [(&first, Refers::Floor(1)), (&later, Refers::CopyOf(9)), (&later, Refers::Base(1))];
+        let records = [
+            (&first, Refers::Floor(1)),
+            (&later, Refers::CopyOf(9)),
+            (&later, Refers::Base(1)),
+        ];
         let [base, copy, difference] = records.map(|(piece, refers)| {
             let record = Bytes::from(piece.encode_with(refers, Some(&reference)));
             assert_eq!(Piece::decode(&record).expect("same version").1, refers);
             record
         });
-        let (header, stored) =
-            ("0300000002000000000000000400000000000000", "04000482e02202880a00c0100c000000");
+        let (header, stored) = (
+            "0300000002000000000000000400000000000000",
+            "04000482e02202880a00c0100c000000",
+        );
         assert_eq!(base, first.encode(Refers::Floor(1)));
-        assert_eq!(hex(&copy), format!("06000900{header}{}{stored}", hex(&later.body)));
-        assert_eq!(hex(&difference), format!("05000000{header}0100000000000000030c0300d032400103"));
-        assert_eq!(body_and_points(&base, &difference), Some((first.body, expected.clone())));
-        assert_eq!(body_and_points(&copy, &difference), Some((later.body, expected)));
+        assert_eq!(
+            hex(&copy),
+            format!("06000900{header}{}{stored}", hex(&later.body))
+        );
+        assert_eq!(
+            hex(&difference),
+            format!("05000000{header}0100000000000000030c0300d032400103")
+        );
+        assert_eq!(
+            body_and_points(&base, &difference),
+            Some((first.body, expected.clone()))
+        );
+        assert_eq!(
+            body_and_points(&copy, &difference),
+            Some((later.body, expected))
+        );
         assert_eq!(base_of_copy(&copy, 10), Some(1));
     }
 }

@@ -41,7 +41,9 @@ pub fn read_bodies(
                 bases.insert(record.position, Bytes::copy_from_slice(&record.payload));
             }
             Some((_, Refers::Base(base))) => {
-                let parts = bases.get(&base).and_then(|base| body_and_points(base, &record.payload));
+                let parts = bases
+                    .get(&base)
+                    .and_then(|base| body_and_points(base, &record.payload));
                 match parts.and_then(|(body, points)| with_points(&body, &points)) {
                     Some(body) => visit(&body),
                     None => unreadable += 1,
@@ -50,7 +52,11 @@ pub fn read_bodies(
             None => unreadable += 1,
         }
     };
-    for segment in log.segments.iter().filter(|segment| segment.state == SegmentState::Good) {
+    for segment in log
+        .segments
+        .iter()
+        .filter(|segment| segment.state == SegmentState::Good)
+    {
         log.read(segment, &mut |item| {
             read(item);
             ControlFlow::Continue(())

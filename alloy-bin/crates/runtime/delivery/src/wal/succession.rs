@@ -34,7 +34,10 @@ struct Names {
 
 /// Assigns the logs below `storage` to the endpoints of the component. Returns the logs that
 /// contain undelivered data and are assigned to no endpoint.
-pub(crate) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::Result<Vec<Unowned>> {
+pub(crate) fn succeed(
+    storage: &Path,
+    endpoints: &[&EndpointBlock],
+) -> anyhow::Result<Vec<Unowned>> {
     let wal = storage.join("wal");
     let of = || format!("cannot look for logs in {}", wal.display());
     if !wal.try_exists().with_context(of)? {
@@ -50,7 +53,10 @@ pub(crate) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
     let (mut left, mut new) = (Vec::new(), names.clone());
     for entry in fs::read_dir(&wal).with_context(of)? {
         let entry = entry.with_context(of)?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let (path, name) = (
+            entry.path(),
+            entry.file_name().to_string_lossy().into_owned(),
+        );
         if !path.is_dir() {
             continue;
         }
@@ -59,7 +65,11 @@ pub(crate) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
             let _ = fs::remove_file(path.join(MARK));
             continue;
         }
-        ensure!(!open_logs::is_open(&path), "the WAL {} is still in use", path.display());
+        ensure!(
+            !open_logs::is_open(&path),
+            "the WAL {} is still in use",
+            path.display()
+        );
         match content(&path) {
             Content::Other => {}
             content => left.push((name, content)),
@@ -76,7 +86,8 @@ pub(crate) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
         let path = wal.join(name);
         if let Some(heir) = heir {
             let to = wal.join(&heir);
-            fs::rename(&path, &to).with_context(|| format!("cannot rename the WAL {}", path.display()))?;
+            fs::rename(&path, &to)
+                .with_context(|| format!("cannot rename the WAL {}", path.display()))?;
             let _ = fs::remove_file(to.join(MARK));
             tracing::info!(
                 from = name,
@@ -98,11 +109,12 @@ pub(crate) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
             Content::Other => {}
         }
     }
-    unowned.extend(
-        known.into_iter().filter_map(|(name, content)| {
-            Some(Unowned { waiting: content.waiting()?, path: wal.join(name) })
-        }),
-    );
+    unowned.extend(known.into_iter().filter_map(|(name, content)| {
+        Some(Unowned {
+            waiting: content.waiting()?,
+            path: wal.join(name),
+        })
+    }));
     Ok(unowned)
 }
 
@@ -117,16 +129,25 @@ fn heirs(gone: &[String], new: &[Names]) -> Vec<Option<String>> {
             *heir = Some(new.remove(index).own.clone());
         }
     }
-    let open: Vec<usize> = (0..gone.len()).filter(|index| heirs[*index].is_none()).collect();
+    let open: Vec<usize> = (0..gone.len())
+        .filter(|index| heirs[*index].is_none())
+        .collect();
     if let ([log], [names]) = (open.as_slice(), new.as_slice()) {
         heirs[*log] = Some(names.own.clone());
         return heirs;
     }
     for index in &open {
-        let Some(host) = host(&gone[*index]) else { continue };
-        let before = open.iter().filter(|other| self::host(&gone[**other]) == Some(host)).count();
-        let after: Vec<&&Names> =
-            new.iter().filter(|names| self::host(&names.by_url) == Some(host)).collect();
+        let Some(host) = host(&gone[*index]) else {
+            continue;
+        };
+        let before = open
+            .iter()
+            .filter(|other| self::host(&gone[**other]) == Some(host))
+            .count();
+        let after: Vec<&&Names> = new
+            .iter()
+            .filter(|names| self::host(&names.by_url) == Some(host))
+            .collect();
         if let (1, [names]) = (before, after.as_slice()) {
             heirs[*index] = Some(names.own.clone());
         }
@@ -150,7 +171,10 @@ mod tests {
     use super::*;
 
     fn names(own: &str, by_url: &str) -> Names {
-        Names { own: own.to_owned(), by_url: by_url.to_owned() }
+        Names {
+            own: own.to_owned(),
+            by_url: by_url.to_owned(),
+        }
     }
 
     #[test]
@@ -158,10 +182,18 @@ mod tests {
         let check = |gone: &[&str], new: &[(&str, &str)], expected: &[Option<&str>]| {
             let gone: Vec<String> = gone.iter().map(|name| (*name).to_owned()).collect();
             let new: Vec<Names> = new.iter().map(|(own, by_url)| names(own, by_url)).collect();
-            let expected: Vec<Option<String>> = expected.iter().map(|name| name.map(str::to_owned)).collect();
+            let expected: Vec<Option<String>> = expected
+                .iter()
+                .map(|name| name.map(str::to_owned))
+                .collect();
             assert_eq!(heirs(&gone, &new), expected, "{gone:?} {new:?}");
         };
-        let (a, a2, b, b2) = ("a_9009-00000001", "a_9009-00000002", "b-00000003", "b_443-00000004");
+        let (a, a2, b, b2) = (
+            "a_9009-00000001",
+            "a_9009-00000002",
+            "b-00000003",
+            "b_443-00000004",
+        );
         check(&[], &[(a, a)], &[]);
         check(&[a], &[], &[None]);
         check(&[a], &[(b, b)], &[Some(b)]);
@@ -171,9 +203,17 @@ mod tests {
         check(&[a, b], &[("x", b), ("y", a)], &[Some("y"), Some("x")]);
         // Both endpoints have new paths; then one of them also has a new host.
         check(&[a, b], &[(b2, b2), (a2, a2)], &[Some(a2), Some(b2)]);
-        check(&[a, b], &[(a2, a2), ("c-00000005", "c-00000005")], &[Some(a2), None]);
+        check(
+            &[a, b],
+            &[(a2, a2), ("c-00000005", "c-00000005")],
+            &[Some(a2), None],
+        );
         // Two tenants on one host.
-        check(&[a, a2], &[("a_9009-00000006", "a_9009-00000006"), (b, b)], &[None, None]);
+        check(
+            &[a, a2],
+            &[("a_9009-00000006", "a_9009-00000006"), (b, b)],
+            &[None, None],
+        );
         check(&[a, b], &[("c-00000005", "c-00000005")], &[None, None]);
         check(&["one", "two"], &[("three", a), ("four", b)], &[None, None]);
     }

@@ -56,20 +56,33 @@ impl Unowned {
 
     /// The name of the log's folder, which is also the name of the endpoint that would use it.
     fn name(&self) -> String {
-        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+        self.path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned()
     }
 }
 
 impl fmt::Display for Unowned {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (records, path) = (self.waiting.records, self.path.display());
-        write!(formatter, "{records} records wait in a WAL that no endpoint has: ")?;
+        write!(
+            formatter,
+            "{records} records wait in a WAL that no endpoint has: "
+        )?;
         if open_logs::is_sibling_open(&self.path) {
             let name = self.name();
-            write!(formatter, "set name = {name:?} in the endpoint that is to get them, or remove {path}")
+            write!(
+                formatter,
+                "set name = {name:?} in the endpoint that is to get them, or remove {path}"
+            )
         } else {
             let there = "to the component that is to get them while the agent is stopped";
-            write!(formatter, "its component is gone, so move {path} {there}, or remove it")
+            write!(
+                formatter,
+                "its component is gone, so move {path} {there}, or remove it"
+            )
         }
     }
 }
@@ -97,32 +110,64 @@ impl Content {
 /// Examines the folder of a log that is not open. If this fails, the log is assumed to contain
 /// undelivered data.
 pub(crate) fn content(directory: &Path) -> Content {
-    let unknown = Content::Waiting(Waiting { records: 0, disk_bytes: 0 });
-    let Ok(log) = Inspection::open(directory) else { return unknown };
+    let unknown = Content::Waiting(Waiting {
+        records: 0,
+        disk_bytes: 0,
+    });
+    let Ok(log) = Inspection::open(directory) else {
+        return unknown;
+    };
     if log.segments.is_empty() && log.cursors == CursorsState::Missing {
         return Content::Other;
     }
     let is_whole = |segment: &SegmentEntry| {
-        matches!(segment.state, SegmentState::Good | SegmentState::Superseded | SegmentState::Empty)
+        matches!(
+            segment.state,
+            SegmentState::Good | SegmentState::Superseded | SegmentState::Empty
+        )
     };
     let is_clean = log.cursors == CursorsState::Saved
         && log.segments.iter().all(is_whole)
         && log.others.iter().all(|name| name == MARK);
-    let good = || log.segments.iter().filter(|segment| segment.state == SegmentState::Good);
-    let Some((first, last)) = good().next().zip(good().next_back()) else {
-        return if is_clean { Content::Delivered } else { unknown };
+    let good = || {
+        log.segments
+            .iter()
+            .filter(|segment| segment.state == SegmentState::Good)
     };
-    let Ok(report) = log.read(last, &mut |_| ControlFlow::Continue(())) else { return unknown };
-    let consumer = log.consumers.iter().find(|consumer| consumer.name == CONSUMER);
+    let Some((first, last)) = good().next().zip(good().next_back()) else {
+        return if is_clean {
+            Content::Delivered
+        } else {
+            unknown
+        };
+    };
+    let Ok(report) = log.read(last, &mut |_| ControlFlow::Continue(())) else {
+        return unknown;
+    };
+    let consumer = log
+        .consumers
+        .iter()
+        .find(|consumer| consumer.name == CONSUMER);
     let (next, ahead) = consumer.map_or((first.begins, 0), |consumer| {
-        let ahead = consumer.ahead.iter().map(|range| range.end - range.start).sum();
+        let ahead = consumer
+            .ahead
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum();
         (consumer.acknowledged.max(first.begins), ahead)
     });
-    let records = report.positions.end.saturating_sub(next).saturating_sub(ahead);
+    let records = report
+        .positions
+        .end
+        .saturating_sub(next)
+        .saturating_sub(ahead);
     if records == 0 && is_clean {
         return Content::Delivered;
     }
-    Content::Waiting(Waiting { records, disk_bytes: good().map(|segment| segment.file_bytes).sum() })
+    Content::Waiting(Waiting {
+        records,
+        disk_bytes: good().map(|segment| segment.file_bytes).sum(),
+    })
 }
 
 /// Searches for logs without an endpoint below the storage folder, and reports them.
@@ -142,7 +187,10 @@ struct UnownedLog {
 impl UnownedLogs {
     /// Creates the search for logs below `storage`, the folder of `--storage.path`.
     pub fn new(storage: PathBuf) -> Self {
-        UnownedLogs { storage, found: Mutex::default() }
+        UnownedLogs {
+            storage,
+            found: Mutex::default(),
+        }
     }
 
     /// Repeats the search forever.
@@ -170,7 +218,13 @@ impl UnownedLogs {
             found.unowned.insert(path.clone(), content(path).waiting());
         }
         let describe = |(path, waiting): (&PathBuf, &Option<Waiting>)| {
-            Some(Unowned { path: path.clone(), waiting: (*waiting)? }.to_string())
+            Some(
+                Unowned {
+                    path: path.clone(),
+                    waiting: (*waiting)?,
+                }
+                .to_string(),
+            )
         };
         let logs: Vec<String> = found.unowned.iter().filter_map(describe).collect();
         set_fault(&UNOWNED, (!logs.is_empty()).then(|| logs.join("; ")));
@@ -179,7 +233,9 @@ impl UnownedLogs {
 
 /// Finds the folders of logs, which are the folders inside a folder named `wal`.
 fn find_logs(folder: &Path, depth: usize, logs: &mut Vec<PathBuf>) {
-    let Some(depth) = depth.checked_sub(1) else { return };
+    let Some(depth) = depth.checked_sub(1) else {
+        return;
+    };
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         // Symbolic links are not followed.
@@ -203,7 +259,10 @@ impl Collect for UnownedLogs {
         }
         for (path, waiting) in &found.unowned {
             let Some(waiting) = waiting else { continue };
-            let path = path.strip_prefix(&self.storage).unwrap_or(path).to_string_lossy();
+            let path = path
+                .strip_prefix(&self.storage)
+                .unwrap_or(path)
+                .to_string_lossy();
             write_metrics! { page,
                 /// Records that wait in a log which no endpoint has.
                 gauge("alloy_wal_unowned_records", log = &*path) = waiting.records,

@@ -29,8 +29,12 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 /// limit, a line that travels in a circle comes to an end.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-static WAITING: Mutex<Waiting> =
-    Mutex::new(Waiting { is_on: false, entries: Vec::new(), bytes: 0, dropped: 0 });
+static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
+    is_on: false,
+    entries: Vec::new(),
+    bytes: 0,
+    dropped: 0,
+});
 
 /// The lines that are not sent yet.
 struct Waiting {
@@ -59,14 +63,21 @@ pub(super) fn keep(text: &[u8]) {
     if !waiting.is_on {
         return;
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    for line in text
+        .split(|byte| *byte == b'\n')
+        .filter(|line| !line.is_empty())
+    {
         if line.len() > LINE_BYTES_MAX || waiting.bytes + line.len() > WAITING_BYTES_MAX {
             waiting.dropped += 1;
             continue;
         }
         waiting.bytes += line.len();
-        waiting.entries.push(LogEntry::new(now.as_nanos() as i64, line.to_vec()));
+        waiting
+            .entries
+            .push(LogEntry::new(now.as_nanos() as i64, line.to_vec()));
     }
 }
 
@@ -75,7 +86,10 @@ pub(crate) const REGISTRATION: Registration = Registration::of::<Forwarding>();
 
 /// Returns true if the block needs the component.
 pub(crate) fn is_wanted(block: &Block) -> bool {
-    block.full_name() == Forwarding::NAME && block.attributes().any(|given| given.name.text == "write_to")
+    block.full_name() == Forwarding::NAME
+        && block
+            .attributes()
+            .any(|given| given.name.text == "write_to")
 }
 
 pub(crate) struct Arguments(Vec<LogsReceiver>);
@@ -97,7 +111,9 @@ pub(crate) struct Forwarding {
 impl Forwarding {
     async fn send(&self, stop: &CancellationToken) {
         // Discarding logs a line, so it cannot be done while a line is written.
-        let dropped = waiting().dropped.saturating_sub(Account::current().count(&NO_ROOM));
+        let dropped = waiting()
+            .dropped
+            .saturating_sub(Account::current().count(&NO_ROOM));
         if dropped > 0 {
             discard(&NO_ROOM, dropped, "");
         }
@@ -110,8 +126,16 @@ impl Forwarding {
         let taken_ns = last.timestamp_ns;
         let labels = Labels::new([("component", "alloy")]);
         let streams = vec![LogStream { labels, entries }];
-        let batch = LogBatch { streams, taken_ns, ..LogBatch::default() };
-        let receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let batch = LogBatch {
+            streams,
+            taken_ns,
+            ..LogBatch::default()
+        };
+        let receivers = self
+            .receivers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         // A refusal is not logged: its line would only wait with the others.
         tokio::select! {
             () = receivers.deliver(&batch, |_| ()) => {}
@@ -127,7 +151,9 @@ impl Component for Forwarding {
     type Arguments = Arguments;
 
     fn build(Arguments(receivers): Arguments, _context: Context) -> anyhow::Result<Self> {
-        Ok(Forwarding { receivers: Mutex::new(Fanout::new(receivers)) })
+        Ok(Forwarding {
+            receivers: Mutex::new(Fanout::new(receivers)),
+        })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -141,7 +167,10 @@ impl Component for Forwarding {
     }
 
     fn update(&self, Arguments(receivers): Arguments) -> anyhow::Result<()> {
-        *self.receivers.lock().unwrap_or_else(PoisonError::into_inner) = Fanout::new(receivers);
+        *self
+            .receivers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Fanout::new(receivers);
         Ok(())
     }
 

@@ -28,7 +28,11 @@ impl Lines {
     }
 
     fn format(&self) -> Format {
-        if self.0.load(Ordering::Relaxed) { Format::Json } else { Format::Logfmt }
+        if self.0.load(Ordering::Relaxed) {
+            Format::Json
+        } else {
+            Format::Logfmt
+        }
     }
 }
 
@@ -48,7 +52,10 @@ where
         }
         let mut time = String::new();
         tracing_subscriber::fmt::time::SystemTime.format_time(&mut Writer::new(&mut time))?;
-        let mut line = Line { format: self.format(), text: String::with_capacity(256) };
+        let mut line = Line {
+            format: self.format(),
+            text: String::with_capacity(256),
+        };
         line.add("ts", &time);
         line.add("level", level_name(*event.metadata().level()));
         event.record(&mut line);
@@ -94,11 +101,13 @@ impl Line {
     fn add(&mut self, key: &str, value: &str) {
         let value = &*alloy_config::hide_passwords(value);
         self.key(key);
-        let is_plain = |c: char| !c.is_control() && !c.is_whitespace() && !matches!(c, '=' | '"' | '\\');
+        let is_plain =
+            |c: char| !c.is_control() && !c.is_whitespace() && !matches!(c, '=' | '"' | '\\');
         if self.format == Format::Logfmt && !value.is_empty() && value.chars().all(is_plain) {
             self.text.push_str(value);
         } else {
-            self.text.push_str(&serde_json::Value::from(value).to_string());
+            self.text
+                .push_str(&serde_json::Value::from(value).to_string());
         }
     }
 
@@ -209,8 +218,14 @@ mod tests {
         );
         let shown = std::net::Ipv4Addr::LOCALHOST;
         let log = || tracing::error!(address = %shown, error = "C:\\temp", "gone");
-        assert_eq!(written(Format::Logfmt, log), "=error msg=gone address=127.0.0.1 error=\"C:\\\\temp\"\n");
+        assert_eq!(
+            written(Format::Logfmt, log),
+            "=error msg=gone address=127.0.0.1 error=\"C:\\\\temp\"\n"
+        );
         let log = || tracing::info!(ratio = f64::INFINITY, "x");
-        assert_eq!(written(Format::Json, log), "\":\"info\",\"msg\":\"x\",\"ratio\":\"inf\"}\n");
+        assert_eq!(
+            written(Format::Json, log),
+            "\":\"info\",\"msg\":\"x\",\"ratio\":\"inf\"}\n"
+        );
     }
 }

@@ -23,8 +23,11 @@ impl<S: Subscriber> Layer<S> for Listing {
         if metadata.fields().field(UNLISTED).is_none() {
             let mut line = Line::default();
             event.record(&mut line);
-            let severity =
-                if *metadata.level() == Level::ERROR { Severity::Error } else { Severity::Warning };
+            let severity = if *metadata.level() == Level::ERROR {
+                Severity::Error
+            } else {
+                Severity::Warning
+            };
             list_log_line(severity, &line.message, line.fields.trim_start());
         }
     }
@@ -63,7 +66,11 @@ mod tests {
                 tracing::warn!(problem = false, "advice");
             });
         });
-        let details: Vec<String> = account.problems().into_iter().map(|problem| problem.detail).collect();
+        let details: Vec<String> = account
+            .problems()
+            .into_iter()
+            .map(|problem| problem.detail)
+            .collect();
         assert_eq!(details, ["a new fault: path=\"/x\""]);
     }
 }

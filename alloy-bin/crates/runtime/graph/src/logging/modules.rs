@@ -61,21 +61,41 @@ const REEXPORTS: &[(&str, &[&str])] = &[
     ),
     (
         "alloy_bin::components::discovery",
-        &["alloy_docker::discovery", "alloy_kubernetes::discovery", "alloy_prometheus::discovery"],
+        &[
+            "alloy_docker::discovery",
+            "alloy_kubernetes::discovery",
+            "alloy_prometheus::discovery",
+        ],
     ),
     ("alloy_bin::components::faro", &["alloy_faro"]),
     ("alloy_bin::components::local", &["alloy_loki::local"]),
     (
         "alloy_bin::components::loki",
-        &["alloy_docker::loki", "alloy_kubernetes::loki", "alloy_loki", "alloy_process", "alloy_syslog"],
+        &[
+            "alloy_docker::loki",
+            "alloy_kubernetes::loki",
+            "alloy_loki",
+            "alloy_process",
+            "alloy_syslog",
+        ],
     ),
-    ("alloy_bin::components::otelcol", &["alloy_otelcol", "alloy_processors"]),
+    (
+        "alloy_bin::components::otelcol",
+        &["alloy_otelcol", "alloy_processors"],
+    ),
     (
         "alloy_bin::components::prometheus",
-        &["alloy_exporters", "alloy_kubernetes::prometheus", "alloy_prometheus"],
+        &[
+            "alloy_exporters",
+            "alloy_kubernetes::prometheus",
+            "alloy_prometheus",
+        ],
     ),
     ("alloy_bin::components::pyroscope", &["alloy_pyroscope"]),
-    ("alloy_bin::components::tracing", &["alloy_otelcol::tracing"]),
+    (
+        "alloy_bin::components::tracing",
+        &["alloy_otelcol::tracing"],
+    ),
     ("alloy_bin::config", &["alloy_config"]),
     ("alloy_bin::formats", &["alloy_formats", "alloy_otlp"]),
     ("alloy_bin::graph", &["alloy_component", "alloy_graph"]),
@@ -104,26 +124,47 @@ const MOVED: &[(&str, &str)] = &[
     ("alloy_component::storage", "alloy_system::storage"),
     ("alloy_kubernetes::kubernetes", "alloy_kube_client"),
     ("alloy_loki::tailing", "alloy_tailing"),
-    ("alloy_loki::followed_files", "alloy_tailing::followed_files"),
+    (
+        "alloy_loki::followed_files",
+        "alloy_tailing::followed_files",
+    ),
     ("alloy_prometheus::scraping", "alloy_scraping"),
     ("alloy_prometheus::discovery", "alloy_scraping::discovery"),
     ("alloy_prometheus::scraper", "alloy_scraping::scraper"),
-    ("alloy_otelcol::tail_sampling::desk", "alloy_otelcol::tail_sampling::trace_buffer"),
+    (
+        "alloy_otelcol::tail_sampling::desk",
+        "alloy_otelcol::tail_sampling::trace_buffer",
+    ),
     ("alloy_delivery::custody", "alloy_delivery::endpoint_log"),
-    ("alloy_component::ownership::tenures", "alloy_ownership::periods"),
+    (
+        "alloy_component::ownership::tenures",
+        "alloy_ownership::periods",
+    ),
 ];
 
 /// The modules that log and have moved into a folder of their crate: the released path, and the path of the code.
 const IN_FOLDERS: &[(&str, &str)] = &[
     ("alloy_delivery::budget", "alloy_delivery::wal::budget"),
-    ("alloy_delivery::delivery", "alloy_delivery::sending::delivery"),
-    ("alloy_delivery::endpoint_log", "alloy_delivery::wal::endpoint_log"),
+    (
+        "alloy_delivery::delivery",
+        "alloy_delivery::sending::delivery",
+    ),
+    (
+        "alloy_delivery::endpoint_log",
+        "alloy_delivery::wal::endpoint_log",
+    ),
     ("alloy_delivery::keeper", "alloy_delivery::wal::keeper"),
-    ("alloy_delivery::leaving", "alloy_delivery::cluster::leaving"),
+    (
+        "alloy_delivery::leaving",
+        "alloy_delivery::cluster::leaving",
+    ),
     ("alloy_delivery::logs", "alloy_delivery::cluster::logs"),
     ("alloy_delivery::order", "alloy_delivery::cluster::order"),
     ("alloy_delivery::otlp", "alloy_delivery::sending::otlp"),
-    ("alloy_delivery::succession", "alloy_delivery::wal::succession"),
+    (
+        "alloy_delivery::succession",
+        "alloy_delivery::wal::succession",
+    ),
 ];
 
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths
@@ -134,7 +175,10 @@ pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(
         let level = covering(chosen, path).unwrap_or(default);
         levels.extend(code.iter().map(|code| ((*code).to_owned(), level)));
     }
-    for (name, level) in chosen.iter().filter(|(name, _)| !REEXPORTS.iter().any(|(path, _)| path == name)) {
+    for (name, level) in chosen
+        .iter()
+        .filter(|(name, _)| !REEXPORTS.iter().any(|(path, _)| path == name))
+    {
         levels.extend(code_paths(name).into_iter().map(|path| (path, *level)));
     }
     let released: BTreeMap<String, L> = levels.into_iter().collect();
@@ -163,18 +207,25 @@ pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(
 
 /// The level of the longest name that is this path or a module above it.
 fn covering<L: Copy>(levels: &BTreeMap<String, L>, path: &str) -> Option<L> {
-    let above = levels.iter().filter(|(name, _)| behind(path, name).is_some());
-    above.max_by_key(|(name, _)| name.len()).map(|(_, level)| *level)
+    let above = levels
+        .iter()
+        .filter(|(name, _)| behind(path, name).is_some());
+    above
+        .max_by_key(|(name, _)| name.len())
+        .map(|(_, level)| *level)
 }
 
 /// The part of a module's path behind the path of a module above it; empty if they are the same.
 fn behind<'p>(path: &'p str, above: &str) -> Option<&'p str> {
-    path.strip_prefix(above).filter(|rest| rest.is_empty() || rest.starts_with("::"))
+    path.strip_prefix(above)
+        .filter(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 /// The paths of the code that a name means which is not in the table itself.
 fn code_paths(name: &str) -> Vec<String> {
-    let fitting = REEXPORTS.iter().filter_map(|(path, code)| Some((path.len(), behind(name, path)?, code)));
+    let fitting = REEXPORTS
+        .iter()
+        .filter_map(|(path, code)| Some((path.len(), behind(name, path)?, code)));
     match fitting.max_by_key(|(length, ..)| *length) {
         // A module of `alloy_bin` itself, such as `alloy_bin::run`.
         Some((length, ..)) if length == "alloy_bin".len() => vec![name.to_owned()],
@@ -189,7 +240,10 @@ mod tests {
 
     /// The level that counts for code at this path.
     fn level_of(chosen: &[(&str, u8)], code: &str) -> Option<u8> {
-        let chosen = chosen.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
+        let chosen = chosen
+            .iter()
+            .map(|(name, level)| ((*name).to_owned(), *level))
+            .collect();
         covering(&levels(0, &chosen).into_iter().collect(), code)
     }
 
@@ -220,17 +274,29 @@ mod tests {
         check(&[("alloy_bin", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::cli", 0);
-        check(&[("alloy_bin::outbox", 1)], "alloy_delivery::sending::lane", 1);
+        check(
+            &[("alloy_bin::outbox", 1)],
+            "alloy_delivery::sending::lane",
+            1,
+        );
         check(
             &[("alloy_bin::outbox", 1), ("alloy_bin::outbox::order", 2)],
             "alloy_delivery::cluster::order",
             2,
         );
-        check(&[("alloy_bin::components", 1)], "alloy_loki::local::file_match", 1);
+        check(
+            &[("alloy_bin::components", 1)],
+            "alloy_loki::local::file_match",
+            1,
+        );
         check(&[("alloy_bin::components", 1)], "alloy_tailing", 0);
         // The crates of the graph hold modules that have names of their own.
         check(&[("alloy_bin::graph", 1)], "alloy_graph::running", 1);
-        check(&[("alloy_bin::graph", 1)], "alloy_graph::logging::repeats", 0);
+        check(
+            &[("alloy_bin::graph", 1)],
+            "alloy_graph::logging::repeats",
+            0,
+        );
         check(&[("alloy_bin::graph", 1)], "alloy_ownership", 0);
         check(&[("alloy_cluster", 1)], "alloy_cluster", 1);
         assert_eq!(level_of(&[], "hyper"), None);
@@ -240,25 +306,65 @@ mod tests {
     fn released_names_reach_code_in_other_crates() {
         check(&[("alloy_bin::tailing", 1)], "alloy_tailing::tail", 1);
         check(&[("alloy_loki::tailing", 1)], "alloy_tailing::tail", 1);
-        check(&[("alloy_loki::tailing", 1)], "alloy_tailing::followed_files", 0);
-        check(&[("alloy_loki::tailing::pool", 1)], "alloy_tailing::pool::sweep", 1);
-        check(&[("alloy_loki::tailing::pool", 1)], "alloy_tailing::tail", 0);
-        check(&[("alloy_bin::components::loki", 1)], "alloy_tailing::followed_files", 1);
-        check(&[("alloy_bin::scraping::target", 1)], "alloy_scraping::target", 1);
+        check(
+            &[("alloy_loki::tailing", 1)],
+            "alloy_tailing::followed_files",
+            0,
+        );
+        check(
+            &[("alloy_loki::tailing::pool", 1)],
+            "alloy_tailing::pool::sweep",
+            1,
+        );
+        check(
+            &[("alloy_loki::tailing::pool", 1)],
+            "alloy_tailing::tail",
+            0,
+        );
+        check(
+            &[("alloy_bin::components::loki", 1)],
+            "alloy_tailing::followed_files",
+            1,
+        );
+        check(
+            &[("alloy_bin::scraping::target", 1)],
+            "alloy_scraping::target",
+            1,
+        );
         check(&[("alloy_bin::scraping", 1)], "alloy_scraping::scraper", 0);
-        check(&[("alloy_bin::components::discovery", 1)], "alloy_scraping::discovery::refreshed", 1);
+        check(
+            &[("alloy_bin::components::discovery", 1)],
+            "alloy_scraping::discovery::refreshed",
+            1,
+        );
         check(&[("alloy_bin::graph", 1)], "alloy_system::storage", 1);
         check(&[("alloy_bin::http_client", 1)], "alloy_http::oauth2", 1);
-        check(&[("alloy_bin::kubernetes", 1)], "alloy_kube_client::watcher", 1);
+        check(
+            &[("alloy_bin::kubernetes", 1)],
+            "alloy_kube_client::watcher",
+            1,
+        );
         check(
             &[("alloy_delivery", 1), ("alloy_delivery::custody", 2)],
             "alloy_delivery::wal::endpoint_log",
             2,
         );
-        check(&[("alloy_delivery", 1), ("alloy_bin::outbox::keeper", 2)], "alloy_delivery::wal::keeper", 2);
-        check(&[("alloy_delivery::keeper", 2)], "alloy_delivery::wal::budget", 0);
+        check(
+            &[("alloy_delivery", 1), ("alloy_bin::outbox::keeper", 2)],
+            "alloy_delivery::wal::keeper",
+            2,
+        );
+        check(
+            &[("alloy_delivery::keeper", 2)],
+            "alloy_delivery::wal::budget",
+            0,
+        );
         // The name of the crate itself covers all of it.
         check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);
-        check(&[("alloy_bin::ownership", 1), ("alloy_ownership", 2)], "alloy_ownership::shard", 2);
+        check(
+            &[("alloy_bin::ownership", 1), ("alloy_ownership", 2)],
+            "alloy_ownership::shard",
+            2,
+        );
     }
 }

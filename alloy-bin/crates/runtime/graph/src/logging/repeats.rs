@@ -32,7 +32,10 @@ impl Repeats {
         let said = said.entry(metadata.callsite()).or_insert_with(|| {
             let mut message = Message(String::new());
             event.record(&mut message);
-            RecentLines { times: 0, message: message.0 }
+            RecentLines {
+                times: 0,
+                message: message.0,
+            }
         });
         said.times = said.times.saturating_add(1);
         said.times <= BURST

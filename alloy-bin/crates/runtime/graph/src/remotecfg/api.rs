@@ -92,14 +92,20 @@ impl Api {
             "" => seed(storage.parent().unwrap_or(storage))?,
             id => id.to_owned(),
         };
-        let own = [("os", std::env::consts::OS), ("version", env!("CARGO_PKG_VERSION"))];
+        let own = [
+            ("os", std::env::consts::OS),
+            ("version", env!("CARGO_PKG_VERSION")),
+        ];
         let own = own.map(|(name, value)| (format!("{RESERVED}{name}"), value.to_owned()));
         Ok(Some(Api {
             client: HttpClient::new(&arguments.client),
             url: arguments.url.trim_end_matches('/').to_owned(),
             id,
             name: arguments.name.clone(),
-            attributes: own.into_iter().chain(arguments.attributes.clone()).collect(),
+            attributes: own
+                .into_iter()
+                .chain(arguments.attributes.clone())
+                .collect(),
         }))
     }
 
@@ -122,10 +128,18 @@ impl Api {
     }
 
     /// Asks for the configuration. `hash` is that of the last answer.
-    pub(super) async fn configuration(&self, hash: &str, outcome: &Outcome) -> anyhow::Result<Answer> {
+    pub(super) async fn configuration(
+        &self,
+        hash: &str,
+        outcome: &Outcome,
+    ) -> anyhow::Result<Answer> {
         let mut message = self.description();
         put_text(&mut message, get_config_request::HASH, hash);
-        put_bytes(&mut message, delimited(get_config_request::REMOTE_CONFIG_STATUS), &status(outcome));
+        put_bytes(
+            &mut message,
+            delimited(get_config_request::REMOTE_CONFIG_STATUS),
+            &status(outcome),
+        );
         let answer = self.call("GetConfig", message).await?;
         read_configuration(&answer).with_context(|| format!("{} sent no valid answer", self.url))
     }
@@ -138,7 +152,11 @@ impl Api {
             let mut pair = Vec::new();
             put_text(&mut pair, map_entry::KEY, name);
             put_text(&mut pair, map_entry::VALUE, value);
-            put_bytes(&mut message, delimited(collector_request::LOCAL_ATTRIBUTES), &pair);
+            put_bytes(
+                &mut message,
+                delimited(collector_request::LOCAL_ATTRIBUTES),
+                &pair,
+            );
         }
         message
     }
@@ -149,13 +167,18 @@ impl Api {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = parse_url(&url).map_err(anyhow::Error::msg)?;
         let headers = request.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/proto"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/proto"),
+        );
         headers.insert("connect-protocol-version", HeaderValue::from_static("1"));
         let answer = async {
             let response = self.client.send(request).await?;
             let status = response.status();
-            let is_protobuf =
-                response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/proto");
+            let is_protobuf = response
+                .headers()
+                .get(header::CONTENT_TYPE)
+                .is_some_and(|kind| kind == "application/proto");
             anyhow::Ok((status, is_protobuf, read(response, ANSWER_BYTES_MAX).await?))
         };
         let Ok(answer) = tokio::time::timeout(TIMEOUT, answer).await else {
@@ -164,7 +187,9 @@ impl Api {
         match answer.with_context(|| format!("cannot reach {url}"))? {
             (StatusCode::OK, true, answer) => Ok(answer),
             (StatusCode::OK | StatusCode::NOT_FOUND, ..) => {
-                bail!("{url} is no server for remotecfg; import.http reads a file from any web server")
+                bail!(
+                    "{url} is no server for remotecfg; import.http reads a file from any web server"
+                )
             }
             (status, _, answer) => bail!("{url} answered with status {status}{}", reason(&answer)),
         }
@@ -174,8 +199,15 @@ impl Api {
 /// Returns the message in an error of the Connect protocol.
 fn reason(answer: &[u8]) -> String {
     let answer: serde_json::Value = serde_json::from_slice(answer).unwrap_or_default();
-    let message = answer["message"].as_str().or(answer["code"].as_str()).unwrap_or_default();
-    if message.is_empty() { String::new() } else { format!(": {}", shortened(message)) }
+    let message = answer["message"]
+        .as_str()
+        .or(answer["code"].as_str())
+        .unwrap_or_default();
+    if message.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", shortened(message))
+    }
 }
 
 fn shortened(text: &str) -> String {
@@ -203,11 +235,17 @@ fn read_configuration(message: &[u8]) -> anyhow::Result<Answer> {
         match field.map_err(wrong)? {
             (get_config_response::CONTENT, value) => text = value.text().map_err(wrong)?.to_owned(),
             (get_config_response::HASH, value) => hash = value.text().map_err(wrong)?.to_owned(),
-            (get_config_response::NOT_MODIFIED, value) => is_unchanged = value.integer().map_err(wrong)? != 0,
+            (get_config_response::NOT_MODIFIED, value) => {
+                is_unchanged = value.integer().map_err(wrong)? != 0
+            }
             _ => {}
         }
     }
-    Ok(if is_unchanged { Answer::Unchanged } else { Answer::Text { text, hash } })
+    Ok(if is_unchanged {
+        Answer::Unchanged
+    } else {
+        Answer::Text { text, hash }
+    })
 }
 
 fn put_text(message: &mut Vec<u8>, field: u64, text: &str) {

@@ -37,7 +37,8 @@ impl Decode for Arguments {
         }
         let attributes: BTreeMap<String, String> = body.optional("attributes", BTreeMap::new());
         if let Some(name) = attributes.keys().find(|name| name.starts_with(RESERVED)) {
-            let message = format!("{name:?}: names that begin with {RESERVED:?} are set by the agent itself");
+            let message =
+                format!("{name:?}: names that begin with {RESERVED:?} are set by the agent itself");
             body.error_at("attributes", message);
         }
         let poll_frequency = body.optional("poll_frequency", Duration::from_secs(60));
@@ -66,13 +67,18 @@ impl Arguments {
 /// and format, so that an agent that takes the folder over keeps its ID.
 pub(super) fn seed(folder: &Path) -> anyhow::Result<String> {
     let path = folder.join(storage::SEED);
-    let known = std::fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+    let known = std::fs::read(&path)
+        .ok()
+        .and_then(|text| serde_json::from_slice(&text).ok());
     let known: serde_json::Value = known.unwrap_or_default();
     if let Some(id) = known["UID"].as_str().filter(|id| !id.is_empty()) {
         return Ok(id.to_owned());
     }
     let id = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
-    let id = id.context("cannot make an ID: set the argument id")?.trim().to_owned();
+    let id = id
+        .context("cannot make an ID: set the argument id")?
+        .trim()
+        .to_owned();
     let seed = serde_json::json!({ "UID": id, "version": env!("CARGO_PKG_VERSION") }).to_string();
     storage::replace(&path, |file| file.write_all(seed.as_bytes()))
         .with_context(|| format!("cannot write {}", path.display()))?;

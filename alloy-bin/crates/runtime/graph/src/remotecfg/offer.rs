@@ -41,14 +41,18 @@ impl Offer {
     }
 
     fn inside(exports: &Value) -> Option<Arc<Offer>> {
-        let Value::Object(fields) = exports else { return None };
+        let Value::Object(fields) = exports else {
+            return None;
+        };
         Offer::from_value(fields.get(Offer::EXPORT)?).ok()
     }
 
     /// Returns the text among the exports of the component. A configuration that is only checked has
     /// none.
     pub(crate) fn text(exports: &Value) -> String {
-        Offer::inside(exports).map(|offer| offer.text.clone()).unwrap_or_default()
+        Offer::inside(exports)
+            .map(|offer| offer.text.clone())
+            .unwrap_or_default()
     }
 
     /// Exports a text, and waits for the graph's answer.
@@ -58,12 +62,20 @@ impl Offer {
             before
         } else {
             let (before, answer) = (Mutex::new(Some(before)), watch::Sender::new(None));
-            let offer = Arc::new(Offer { text, before, answer });
+            let offer = Arc::new(Offer {
+                text,
+                before,
+                answer,
+            });
             exports.set(Offer::EXPORT, offer.clone().into());
             offer
         };
         let mut answered = offer.answer.subscribe();
-        let answer = answered.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone());
+        let answer = answered
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|answer| answer.clone());
         answer.unwrap_or_else(|| Err("the agent is stopping".to_owned()))
     }
 
@@ -77,14 +89,19 @@ impl Offer {
     /// Answers that the text is wrong, and exports the one before again. Returns false if the text was
     /// answered already.
     fn refuse(&self, exports: &Exports, error: &str) -> bool {
-        let Some(before) = self.take_before() else { return false };
+        let Some(before) = self.take_before() else {
+            return false;
+        };
         exports.set(Offer::EXPORT, before.into());
         self.answer.send_replace(Some(Err(error.to_owned())));
         true
     }
 
     fn take_before(&self) -> Option<Arc<Offer>> {
-        self.before.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.before
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
     }
 }
 
@@ -104,13 +121,17 @@ impl Offered {
     /// Tells the component that the transaction has failed. Returns true if the text was new: then the
     /// transaction can succeed with the text before.
     pub(crate) fn refuse(&self, error: &str) -> bool {
-        self.0.as_ref().is_some_and(|(exports, offer)| offer.refuse(exports, error))
+        self.0
+            .as_ref()
+            .is_some_and(|(exports, offer)| offer.refuse(exports, error))
     }
 }
 
 /// Tells the component `remotecfg` that the text in these nodes runs.
 pub(crate) fn accept(nodes: &[Node]) {
-    let node = nodes.iter().find(|node| &*node.id == "remotecfg/configuration");
+    let node = nodes
+        .iter()
+        .find(|node| &*node.id == "remotecfg/configuration");
     if let Some(offer) = node.and_then(|node| Offer::inside(&node.value)) {
         offer.accept();
     }

@@ -18,7 +18,9 @@ test.node "b" { inputs = [test.node.a.value] }
 test.node "c" { inputs = [test.node.f.list[0]] }
 "#;
     let mut world = World::new(text);
-    world.check().expect("only making it shows that it is wrong");
+    world
+        .check()
+        .expect("only making it shows that it is wrong");
     let errors = world.try_build().await.expect_err("most of it is wrong");
     let expected = [
         "main.alloy:3:1: test.node.a: cannot be built",
@@ -30,13 +32,20 @@ test.node "c" { inputs = [test.node.f.list[0]] }
 
 #[test]
 fn a_cycle_is_found_whatever_leads_to_it() {
-    let node =
-        |name: &str, needs: &str| format!("test.node {name:?} {{ inputs = [test.node.{needs}.value] }}\n");
+    let node = |name: &str, needs: &str| {
+        format!("test.node {name:?} {{ inputs = [test.node.{needs}.value] }}\n")
+    };
     check_plan(&node("a", "a"), &["main.alloy:1:27: cannot reference self"]);
     let two = node("a", "b") + &node("b", "a");
-    check_plan(&two, &["main.alloy:1:1: cycle detected: test.node.a, test.node.b"]);
+    check_plan(
+        &two,
+        &["main.alloy:1:1: cycle detected: test.node.a, test.node.b"],
+    );
     let tail = node("t", "a") + &node("a", "b") + &node("b", "c") + &node("c", "a");
-    check_plan(&tail, &["main.alloy:2:1: cycle detected: test.node.a, test.node.b, test.node.c"]);
+    check_plan(
+        &tail,
+        &["main.alloy:2:1: cycle detected: test.node.a, test.node.b, test.node.c"],
+    );
 }
 
 #[test]
@@ -67,7 +76,10 @@ fn what_is_known_only_at_run_time_is_no_error() {
         "[string.format(\"%d\", test.node.a.value)]",
         "[test.node.a[\"value\"]]",
     ] {
-        check_plan(&format!("test.node \"a\" {{ }}\ntest.node \"b\" {{ inputs = {inputs} }}"), &[]);
+        check_plan(
+            &format!("test.node \"a\" {{ }}\ntest.node \"b\" {{ inputs = {inputs} }}"),
+            &[],
+        );
     }
     // Values that depend on unknown ones are not errors either.
     check_plan(
@@ -170,7 +182,11 @@ sound "x" { }
     let registrations = [Registration::of::<Node>()];
     let checkup = check(&world.path("main.alloy"), &registrations, "host");
     assert_eq!((checkup.result(), checkup.blocks), (Ok(()), 1));
-    let warnings: Vec<String> = checkup.diagnostics.iter().map(|found| found.message.clone()).collect();
+    let warnings: Vec<String> = checkup
+        .diagnostics
+        .iter()
+        .map(|found| found.message.clone())
+        .collect();
     assert_eq!(
         warnings,
         [
@@ -180,7 +196,10 @@ sound "x" { }
             "declare.endless is not used, and cannot be: endless.x uses itself",
         ]
     );
-    world.write("main.alloy", "declare \"wrong\" { test.node \"n\" { inputs = 5 } }\nwrong \"x\" { }\n");
+    world.write(
+        "main.alloy",
+        "declare \"wrong\" { test.node \"n\" { inputs = 5 } }\nwrong \"x\" { }\n",
+    );
     let checkup = check(&world.path("main.alloy"), &registrations, "host");
     assert!(
         checkup.result().is_err() && checkup.diagnostics.iter().count() == 1,
@@ -191,8 +210,12 @@ sound "x" { }
 
 #[test]
 fn modules_without_an_end_are_refused() {
-    check_plan("declare \"a\" { a \"x\" { } }\na \"y\" { }", &["main.alloy:1:15: a.x uses itself"]);
-    let text = "declare \"a\" { b \"x\" { }\n b \"y\" { } }\ndeclare \"b\" { a \"z\" { } }\na \"q\" { }";
+    check_plan(
+        "declare \"a\" { a \"x\" { } }\na \"y\" { }",
+        &["main.alloy:1:15: a.x uses itself"],
+    );
+    let text =
+        "declare \"a\" { b \"x\" { }\n b \"y\" { } }\ndeclare \"b\" { a \"z\" { } }\na \"q\" { }";
     check_plan(text, &["main.alloy:3:15: a.z uses itself"]);
     // Each of the forty declarations uses the next one twice: 2^40 in total.
     let mut text = String::from("declare \"m40\" { }\nm0 \"x\" { }\n");
@@ -230,7 +253,10 @@ livedebugging { enabled = 3 }
 logging { level = "loud" }
 "#,
     );
-    world.write("lib.alloy", "declare \"ok\" { test.node \"n\" { inputs = 5 } }\ntest.node \"top\" { }\n");
+    world.write(
+        "lib.alloy",
+        "declare \"ok\" { test.node \"n\" { inputs = 5 } }\ntest.node \"top\" { }\n",
+    );
     let errors = world.check().expect_err("much is wrong");
     let expected = [
         "main.alloy:1:1: import.file.gone: cannot read the configuration gone.alloy: No such file or directory (os error 2)",
@@ -254,8 +280,9 @@ logging { level = "loud" }
 
 #[test]
 fn messages_show_the_line_and_what_to_do() {
-    let errors =
-        World::new("declare \"mod\" { }\ntest.node \"a\" { }\nmodd \"x\" { }\n").check().unwrap_err();
+    let errors = World::new("declare \"mod\" { }\ntest.node \"a\" { }\nmodd \"x\" { }\n")
+        .check()
+        .unwrap_err();
     let expected = r#"Error: main.alloy:3:1: cannot find the definition of component name "modd"
 
 2 | test.node "a" { }
@@ -271,7 +298,10 @@ fn a_file_that_cannot_be_read_is_a_message_too() {
     let world = World::new("");
     let checkup = check(&world.path("none.alloy"), &[], "host");
     let error = world.short(&checkup.result().unwrap_err());
-    assert!(error.contains("cannot read the configuration none.alloy: No such file"), "{error}");
+    assert!(
+        error.contains("cannot read the configuration none.alloy: No such file"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -280,7 +310,11 @@ fn components_are_counted_as_often_as_they_would_be_made() {
         "declare \"m\" { test.node \"a\" { } }\nm \"x\" { }\nm \"y\" { }\ntest.node \"b\" { }\n
          foreach \"f\" {\n collection = [1, 2, 3]\n var = \"i\"\n template { test.node \"c\" { } }\n}",
     );
-    let checkup = check(&world.path("main.alloy"), &[Registration::of::<Node>()], "host");
+    let checkup = check(
+        &world.path("main.alloy"),
+        &[Registration::of::<Node>()],
+        "host",
+    );
     assert_eq!(checkup.result(), Ok(()));
     assert_eq!(checkup.blocks, 6);
 }
@@ -308,8 +342,16 @@ logging {
         "9:13: block \"logging\" cannot refer to \"nothing\"",
         "10:14: format: expected one of \"logfmt\", \"json\", got \"loud\"",
     ];
-    assert_eq!(headlines(&errors), expected.map(|line| format!("main.alloy:{line}")), "{errors}");
-    assert!(errors.contains("= it is read before components are made; what sys.env says is there by then"));
+    assert_eq!(
+        headlines(&errors),
+        expected.map(|line| format!("main.alloy:{line}")),
+        "{errors}"
+    );
+    assert!(
+        errors.contains(
+            "= it is read before components are made; what sys.env says is there by then"
+        )
+    );
 }
 
 /// Each node comes before the one it needs. Ten times as many nodes must take about ten times as
@@ -317,8 +359,19 @@ logging {
 #[test]
 fn a_long_chain_is_put_in_order_in_one_go() {
     let chain = |links: usize, end: &str| -> String {
-        let input = |index| if index < links { format!("test.node.n{index}.value") } else { end.to_owned() };
-        let link = |index| format!("test.node \"n{index}\" {{ inputs = [{}] }}\n", input(index + 1));
+        let input = |index| {
+            if index < links {
+                format!("test.node.n{index}.value")
+            } else {
+                end.to_owned()
+            }
+        };
+        let link = |index| {
+            format!(
+                "test.node \"n{index}\" {{ inputs = [{}] }}\n",
+                input(index + 1)
+            )
+        };
         (0..links).map(link).collect()
     };
     let took = |links: usize| {
@@ -329,9 +382,17 @@ fn a_long_chain_is_put_in_order_in_one_go() {
     };
     let short = took(1_000).min(took(1_000)).min(took(1_000));
     let long = took(10_000).min(took(10_000));
-    assert!(long < short * 40, "1,000 take {short:?}, 10,000 take {long:?}");
-    let errors = World::new(&chain(10_000, "test.node.n0.value")).check().expect_err("it goes round");
-    assert!(errors.contains("cycle detected: test.node.n0, test.node.n1, "), "{errors:.200}");
+    assert!(
+        long < short * 40,
+        "1,000 take {short:?}, 10,000 take {long:?}"
+    );
+    let errors = World::new(&chain(10_000, "test.node.n0.value"))
+        .check()
+        .expect_err("it goes round");
+    assert!(
+        errors.contains("cycle detected: test.node.n0, test.node.n1, "),
+        "{errors:.200}"
+    );
 }
 
 /// The name is one that no other test uses, because the setting is that of the whole process.
@@ -342,12 +403,21 @@ fn a_component_that_the_user_leaves_out_is_a_warning() {
     );
     let registrations = [Registration::of::<Node>()];
     let load = || check(&world.path("main.alloy"), &registrations, "host");
-    assert!(
-        load().result().is_err_and(|error| error.to_string().contains("--config.leave-out=faro.receiver"))
-    );
+    assert!(load().result().is_err_and(|error| {
+        error
+            .to_string()
+            .contains("--config.leave-out=faro.receiver")
+    }));
     crate::leave_out(&["faro.receiver".to_owned()]);
     let checkup = load();
-    let warnings: Vec<&str> = checkup.diagnostics.iter().map(|found| found.message.as_str()).collect();
+    let warnings: Vec<&str> = checkup
+        .diagnostics
+        .iter()
+        .map(|found| found.message.as_str())
+        .collect();
     assert_eq!(checkup.result(), Ok(()));
-    assert!(warnings.iter().all(|text| text.contains("is left out")) && !warnings.is_empty(), "{warnings:?}");
+    assert!(
+        warnings.iter().all(|text| text.contains("is left out")) && !warnings.is_empty(),
+        "{warnings:?}"
+    );
 }

@@ -7,10 +7,25 @@ use super::*;
 const LIBRARY: &str = "declare \"thing\" {\n\ttest.node \"a\" {\n\t\tinputs = [1]\n\t}\n}\n";
 
 fn git(folder: &Path, arguments: &[&str]) {
-    let identity =
-        ["-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "init.defaultBranch=main"];
-    let output = Command::new("git").args(identity).args(arguments).current_dir(folder).output().unwrap();
-    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let identity = [
+        "-c",
+        "user.name=test",
+        "-c",
+        "user.email=test@localhost",
+        "-c",
+        "init.defaultBranch=main",
+    ];
+    let output = Command::new("git")
+        .args(identity)
+        .args(arguments)
+        .current_dir(folder)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{arguments:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// Writes a file of the repository, and commits it.
@@ -83,11 +98,35 @@ async fn tags_branches_and_commits_are_revisions() {
     };
     let path = "path = \"a.alloy\"\n";
     check(path, Ok("build lib.thing.x/a [1]")).await;
-    check(&format!("{path}revision = \"v1\""), Ok("build lib.thing.x/a [1]")).await;
-    check(&format!("{path}revision = \"next\""), Ok("build lib.thing.x/a [2]")).await;
-    check(&format!("{path}revision = \"HEAD\""), Ok("build lib.thing.x/a [2]")).await;
-    check(&format!("{path}revision = \"gone\""), Err("no branch and no tag \"gone\"")).await;
+    check(
+        &format!("{path}revision = \"v1\""),
+        Ok("build lib.thing.x/a [1]"),
+    )
+    .await;
+    check(
+        &format!("{path}revision = \"next\""),
+        Ok("build lib.thing.x/a [2]"),
+    )
+    .await;
+    check(
+        &format!("{path}revision = \"HEAD\""),
+        Ok("build lib.thing.x/a [2]"),
+    )
+    .await;
+    check(
+        &format!("{path}revision = \"gone\""),
+        Err("no branch and no tag \"gone\""),
+    )
+    .await;
     check("path = \"b.alloy\"", Err("cannot read the configuration")).await;
-    check("path = \"../a.alloy\"", Err("path must be inside the repository")).await;
-    check(&format!("{path}revision = \"--upload-pack=x\""), Err("revision must be a branch")).await;
+    check(
+        "path = \"../a.alloy\"",
+        Err("path must be inside the repository"),
+    )
+    .await;
+    check(
+        &format!("{path}revision = \"--upload-pack=x\""),
+        Err("revision must be a branch"),
+    )
+    .await;
 }

@@ -33,7 +33,9 @@ async fn a_custom_component_is_a_graph_of_its_own_between_the_others() {
         }}
         test.node \"z\" {{ inputs = [twice.y.output] }}"
     );
-    let world = World::new(&text).start(&["a", "twice.x/inner", "twice.y/inner", "z"]).await;
+    let world = World::new(&text)
+        .start(&["a", "twice.x/inner", "twice.y/inner", "z"])
+        .await;
     world.export("twice.x/inner", 5);
     world.journal.wait_for("update twice.y/inner [5]").await;
     world.export("a", 3);
@@ -45,11 +47,28 @@ async fn a_custom_component_is_a_graph_of_its_own_between_the_others() {
     let line = r#"test_node{component_id="test.node.inner",component_path="/twice.x"} 1"#;
     assert!(page.render().contains(line), "{}", page.render());
     let lines = world.end().await;
-    let updates: Vec<&String> = lines.iter().filter(|line| line.starts_with("update")).collect();
-    assert_eq!(updates, ["update twice.y/inner [5]", "update twice.x/inner [3, 7]", "update z [8]"]);
-    for (user, used) in [("z", "twice.y/inner"), ("twice.y/inner", "twice.x/inner"), ("twice.x/inner", "a")] {
+    let updates: Vec<&String> = lines
+        .iter()
+        .filter(|line| line.starts_with("update"))
+        .collect();
+    assert_eq!(
+        updates,
+        [
+            "update twice.y/inner [5]",
+            "update twice.x/inner [3, 7]",
+            "update z [8]"
+        ]
+    );
+    for (user, used) in [
+        ("z", "twice.y/inner"),
+        ("twice.y/inner", "twice.x/inner"),
+        ("twice.x/inner", "a"),
+    ] {
         let stopped = place(&lines, &format!("stopped {user}"));
-        assert!(stopped < place(&lines, &format!("stopping {used}")), "{user}, {used}: {lines:?}");
+        assert!(
+            stopped < place(&lines, &format!("stopping {used}")),
+            "{user}, {used}: {lines:?}"
+        );
     }
 }
 
@@ -118,7 +137,9 @@ async fn modules_come_from_files_folders_and_strings_and_see_their_own_names_alo
 #[tokio::test]
 async fn a_module_over_http_is_asked_for_again_and_swapped_when_it_is_another_one() {
     let asked = Arc::new(AtomicUsize::new(0));
-    let text = Arc::new(Mutex::new(r#"declare "a" { test.node "old" { } }"#.to_owned()));
+    let text = Arc::new(Mutex::new(
+        r#"declare "a" { test.node "old" { } }"#.to_owned(),
+    ));
     let (counted, answered) = (asked.clone(), text.clone());
     let router = axum::Router::new().route(
         "/m.alloy",
@@ -156,18 +177,28 @@ async fn a_module_over_http_is_asked_for_again_and_swapped_when_it_is_another_on
     *text.lock().unwrap() = r#"declare "b" { }"#.to_owned();
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "import.http.m");
-    assert!(reason.contains("cannot find the definition of component name \"m.a\""), "{reason}");
+    assert!(
+        reason.contains("cannot find the definition of component name \"m.a\""),
+        "{reason}"
+    );
     *text.lock().unwrap() = r#"declare "a" { test.node "new" { } }"#.to_owned();
     world.journal.wait_for("stopped m.a.x/old").await;
     let lines = world.journal.take();
-    assert_eq!(lines[..2], ["build m.a.x/new []", "run m.a.x/new"], "{lines:?}");
+    assert_eq!(
+        lines[..2],
+        ["build m.a.x/new []", "run m.a.x/new"],
+        "{lines:?}"
+    );
     assert_eq!(world.trouble(), None);
     let before = asked.load(Ordering::Relaxed);
     while asked.load(Ordering::Relaxed) < before + 2 {
         tokio::task::yield_now().await;
     }
     let lines = world.end().await;
-    assert!(!lines.iter().any(|line| line.starts_with("build")), "the same text changes nothing: {lines:?}");
+    assert!(
+        !lines.iter().any(|line| line.starts_with("build")),
+        "the same text changes nothing: {lines:?}"
+    );
     server.abort();
 }
 
@@ -189,25 +220,53 @@ async fn a_template_has_a_graph_for_each_item_and_items_come_and_go() {
     )
     .await;
     let item = |name: &str, size: i64| {
-        Value::object([("name", Value::from(name)), ("size", Value::from(Number::Int(size)))])
+        Value::object([
+            ("name", Value::from(name)),
+            ("size", Value::from(Number::Int(size))),
+        ])
     };
     world.export_value("list", "list", Value::array([item("a", 1), item("b/c", 2)]));
-    world.journal.wait_for("run foreach.each/foreach_b_c_1/n").await;
+    world
+        .journal
+        .wait_for("run foreach.each/foreach_b_c_1/n")
+        .await;
     let lines = world.journal.take();
     place(&lines, "build foreach.each/foreach_a_1/n [1, 1]");
-    world.export_value("list", "list", Value::array([item("a", 5), item("b/c", 2), item("a", 3)]));
-    world.journal.wait_for("run foreach.each/foreach_a_2/n").await;
-    world.journal.wait_for("update foreach.each/foreach_a_1/n [5, 1]").await;
+    world.export_value(
+        "list",
+        "list",
+        Value::array([item("a", 5), item("b/c", 2), item("a", 3)]),
+    );
+    world
+        .journal
+        .wait_for("run foreach.each/foreach_a_2/n")
+        .await;
+    world
+        .journal
+        .wait_for("update foreach.each/foreach_a_1/n [5, 1]")
+        .await;
     let lines = world.journal.take();
-    assert!(!lines.iter().any(|line| line.contains("b_c")), "an item that stays is left alone: {lines:?}");
+    assert!(
+        !lines.iter().any(|line| line.contains("b_c")),
+        "an item that stays is left alone: {lines:?}"
+    );
     world.export("outer", 9);
-    world.journal.wait_for("update foreach.each/foreach_b_c_1/n [2, 9]").await;
+    world
+        .journal
+        .wait_for("update foreach.each/foreach_b_c_1/n [2, 9]")
+        .await;
     world.export_value("list", "list", Value::array([item("b/c", 2)]));
-    world.journal.wait_for("stopped foreach.each/foreach_a_1/n").await;
+    world
+        .journal
+        .wait_for("stopped foreach.each/foreach_a_1/n")
+        .await;
     world.export_value("list", "list", Value::array([Value::from("no object")]));
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "foreach.each");
-    assert!(reason.contains("expected object or array, got string"), "{reason}");
+    assert!(
+        reason.contains("expected object or array, got string"),
+        "{reason}"
+    );
     let lines = world.end().await;
     place(&lines, "stopped foreach.each/foreach_b_c_1/n");
 }
@@ -226,6 +285,12 @@ async fn figures_of_a_template_are_shown_if_they_are_asked_for() {
         .await;
         let mut page = Page::default();
         world.graph().collect(&mut page);
-        assert_eq!(page.render().lines().filter(|line| line.starts_with("test_node{")).count(), expected);
+        assert_eq!(
+            page.render()
+                .lines()
+                .filter(|line| line.starts_with("test_node{"))
+                .count(),
+            expected
+        );
     }
 }

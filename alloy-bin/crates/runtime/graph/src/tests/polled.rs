@@ -51,7 +51,10 @@ async fn others_get_each_new_value_and_keep_the_last_good_one() {
     std::fs::remove_file(world.path("one")).unwrap();
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "test.text.a");
-    assert_eq!(reason, "No such file or directory (os error 2); the last good value is kept");
+    assert_eq!(
+        reason,
+        "No such file or directory (os error 2); the last good value is kept"
+    );
     assert_eq!(world.journal.take(), ["update user [5]"]);
     world.write("one", "6");
     world.journal.wait_for("update user [6]").await;
@@ -75,8 +78,14 @@ async fn a_reload_calculates_other_arguments_from_the_new_value() {
     assert_eq!(world.journal.take(), ["update user [4, 7]"]);
 
     let missing = text.replace("two", "three");
-    let error = world.reload(&missing).await.expect_err("there is no such file");
-    assert_eq!(headlines(&error), ["main.alloy:2:9: test.text.a: No such file or directory (os error 2)"]);
+    let error = world
+        .reload(&missing)
+        .await
+        .expect_err("there is no such file");
+    assert_eq!(
+        headlines(&error),
+        ["main.alloy:2:9: test.text.a: No such file or directory (os error 2)"]
+    );
     world.write("two", "5");
     world.journal.wait_for("update user [5, 7]").await;
     world.end().await;
@@ -86,5 +95,8 @@ async fn a_reload_calculates_other_arguments_from_the_new_value() {
 async fn a_value_that_cannot_be_read_at_the_start_is_an_error() {
     let mut world = World::new(TEXT);
     let error = world.try_build().await.expect_err("there is no such file");
-    assert_eq!(headlines(&error), ["main.alloy:2:1: test.text.a: No such file or directory (os error 2)"]);
+    assert_eq!(
+        headlines(&error),
+        ["main.alloy:2:1: test.text.a: No such file or directory (os error 2)"]
+    );
 }

@@ -66,10 +66,19 @@ async fn new_ones_are_made_first_and_old_ones_stopped_last_each_along_the_graph(
     world.end().await;
 
     let world = before().await;
-    world.reload("test.node \"other\" { inputs = [4] }").await.unwrap();
+    world
+        .reload("test.node \"other\" { inputs = [4] }")
+        .await
+        .unwrap();
     let lines = world.journal.take();
-    assert!(place(&lines, "stopped source") < place(&lines, "stopping sink"), "{lines:?}");
-    assert!(!lines.iter().any(|line| line.contains("other")), "{lines:?}");
+    assert!(
+        place(&lines, "stopped source") < place(&lines, "stopping sink"),
+        "{lines:?}"
+    );
+    assert!(
+        !lines.iter().any(|line| line.contains("other")),
+        "{lines:?}"
+    );
     world.end().await;
 }
 
@@ -95,7 +104,12 @@ async fn check_untouched(text: &str, expected: &[&str], allowed: &[&str]) {
     world.reload(BEFORE).await.unwrap();
     let mut page = Page::default();
     world.graph().collect(&mut page);
-    assert!(page.render().contains("alloy_config_last_load_successful 1"), "{}", page.render());
+    assert!(
+        page.render()
+            .contains("alloy_config_last_load_successful 1"),
+        "{}",
+        page.render()
+    );
     world.end().await;
 }
 
@@ -130,8 +144,14 @@ async fn a_component_that_cannot_be_made_anew_takes_back_all_that_was_done() {
         test.node "other" { inputs = [5] }
         test.node "new" { }
         "#;
-    let error = world.reload(text).await.expect_err("the sink cannot be made of that");
-    assert_eq!(headlines(&error), ["main.alloy:3:9: test.node.sink: cannot be built of that"]);
+    let error = world
+        .reload(text)
+        .await
+        .expect_err("the sink cannot be made of that");
+    assert_eq!(
+        headlines(&error),
+        ["main.alloy:3:9: test.node.sink: cannot be built of that"]
+    );
     world.journal.wait_for("run sink").await;
     let lines = world.journal.take();
     let expected = [
@@ -151,7 +171,10 @@ async fn a_component_that_cannot_be_made_anew_takes_back_all_that_was_done() {
     let mut wanted = expected.map(str::to_owned);
     wanted.sort();
     assert_eq!(sorted, wanted, "{lines:?}");
-    assert!(place(&lines, "build sink []") < place(&lines, "update source [1]"), "{lines:?}");
+    assert!(
+        place(&lines, "build sink []") < place(&lines, "update source [1]"),
+        "{lines:?}"
+    );
     world.export("sink", 2);
     world.journal.wait_for("update source [2]").await;
     world.end().await;
@@ -165,10 +188,16 @@ async fn the_hash_is_that_of_the_file_and_of_what_runs() {
     world.reload("test.node {").await.expect_err("it is wrong");
     assert_eq!(world.graph().hash(), hash);
     world.reload("").await.unwrap();
-    assert_eq!(world.graph().hash(), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
+    assert_eq!(
+        world.graph().hash(),
+        "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+    );
     let mut page = Page::default();
     world.graph().collect(&mut page);
-    let line = format!("alloy_config_hash{{sha256=\"{}\",cluster_name=\"blue\"}} 1", world.graph().hash());
+    let line = format!(
+        "alloy_config_hash{{sha256=\"{}\",cluster_name=\"blue\"}} 1",
+        world.graph().hash()
+    );
     assert!(page.render().contains(&line), "{}", page.render());
     world.end().await;
 }
@@ -176,7 +205,10 @@ async fn the_hash_is_that_of_the_file_and_of_what_runs() {
 #[tokio::test]
 async fn a_component_that_is_gone_owns_nothing() {
     let flags = ClusterFlags::default();
-    let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into()).await.unwrap().ownership;
+    let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into())
+        .await
+        .unwrap()
+        .ownership;
     let shard = ownership.shard("prometheus.scrape.a", Default::default());
     shard.set_keys(vec![(1, "one".to_owned())]);
     assert_eq!(ownership.list(&Default::default()).len(), 1);
@@ -200,7 +232,11 @@ async fn a_file_is_watched_over_renames_writes_in_place_and_swapped_links() {
     for hints in [Hints::Kernel, Hints::None] {
         // Without hints, the files are checked every few milliseconds. With hints, the periodic
         // check would come too late, so only a hint can find the change.
-        let every = if hints == Hints::None { Duration::from_millis(20) } else { PATIENCE * 10 };
+        let every = if hints == Hints::None {
+            Duration::from_millis(20)
+        } else {
+            PATIENCE * 10
+        };
         let world = World::run(&node("a"), &["a"]).await;
         let graph = world.graph().clone();
         let watching = tokio::spawn(async move { watch(&graph, every, hints).await });
@@ -225,16 +261,25 @@ async fn a_file_is_watched_over_renames_writes_in_place_and_swapped_links() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, failed).await.expect("it is tried");
+        tokio::time::timeout(PATIENCE, failed)
+            .await
+            .expect("it is tried");
         world.write("main.alloy", &node("d"));
         until_swapped(&world, "d", "c").await;
         let mut page = Page::default();
         world.graph().collect(&mut page);
-        assert!(page.render().contains("alloy_config_load_failures_total 1"), "{}", page.render());
+        assert!(
+            page.render().contains("alloy_config_load_failures_total 1"),
+            "{}",
+            page.render()
+        );
 
         // An imported file is watched too, from the load that imports it.
         world.write("library.alloy", "declare \"l\" { test.node \"e\" { } }");
-        world.write("main.alloy", "import.file \"m\" { filename = \"$HERE/library.alloy\" }\nm.l \"x\" { }");
+        world.write(
+            "main.alloy",
+            "import.file \"m\" { filename = \"$HERE/library.alloy\" }\nm.l \"x\" { }",
+        );
         until_swapped(&world, "m.l.x/e", "d").await;
         world.write("library.alloy", "declare \"l\" { test.node \"f\" { } }");
         until_swapped(&world, "m.l.x/f", "m.l.x/e").await;
@@ -280,7 +325,8 @@ async fn a_mounted_config_map_is_followed_as_a_file_and_as_a_folder() {
         write_volume(&volume, 1, &[("config.alloy", &node("a"))]);
         let world = world.start(&["a"]).await;
         let graph = world.graph().clone();
-        let watching = tokio::spawn(async move { watch(&graph, PATIENCE * 10, Hints::Kernel).await });
+        let watching =
+            tokio::spawn(async move { watch(&graph, PATIENCE * 10, Hints::Kernel).await });
         let mut last = "a".to_owned();
         for version in 2..6 {
             let next = format!("v{version}");
@@ -289,7 +335,11 @@ async fn a_mounted_config_map_is_followed_as_a_file_and_as_a_folder() {
             last = next;
         }
         if path == "volume" {
-            write_volume(&volume, 6, &[("config.alloy", ""), ("more.alloy", &node("more"))]);
+            write_volume(
+                &volume,
+                6,
+                &[("config.alloy", ""), ("more.alloy", &node("more"))],
+            );
             until_swapped(&world, "more", &last).await;
             write_volume(&volume, 7, &[("config.alloy", &node("last"))]);
             until_swapped(&world, "last", "more").await;

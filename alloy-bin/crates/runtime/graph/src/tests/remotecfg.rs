@@ -26,8 +26,10 @@ impl Server {
     async fn start(text: &str) -> (Server, String) {
         let server = Server::default();
         server.script(|script| script.text = text.to_owned());
-        let routes =
-            Router::new().route("/collector.v1.CollectorService/{method}", axum::routing::post(answer));
+        let routes = Router::new().route(
+            "/collector.v1.CollectorService/{method}",
+            axum::routing::post(answer),
+        );
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let routes = routes.with_state(server.clone());
@@ -63,10 +65,16 @@ async fn answer(
 ) -> (StatusCode, [(header::HeaderName, &'static str); 1], Vec<u8>) {
     let kind = [(header::CONTENT_TYPE, "application/proto")];
     server.script(|script| {
-        script.requests.push_back(format!("{method} {}", shown(&request)));
+        script
+            .requests
+            .push_back(format!("{method} {}", shown(&request)));
         if script.is_broken {
             let error = br#"{"code":"unavailable","message":"no database"}"#.to_vec();
-            return (StatusCode::SERVICE_UNAVAILABLE, [(header::CONTENT_TYPE, "application/json")], error);
+            return (
+                StatusCode::SERVICE_UNAVAILABLE,
+                [(header::CONTENT_TYPE, "application/json")],
+                error,
+            );
         }
         let mut answer = Vec::new();
         let hash = format!("h{}", script.text.len());
@@ -91,7 +99,14 @@ fn shown(message: &[u8]) -> String {
                 let bytes = value.bytes().expect("text or a message");
                 let is_message = matches!(number, 4 | 5);
                 let text = || String::from_utf8_lossy(bytes).into_owned();
-                format!("{number}={}", if is_message { format!("[{}]", shown(bytes)) } else { text() })
+                format!(
+                    "{number}={}",
+                    if is_message {
+                        format!("[{}]", shown(bytes))
+                    } else {
+                        text()
+                    }
+                )
             }
         }
     };
@@ -112,7 +127,10 @@ async fn the_servers_configuration_runs_beside_the_local_one() {
     let (server, url) = Server::start(REMOTE).await;
     let world = World::run(&configuration(&url), &["local", "remotecfg/far"]).await;
     let request = server.wait_for("RegisterCollector").await;
-    assert!(request.starts_with("RegisterCollector 1=me 4=[1=collector.os 2=linux]"), "{request}");
+    assert!(
+        request.starts_with("RegisterCollector 1=me 4=[1=collector.os 2=linux]"),
+        "{request}"
+    );
     assert!(request.ends_with("4=[1=zone 2=a] 3=mine"), "{request}");
     server.wait_for("5=[1=1]").await;
 
@@ -125,7 +143,10 @@ async fn the_servers_configuration_runs_beside_the_local_one() {
     // Without the block, its components end.
     world.reload("test.node \"local\" { }").await.unwrap();
     let lines = world.journal.take();
-    assert!(lines.contains(&"stopped remotecfg/far".to_owned()), "{lines:?}");
+    assert!(
+        lines.contains(&"stopped remotecfg/far".to_owned()),
+        "{lines:?}"
+    );
     server.wait_for("UnregisterCollector 1=me").await;
     world.end().await;
 }
@@ -144,7 +165,10 @@ async fn a_wrong_configuration_is_refused_and_reported() {
     assert!(request.contains("13 is never right"), "{request}");
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "remotecfg");
-    assert!(reason.contains("the server's configuration is refused"), "{reason}");
+    assert!(
+        reason.contains("the server's configuration is refused"),
+        "{reason}"
+    );
     assert_eq!(world.journal.take(), Vec::<String>::new());
 
     server.script(|script| script.text = REMOTE.replace("[1]", "[2]"));
@@ -164,7 +188,10 @@ async fn a_start_without_the_server_uses_the_saved_configuration() {
     let world = world.start(&["local", "remotecfg/far"]).await;
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "remotecfg");
-    assert!(reason.contains("503 Service Unavailable: no database"), "{reason}");
+    assert!(
+        reason.contains("503 Service Unavailable: no database"),
+        "{reason}"
+    );
     world.end().await;
 }
 
@@ -173,11 +200,14 @@ async fn only_the_local_configuration_has_settings() {
     let (server, url) = Server::start("logging { }\nremotecfg { }\nargument \"a\" { }\n").await;
     let world = World::run(&configuration(&url), &["local"]).await;
     let request = server.wait_for("5=[1=3").await;
-    assert_eq!(request.matches("does not belong here").count(), 3, "{request}");
+    assert_eq!(
+        request.matches("does not belong here").count(),
+        3,
+        "{request}"
+    );
     world.end().await;
 
-    let wrong =
-        "remotecfg {\n\tpoll_frequency = \"1s\"\n\tattributes = {\"collector.os\" = \"x\"}\n}\nremotecfg { }";
+    let wrong = "remotecfg {\n\tpoll_frequency = \"1s\"\n\tattributes = {\"collector.os\" = \"x\"}\n}\nremotecfg { }";
     let error = World::new(wrong).check().unwrap_err();
     assert_eq!(headlines(&error).len(), 3, "{error}");
 }

@@ -32,7 +32,11 @@ impl Decode for AwsOptions {
         let external_id = text(body, "external_id");
         let mut options = AwsOptions::read(body, "aps");
         let service = body.optional("service_name", options.service.clone());
-        options.service = if service.is_empty() { options.service } else { service };
+        options.service = if service.is_empty() {
+            options.service
+        } else {
+            service
+        };
         options.uses_fips = body.optional("use_fips_sts_endpoint", false);
         match &mut options.role {
             Some(role) => role.external_id = external_id,
@@ -51,7 +55,11 @@ impl AwsOptions {
         let id = text(body, "access_key");
         let secret: Secret = body.optional("secret_key", Secret::default());
         if id.is_some() == secret.is_empty() {
-            let name = if id.is_some() { "access_key" } else { "secret_key" };
+            let name = if id.is_some() {
+                "access_key"
+            } else {
+                "secret_key"
+            };
             body.error_at(name, "access_key and secret_key must be set together");
         }
         AwsOptions {
@@ -59,7 +67,10 @@ impl AwsOptions {
             region: text(body, "region"),
             keys: id.map(|id| (id, secret)),
             profile: text(body, "profile"),
-            role: text(body, "role_arn").map(|arn| Role { arn, external_id: None }),
+            role: text(body, "role_arn").map(|arn| Role {
+                arn,
+                external_id: None,
+            }),
             uses_fips: false,
         }
     }
@@ -71,12 +82,17 @@ impl AwsOptions {
 
     /// Returns the URL of a service in a region.
     pub fn service_url(service: &str, region: &str) -> String {
-        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+        let domain = if region.starts_with("cn-") {
+            "amazonaws.com.cn"
+        } else {
+            "amazonaws.com"
+        };
         format!("https://{service}.{region}.{domain}/")
     }
 }
 
 /// Returns the text of an attribute. An empty one counts as not set, as in Alloy.
 fn text(body: &mut Body<'_>, name: &str) -> Option<String> {
-    body.optional(name, None).filter(|text: &String| !text.is_empty())
+    body.optional(name, None)
+        .filter(|text: &String| !text.is_empty())
 }

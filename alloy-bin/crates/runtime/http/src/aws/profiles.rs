@@ -23,17 +23,24 @@ impl Profile {
     /// Reads the profile of this name, or the one that the environment chooses. A missing file is
     /// an empty one; a profile that is asked for by name must exist.
     pub(super) async fn read(name: Option<&str>, variables: &Variables) -> anyhow::Result<Self> {
-        let chosen = name.map(str::to_owned).or_else(|| variables.get("AWS_PROFILE"));
-        let mut profile =
-            Profile { name: chosen.clone().unwrap_or_else(|| "default".to_owned()), ..Profile::default() };
+        let chosen = name
+            .map(str::to_owned)
+            .or_else(|| variables.get("AWS_PROFILE"));
+        let mut profile = Profile {
+            name: chosen.clone().unwrap_or_else(|| "default".to_owned()),
+            ..Profile::default()
+        };
         let home = variables.get("HOME").map(PathBuf::from).unwrap_or_default();
         let mut paths = Vec::new();
         let mut is_found = false;
         // Keys in the file of credentials have priority.
-        for (variable, file) in
-            [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")]
-        {
-            let path = variables.get(variable).map_or_else(|| home.join(".aws").join(file), PathBuf::from);
+        for (variable, file) in [
+            ("AWS_CONFIG_FILE", "config"),
+            ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
+        ] {
+            let path = variables
+                .get(variable)
+                .map_or_else(|| home.join(".aws").join(file), PathBuf::from);
             let of = || format!("cannot read {}", path.display());
             match tokio::fs::metadata(&path).await {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -44,8 +51,8 @@ impl Profile {
                         path.display()
                     );
                     let content = tokio::fs::read(&path).await.with_context(of)?;
-                    let text =
-                        decode_text(&content).with_context(|| format!("{} is not UTF-8", path.display()))?;
+                    let text = decode_text(&content)
+                        .with_context(|| format!("{} is not UTF-8", path.display()))?;
                     is_found |= profile.add(&text);
                 }
             }
@@ -74,7 +81,8 @@ impl Profile {
                 && is_here
                 && !line.starts_with([' ', '\t', '#', ';'])
             {
-                self.settings.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
+                self.settings
+                    .insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
             }
         }
         is_found
@@ -87,13 +95,23 @@ impl Profile {
 
     /// Returns the profile's keys, or `None` if it has none. Other ways to get keys are an error.
     pub(super) fn keys(&self) -> anyhow::Result<Option<Keys>> {
-        if let (Some(id), Some(secret)) =
-            (self.setting("aws_access_key_id"), self.setting("aws_secret_access_key"))
-        {
+        if let (Some(id), Some(secret)) = (
+            self.setting("aws_access_key_id"),
+            self.setting("aws_secret_access_key"),
+        ) {
             let token = self.setting("aws_session_token").map(Secret::new);
-            return Ok(Some(Keys { id: id.to_owned(), secret: Secret::new(secret), token }));
+            return Ok(Some(Keys {
+                id: id.to_owned(),
+                secret: Secret::new(secret),
+                token,
+            }));
         }
-        for unsupported in ["credential_process", "role_arn", "sso_session", "sso_start_url"] {
+        for unsupported in [
+            "credential_process",
+            "role_arn",
+            "sso_session",
+            "sso_start_url",
+        ] {
             ensure!(
                 self.setting(unsupported).is_none(),
                 "the profile {:?} gets its keys by {unsupported}, which is not supported: write keys into the \
@@ -105,6 +123,9 @@ impl Profile {
     }
 
     fn setting(&self, name: &str) -> Option<&str> {
-        self.settings.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.settings
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 }

@@ -42,14 +42,18 @@ impl Temporary {
     /// Returns the keys, and the time for which they are used.
     pub(super) fn split(self) -> (Keys, Option<Duration>) {
         let end: Option<Timestamp> = self.expiration.and_then(|end| end.parse().ok());
-        let left =
-            end.map(|end| Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default());
+        let left = end.map(|end| {
+            Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default()
+        });
         let keys = Keys {
             id: self.access_key_id,
             secret: Secret::new(self.secret_access_key),
             token: self.token.map(Secret::new),
         };
-        (keys, left.map(|left| left.saturating_sub(RENEW_BEFORE).max(left / 2)))
+        (
+            keys,
+            left.map(|left| left.saturating_sub(RENEW_BEFORE).max(left / 2)),
+        )
     }
 
     /// Reads the answer of STS.
@@ -57,12 +61,17 @@ impl Temporary {
         let text = decode_text(answer).context("the answer is not UTF-8")?;
         let document = roxmltree::Document::parse(&text).context("the answer is not valid XML")?;
         let field = |name: &str| {
-            let found = document.descendants().find(|node| node.tag_name().name() == name);
-            found.and_then(|node| node.text()).map(|text| text.trim().to_owned())
+            let found = document
+                .descendants()
+                .find(|node| node.tag_name().name() == name);
+            found
+                .and_then(|node| node.text())
+                .map(|text| text.trim().to_owned())
         };
         Ok(Temporary {
             access_key_id: field("AccessKeyId").context("the answer has no AccessKeyId")?,
-            secret_access_key: field("SecretAccessKey").context("the answer has no SecretAccessKey")?,
+            secret_access_key: field("SecretAccessKey")
+                .context("the answer has no SecretAccessKey")?,
             token: field("SessionToken"),
             expiration: field("Expiration"),
         })
@@ -76,12 +85,18 @@ impl Servers {
     pub(super) fn new(connection: &ConnectionOptions) -> Self {
         // The certificates are those of the endpoint, not of these servers.
         let proxy = connection.proxy.clone();
-        Servers(Transport::new(&ConnectionOptions { proxy, http2: true, ..ConnectionOptions::default() }))
+        Servers(Transport::new(&ConnectionOptions {
+            proxy,
+            http2: true,
+            ..ConnectionOptions::default()
+        }))
     }
 
     /// Returns the URL of STS. The variables are those of AWS's own tools.
     pub(super) fn sts_url(&self, variables: &Variables, region: &str, uses_fips: bool) -> String {
-        let given = variables.get("AWS_ENDPOINT_URL_STS").or_else(|| variables.get("AWS_ENDPOINT_URL"));
+        let given = variables
+            .get("AWS_ENDPOINT_URL_STS")
+            .or_else(|| variables.get("AWS_ENDPOINT_URL"));
         let service = if uses_fips { "sts-fips" } else { "sts" };
         given.unwrap_or_else(|| AwsOptions::service_url(service, region))
     }
@@ -127,24 +142,37 @@ impl Servers {
     }
 
     /// Asks the credentials server of a container.
-    pub(super) async fn container(&self, url: &str, variables: &Variables) -> anyhow::Result<Temporary> {
+    pub(super) async fn container(
+        &self,
+        url: &str,
+        variables: &Variables,
+    ) -> anyhow::Result<Temporary> {
         let token = match variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(file) => Some(text_of(&file).await?),
             None => variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
         };
         let mut request = request(Method::GET, url, Bytes::new())?;
         if let Some(token) = token {
-            request.headers_mut().insert(header::AUTHORIZATION, sensitive(&token)?);
+            request
+                .headers_mut()
+                .insert(header::AUTHORIZATION, sensitive(&token)?);
         }
         keys_in_json(&self.ask(request).await?)
     }
 
     /// Asks instance metadata, version 2, for the keys of the machine's role.
     pub(super) async fn instance(&self, url: &str) -> anyhow::Result<Temporary> {
-        const LIFETIME: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
+        const LIFETIME: HeaderName =
+            HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
         const TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
-        let mut session = request(Method::PUT, &format!("{url}/latest/api/token"), Bytes::new())?;
-        session.headers_mut().insert(LIFETIME, HeaderValue::from_static("60"));
+        let mut session = request(
+            Method::PUT,
+            &format!("{url}/latest/api/token"),
+            Bytes::new(),
+        )?;
+        session
+            .headers_mut()
+            .insert(LIFETIME, HeaderValue::from_static("60"));
         let token = sensitive(String::from_utf8_lossy(&self.ask(session).await?).trim())?;
         let get = async |path: &str| {
             let mut request = request(Method::GET, &format!("{url}{path}"), Bytes::new())?;
@@ -154,7 +182,11 @@ impl Servers {
         const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
         let roles = get(ROLES).await?;
         let roles = String::from_utf8_lossy(&roles);
-        let role = roles.lines().next().map(str::trim).filter(|role| !role.is_empty());
+        let role = roles
+            .lines()
+            .next()
+            .map(str::trim)
+            .filter(|role| !role.is_empty());
         let role = role.context("the machine has no role")?;
         keys_in_json(&get(&format!("{ROLES}{role}")).await?)
     }
@@ -169,7 +201,11 @@ impl Servers {
         let response = response.with_context(|| format!("cannot ask {url} for keys"))?;
         let status = response.status();
         let answer = read(response, ANSWER_BYTES_MAX).await?;
-        ensure!(status.is_success(), "{url} answered with status {status} {}", error_code(&answer));
+        ensure!(
+            status.is_success(),
+            "{url} answered with status {status} {}",
+            error_code(&answer)
+        );
         Ok(answer)
     }
 }
@@ -177,17 +213,24 @@ impl Servers {
 /// Returns the error's code of AWS, which contains no secret. Nothing else of the answer is shown.
 fn error_code(answer: &[u8]) -> String {
     let text = String::from_utf8_lossy(answer);
-    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
+    let code = text
+        .split_once("<Code>")
+        .and_then(|(_, rest)| rest.split_once("</Code>"));
     code.map_or("", |(code, _)| code).chars().take(80).collect()
 }
 
 fn keys_in_json(answer: &[u8]) -> anyhow::Result<Temporary> {
     // The original error is not shown, because it may quote a key.
-    serde_json::from_slice(answer).ok().context("the answer has no AccessKeyId and SecretAccessKey in JSON")
+    serde_json::from_slice(answer)
+        .ok()
+        .context("the answer has no AccessKeyId and SecretAccessKey in JSON")
 }
 
 fn post(url: &str, form: &[(&str, &str)]) -> anyhow::Result<Request<Bytes>> {
-    let form: Vec<String> = form.iter().map(|(name, value)| format!("{name}={}", escape(value))).collect();
+    let form: Vec<String> = form
+        .iter()
+        .map(|(name, value)| format!("{name}={}", escape(value)))
+        .collect();
     let mut request = request(Method::POST, url, Bytes::from(form.join("&")))?;
     let kind = HeaderValue::from_static("application/x-www-form-urlencoded; charset=utf-8");
     request.headers_mut().insert(header::CONTENT_TYPE, kind);
@@ -204,6 +247,11 @@ fn request(method: Method, url: &str, body: Bytes) -> anyhow::Result<Request<Byt
 
 /// Returns the text of a file that the platform renews.
 async fn text_of(path: &str) -> anyhow::Result<String> {
-    let content = tokio::fs::read(path).await.with_context(|| format!("cannot read {path}"))?;
-    Ok(decode_text(&content).with_context(|| format!("{path} is not UTF-8"))?.trim().to_owned())
+    let content = tokio::fs::read(path)
+        .await
+        .with_context(|| format!("cannot read {path}"))?;
+    Ok(decode_text(&content)
+        .with_context(|| format!("{path} is not UTF-8"))?
+        .trim()
+        .to_owned())
 }

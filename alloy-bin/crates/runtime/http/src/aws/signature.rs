@@ -39,9 +39,13 @@ pub(super) fn sign<B>(
     now: Timestamp,
 ) -> anyhow::Result<()> {
     let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
-    request.headers_mut().insert(DATE, HeaderValue::from_str(&time)?);
+    request
+        .headers_mut()
+        .insert(DATE, HeaderValue::from_str(&time)?);
     if let Some(token) = &keys.token {
-        request.headers_mut().insert(TOKEN, sensitive(token.expose())?);
+        request
+            .headers_mut()
+            .insert(TOKEN, sensitive(token.expose())?);
     }
     let (headers, names) = canonical_headers(request)?;
     let uri = request.uri();
@@ -56,21 +60,30 @@ pub(super) fn sign<B>(
     .join("\n");
     let date = &time[..8];
     let scope = format!("{date}/{region}/{service}/aws4_request");
-    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex(&Sha256::digest(canonical)));
+    let text = format!(
+        "{ALGORITHM}\n{time}\n{scope}\n{}",
+        hex(&Sha256::digest(canonical))
+    );
     let first = format!("AWS4{}", keys.secret.expose()).into_bytes();
     let key = [date, region, service, "aws4_request"]
         .iter()
         .fold(first, |key, part| sign_text(&key, part.as_bytes()));
     let signature = hex(&sign_text(&key, text.as_bytes()));
-    let value =
-        format!("{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={signature}", keys.id);
-    request.headers_mut().insert(header::AUTHORIZATION, sensitive(&value)?);
+    let value = format!(
+        "{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
+        keys.id
+    );
+    request
+        .headers_mut()
+        .insert(header::AUTHORIZATION, sensitive(&value)?);
     Ok(())
 }
 
 /// Returns the HMAC of a text with SHA-256.
 fn sign_text(key: &[u8], text: &[u8]) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text).as_ref().to_vec()
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text)
+        .as_ref()
+        .to_vec()
 }
 
 /// Returns the signed headers, each on a line, and their names.
@@ -83,14 +96,19 @@ fn canonical_headers<B>(request: &Request<B>) -> anyhow::Result<(String, String)
         let values = request.headers().get_all(name).iter();
         let values: Vec<String> = values
             .map(|value| {
-                let value = value.to_str().with_context(|| format!("the header {name} cannot be signed"))?;
+                let value = value
+                    .to_str()
+                    .with_context(|| format!("the header {name} cannot be signed"))?;
                 Ok(value.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
             })
             .collect::<anyhow::Result<_>>()?;
         headers.push((name, values.join(",")));
     }
     headers.sort_unstable();
-    let lines = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+    let lines = headers
+        .iter()
+        .map(|(name, value)| format!("{name}:{value}\n"))
+        .collect();
     let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
     Ok((lines, names.join(";")))
 }
@@ -98,7 +116,11 @@ fn canonical_headers<B>(request: &Request<B>) -> anyhow::Result<(String, String)
 /// Returns the header `Host` as the client sends it: without the port that the scheme implies.
 fn host(uri: &Uri) -> anyhow::Result<String> {
     let host = uri.host().context("the URL has no host")?;
-    let implied = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+    let implied = if uri.scheme_str() == Some("https") {
+        443
+    } else {
+        80
+    };
     Ok(match uri.port_u16().filter(|port| *port != implied) {
         Some(port) => format!("{host}:{port}"),
         None => host.to_owned(),
@@ -116,7 +138,11 @@ fn canonical_path(path: &str) -> String {
         }
     }
     let is_folder = path.ends_with('/') || segments.is_empty();
-    segments.iter().map(|segment| format!("/{segment}")).chain(is_folder.then(|| "/".to_owned())).collect()
+    segments
+        .iter()
+        .map(|segment| format!("/{segment}"))
+        .chain(is_folder.then(|| "/".to_owned()))
+        .collect()
 }
 
 /// Returns the parameters in the order of their names, with exactly the characters encoded that need it.
@@ -128,6 +154,9 @@ fn canonical_query(query: &str) -> String {
         .map(|(name, value)| (encoded(name), encoded(value)))
         .collect();
     parameters.sort_unstable();
-    let parameters: Vec<String> = parameters.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let parameters: Vec<String> = parameters
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     parameters.join("&")
 }

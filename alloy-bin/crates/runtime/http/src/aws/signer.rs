@@ -73,13 +73,20 @@ impl Signer {
 
     /// Returns the region that requests are signed for.
     pub(in super::super) async fn region(&self) -> anyhow::Result<String> {
-        Ok(self.session().await.context("cannot sign for AWS")?.region.clone())
+        Ok(self
+            .session()
+            .await
+            .context("cannot sign for AWS")?
+            .region
+            .clone())
     }
 
     /// Reports that a server has refused a signature. Keys that are not new are looked for again.
     pub(in super::super) async fn refused(&self) {
         let mut state = self.state.lock().await;
-        state.session.take_if(|(found, _)| found.elapsed() >= REFUSED_AFTER);
+        state
+            .session
+            .take_if(|(found, _)| found.elapsed() >= REFUSED_AFTER);
     }
 
     /// Returns the keys. While they are looked for, all callers wait.
@@ -98,11 +105,16 @@ impl Signer {
                 None => bail!("{error}"),
             }
         }
-        let found = tokio::time::timeout(TIMEOUT, find(&self.options, &self.variables, &self.servers)).await;
+        let found =
+            tokio::time::timeout(TIMEOUT, find(&self.options, &self.variables, &self.servers))
+                .await;
         match found.unwrap_or_else(|_| Err(anyhow!("no keys within {TIMEOUT:?}"))) {
             Ok(session) => {
                 let session = Arc::new(session);
-                *state = State { session: Some((Instant::now(), session.clone())), failed: None };
+                *state = State {
+                    session: Some((Instant::now(), session.clone())),
+                    failed: None,
+                };
                 Ok(session)
             }
             Err(error) => {

@@ -26,8 +26,10 @@ impl Variables {
 
     #[cfg(test)]
     pub(in super::super) fn given(variables: &[(&str, &str)]) -> Self {
-        let all: std::collections::BTreeMap<String, String> =
-            variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let all: std::collections::BTreeMap<String, String> = variables
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
         Variables(Arc::new(move |name| all.get(name).cloned()))
     }
 
@@ -65,7 +67,11 @@ pub(super) async fn find(
         None => (keys, kept),
         Some(role) => {
             let url = servers.sts_url(variables, &region, options.uses_fips);
-            servers.assume(&url, role, &region, &keys).await.context("role_arn")?.split()
+            servers
+                .assume(&url, role, &region, &keys)
+                .await
+                .context("role_arn")?
+                .split()
         }
     };
     Ok(Session { region, keys, kept })
@@ -80,22 +86,34 @@ async fn own(
     region: &str,
 ) -> anyhow::Result<(Keys, Option<Duration>)> {
     if let Some((id, secret)) = &options.keys {
-        return Ok((Keys { id: id.clone(), secret: secret.clone(), token: None }, None));
+        return Ok((
+            Keys {
+                id: id.clone(),
+                secret: secret.clone(),
+                token: None,
+            },
+            None,
+        ));
     }
     if options.profile.is_none() {
         let secret = |name: &str| variables.get(name).map(alloy_config::Secret::new);
-        if let (Some(id), Some(secret), token) =
-            (variables.get("AWS_ACCESS_KEY_ID"), secret("AWS_SECRET_ACCESS_KEY"), secret("AWS_SESSION_TOKEN"))
-        {
+        if let (Some(id), Some(secret), token) = (
+            variables.get("AWS_ACCESS_KEY_ID"),
+            secret("AWS_SECRET_ACCESS_KEY"),
+            secret("AWS_SESSION_TOKEN"),
+        ) {
             return Ok((Keys { id, secret, token }, None));
         }
-        if let (Some(file), Some(role)) =
-            (variables.get("AWS_WEB_IDENTITY_TOKEN_FILE"), variables.get("AWS_ROLE_ARN"))
-        {
+        if let (Some(file), Some(role)) = (
+            variables.get("AWS_WEB_IDENTITY_TOKEN_FILE"),
+            variables.get("AWS_ROLE_ARN"),
+        ) {
             let url = servers.sts_url(variables, region, options.uses_fips);
             let name = variables.get("AWS_ROLE_SESSION_NAME");
             let found = servers.exchange(&url, &file, &role, name.as_deref()).await;
-            return found.context("AWS_WEB_IDENTITY_TOKEN_FILE").map(Temporary::split);
+            return found
+                .context("AWS_WEB_IDENTITY_TOKEN_FILE")
+                .map(Temporary::split);
         }
     }
     if let Some(keys) = profile.keys()? {
@@ -103,11 +121,15 @@ async fn own(
     }
     if let Some(url) = variables.get("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
         let found = servers.container(&url, variables).await;
-        return found.context("AWS_CONTAINER_CREDENTIALS_FULL_URI").map(Temporary::split);
+        return found
+            .context("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            .map(Temporary::split);
     }
     if let Some(url) = variables.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
         let found = servers.instance(url.trim_end_matches('/')).await;
-        return found.context("AWS_EC2_METADATA_SERVICE_ENDPOINT").map(Temporary::split);
+        return found
+            .context("AWS_EC2_METADATA_SERVICE_ENDPOINT")
+            .map(Temporary::split);
     }
     bail!(
         "there are no keys: set access_key and secret_key, or the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \

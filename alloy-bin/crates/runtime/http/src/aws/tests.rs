@@ -18,11 +18,24 @@ fn check(
         secret: Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"),
         token: token.map(Secret::new),
     };
-    let mut request = request.header("user-agent", "changed on the way").body(()).unwrap();
-    sign(&mut request, body.as_bytes(), &keys, scope, "2015-08-30T12:36:00Z".parse().unwrap()).unwrap();
+    let mut request = request
+        .header("user-agent", "changed on the way")
+        .body(())
+        .unwrap();
+    sign(
+        &mut request,
+        body.as_bytes(),
+        &keys,
+        scope,
+        "2015-08-30T12:36:00Z".parse().unwrap(),
+    )
+    .unwrap();
     let value = &request.headers()[header::AUTHORIZATION];
     assert!(value.is_sensitive());
-    let credential = format!("Credential=AKIDEXAMPLE/20150830/{}/{}/aws4_request", scope.0, scope.1);
+    let credential = format!(
+        "Credential=AKIDEXAMPLE/20150830/{}/{}/aws4_request",
+        scope.0, scope.1
+    );
     let (names, signature) = expected.split_once(' ').unwrap();
     assert_eq!(
         value.to_str().unwrap(),
@@ -36,16 +49,27 @@ fn check(
 fn signatures_are_those_of_awss_test_suite() {
     let scope = ("us-east-1", "service");
     for (path, signature) in [
-        ("/", "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"),
-        ("/?Param2=value2&Param1=value1", "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500"),
+        (
+            "/",
+            "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31",
+        ),
+        (
+            "/?Param2=value2&Param1=value1",
+            "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500",
+        ),
     ] {
         let request = Request::get(format!("https://example.amazonaws.com{path}"));
-        check(request, "", None, scope, &format!("host;x-amz-date {signature}"));
+        check(
+            request,
+            "",
+            None,
+            scope,
+            &format!("host;x-amz-date {signature}"),
+        );
     }
     let form = Request::post("https://example.amazonaws.com/")
         .header("content-type", "application/x-www-form-urlencoded");
-    let expected =
-        "content-type;host;x-amz-date ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a";
+    let expected = "content-type;host;x-amz-date ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a";
     check(form, "Param1=value1", None, scope, expected);
 }
 
@@ -53,21 +77,40 @@ fn signatures_are_those_of_awss_test_suite() {
 fn paths_ports_and_tokens_are_signed_as_botocore_signs_them() {
     let scope = ("us-east-1", "service");
     for (path, signature) in [
-        ("//example//../a/./b%20c/", "1705f9c9907cc9336c028fd14042434fd8a548f537f7119dc71e9f859bd507f9"),
-        ("/%E1%88%B4:8080/$x", "309cc849a72531bb990dc117c42322f2f3b96bace6cf01185c5d9bb573dd5616"),
+        (
+            "//example//../a/./b%20c/",
+            "1705f9c9907cc9336c028fd14042434fd8a548f537f7119dc71e9f859bd507f9",
+        ),
+        (
+            "/%E1%88%B4:8080/$x",
+            "309cc849a72531bb990dc117c42322f2f3b96bace6cf01185c5d9bb573dd5616",
+        ),
     ] {
         let request = Request::get(format!("https://example.amazonaws.com{path}"));
-        check(request, "", None, scope, &format!("host;x-amz-date {signature}"));
+        check(
+            request,
+            "",
+            None,
+            scope,
+            &format!("host;x-amz-date {signature}"),
+        );
     }
     let remote_write = Request::builder()
         .method(Method::POST)
         .uri("https://aps-workspaces.eu-west-1.amazonaws.com:443/workspaces/ws-1/api/v1/remote_write")
         .header("content-type", "application/x-protobuf");
-    let expected =
-        "content-type;host;x-amz-date 8bd88581dac53db3ad34e3967bfe19d0445fd2b2464c312c76f64579559af421";
-    check(remote_write, "\u{1}\u{2}", None, ("eu-west-1", "aps"), expected);
-    let form = Request::post("https://example.amazonaws.com:8443/")
-        .header("content-type", "application/x-www-form-urlencoded; charset=utf-8");
+    let expected = "content-type;host;x-amz-date 8bd88581dac53db3ad34e3967bfe19d0445fd2b2464c312c76f64579559af421";
+    check(
+        remote_write,
+        "\u{1}\u{2}",
+        None,
+        ("eu-west-1", "aps"),
+        expected,
+    );
+    let form = Request::post("https://example.amazonaws.com:8443/").header(
+        "content-type",
+        "application/x-www-form-urlencoded; charset=utf-8",
+    );
     let expected = "content-type;host;x-amz-date;x-amz-security-token 79ef93f161e297a9cd4c2a5cb0438ecd9497e61ff000649cace4cec4596addfe";
     check(form, "Param1=value1", Some("to+ken/=="), scope, expected);
 }

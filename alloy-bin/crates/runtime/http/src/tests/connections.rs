@@ -8,7 +8,10 @@ use super::*;
 async fn a_server_is_trusted_for_its_certificate_and_name() {
     let (authority, other) = (Authority::new(), Authority::new());
     let server = Server::start(Some(authority.server("localhost", None))).await;
-    let (by_name, by_address) = (server.url("https", "localhost"), server.url("https", "127.0.0.1"));
+    let (by_name, by_address) = (
+        server.url("https", "localhost"),
+        server.url("https", "127.0.0.1"),
+    );
     let tls = |inside: &str| client(&format!("tls_config {{\n{inside}\n}}"));
     let ca = format!("ca_pem = {}", raw(&authority.pem()));
     assert_eq!(get(&tls(&ca), &by_name).await, Ok(StatusCode::OK));
@@ -16,32 +19,62 @@ async fn a_server_is_trusted_for_its_certificate_and_name() {
         let error = result.unwrap_err();
         assert!(error.contains(expected), "{error}");
     };
-    check(get(&tls(&format!("ca_pem = {}", raw(&other.pem()))), &by_name).await, "invalid peer certificate");
+    check(
+        get(&tls(&format!("ca_pem = {}", raw(&other.pem()))), &by_name).await,
+        "invalid peer certificate",
+    );
     check(get(&tls(&ca), &by_address).await, "not valid for name");
     assert_eq!(
-        get(&tls(&format!("{ca}\nserver_name = \"localhost\"")), &by_address).await,
+        get(
+            &tls(&format!("{ca}\nserver_name = \"localhost\"")),
+            &by_address
+        )
+        .await,
         Ok(StatusCode::OK)
     );
-    assert_eq!(get(&tls("insecure_skip_verify = true"), &by_address).await, Ok(StatusCode::OK));
-    check(get(&tls("ca_file = \"/does/not/exist.pem\""), &by_name).await, "/does/not/exist.pem");
+    assert_eq!(
+        get(&tls("insecure_skip_verify = true"), &by_address).await,
+        Ok(StatusCode::OK)
+    );
+    check(
+        get(&tls("ca_file = \"/does/not/exist.pem\""), &by_name).await,
+        "/does/not/exist.pem",
+    );
 
-    let old = Server::start(Some(authority.server_with("localhost", None, &[&rustls::version::TLS12]))).await;
+    let old = Server::start(Some(authority.server_with(
+        "localhost",
+        None,
+        &[&rustls::version::TLS12],
+    )))
+    .await;
     let by_name = old.url("https", "localhost");
-    assert_eq!(get(&tls(&format!("{ca}\nmin_version = \"TLS12\"")), &by_name).await, Ok(StatusCode::OK));
-    check(get(&tls(&format!("{ca}\nmin_version = \"TLS13\"")), &by_name).await, "ProtocolVersion");
+    assert_eq!(
+        get(&tls(&format!("{ca}\nmin_version = \"TLS12\"")), &by_name).await,
+        Ok(StatusCode::OK)
+    );
+    check(
+        get(&tls(&format!("{ca}\nmin_version = \"TLS13\"")), &by_name).await,
+        "ProtocolVersion",
+    );
 }
 
 /// The log is read on the runtime's blocking threads, and a DNS server that does not answer would
 /// occupy all of them.
 #[test]
 fn names_are_looked_up_without_the_runtimes_blocking_threads() {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .enable_all()
+        .build()
+        .unwrap();
     let (_release, held) = std::sync::mpsc::channel::<()>();
     runtime.spawn_blocking(move || held.recv());
     runtime.block_on(async {
         let (client, server) = (client("follow_redirects = true"), Server::start(None).await);
-        assert_eq!(get(&client, &server.url("http", "localhost")).await, Ok(StatusCode::OK));
+        assert_eq!(
+            get(&client, &server.url("http", "localhost")).await,
+            Ok(StatusCode::OK)
+        );
     });
 }
 
@@ -50,8 +83,13 @@ async fn http2_is_spoken_where_it_is_offered_and_wanted() {
     let authority = Authority::new();
     let server = Server::start(Some(authority.server("localhost", None))).await;
     for (wanted, expected) in [(true, Version::HTTP_2), (false, Version::HTTP_11)] {
-        let text = format!("enable_http2 = {wanted}\ntls_config {{\nca_pem = {}\n}}", raw(&authority.pem()));
-        get(&client(&text), &server.url("https", "localhost")).await.unwrap();
+        let text = format!(
+            "enable_http2 = {wanted}\ntls_config {{\nca_pem = {}\n}}",
+            raw(&authority.pem())
+        );
+        get(&client(&text), &server.url("https", "localhost"))
+            .await
+            .unwrap();
         assert_eq!(server.last().version, expected);
     }
 }
@@ -77,7 +115,10 @@ async fn mutual_tls_follows_its_files() {
         path("key.pem")
     );
     let (with, without) = (client(&text), client(&format!("tls_config {{\n{ca}\n}}")));
-    let (to_old, to_new) = (accepts_old.url("https", "localhost"), accepts_new.url("https", "localhost"));
+    let (to_old, to_new) = (
+        accepts_old.url("https", "localhost"),
+        accepts_new.url("https", "localhost"),
+    );
     assert_eq!(get(&with, &to_old).await, Ok(StatusCode::OK));
     assert!(get(&without, &to_old).await.is_err());
     assert!(get(&with, &to_new).await.is_err());
@@ -125,16 +166,28 @@ async fn proxies_are_asked_and_spared() {
         "proxy_url = \"http://me:pass@{proxy}\"\nproxy_connect_header = {{ a = [\"b\"] }}\ntls_config {{\nca_pem = {}\n}}",
         raw(&authority.pem())
     );
-    assert_eq!(get(&client(&text), &secure.url("https", "localhost")).await, Ok(StatusCode::OK));
+    assert_eq!(
+        get(&client(&text), &secure.url("https", "localhost")).await,
+        Ok(StatusCode::OK)
+    );
     let head = heads.lock().unwrap()[0].to_ascii_lowercase();
-    assert!(head.starts_with(&format!("connect localhost:{}", secure.address.port())), "{head}");
-    assert!(head.contains("proxy-authorization: basic bwu6cgfzcw==") && head.contains("a: b"), "{head}");
+    assert!(
+        head.starts_with(&format!("connect localhost:{}", secure.address.port())),
+        "{head}"
+    );
+    assert!(
+        head.contains("proxy-authorization: basic bwu6cgfzcw==") && head.contains("a: b"),
+        "{head}"
+    );
     assert_eq!(secure.last().header("proxy-authorization"), "-");
 
     // A request without TLS is sent to the proxy itself, with the complete URL.
     let plain_proxy = Server::start(None).await;
     let text = format!("proxy_url = \"http://me:pass@{}\"", plain_proxy.address);
-    assert_eq!(get(&client(&text), "http://example.test/x").await, Ok(StatusCode::OK));
+    assert_eq!(
+        get(&client(&text), "http://example.test/x").await,
+        Ok(StatusCode::OK)
+    );
     let seen = plain_proxy.last();
     assert_eq!(
         (seen.uri.as_str(), seen.header("proxy-authorization")),
@@ -142,7 +195,12 @@ async fn proxies_are_asked_and_spared() {
     );
 
     let direct = Server::start(None).await;
-    get(&client(&format!("{text}\nno_proxy = \"10.0.0.0/8\"")), &direct.http()).await.unwrap();
+    get(
+        &client(&format!("{text}\nno_proxy = \"10.0.0.0/8\"")),
+        &direct.http(),
+    )
+    .await
+    .unwrap();
     assert_eq!(
         (direct.seen().len(), plain_proxy.seen().len()),
         (1, 1),
@@ -155,8 +213,12 @@ async fn proxies_are_asked_and_spared() {
     proxy_over_tls.alpn_protocols.clear();
     let proxy_over_tls = Server::start(Some(proxy_over_tls)).await;
     let (port, ca) = (proxy_over_tls.address.port(), raw(&authority.pem()));
-    let text = format!("proxy_url = \"https://localhost:{port}\"\ntls_config {{\nca_pem = {ca}\n}}");
-    assert_eq!(get(&client(&text), "http://example.test/y").await, Ok(StatusCode::OK));
+    let text =
+        format!("proxy_url = \"https://localhost:{port}\"\ntls_config {{\nca_pem = {ca}\n}}");
+    assert_eq!(
+        get(&client(&text), "http://example.test/y").await,
+        Ok(StatusCode::OK)
+    );
     assert_eq!(proxy_over_tls.last().uri, "http://example.test/y");
 }
 
@@ -164,10 +226,19 @@ async fn proxies_are_asked_and_spared() {
 async fn a_star_in_no_proxy_spares_names_and_addresses() {
     let (proxy, server) = (Server::start(None).await, Server::start(None).await);
     for exceptions in ["*", "example.com, *"] {
-        let text = format!("proxy_url = \"http://{}\"\nno_proxy = \"{exceptions}\"", proxy.address);
+        let text = format!(
+            "proxy_url = \"http://{}\"\nno_proxy = \"{exceptions}\"",
+            proxy.address
+        );
         let options = options(&text).unwrap();
-        assert!(transport::is_direct(&options.connection, "http://192.0.2.1:9100/"), "{exceptions}");
-        assert_eq!(get(&HttpClient::new(&options), &server.http()).await, Ok(StatusCode::OK));
+        assert!(
+            transport::is_direct(&options.connection, "http://192.0.2.1:9100/"),
+            "{exceptions}"
+        );
+        assert_eq!(
+            get(&HttpClient::new(&options), &server.http()).await,
+            Ok(StatusCode::OK)
+        );
     }
     assert_eq!((proxy.seen().len(), server.seen().len()), (0, 2));
 }
@@ -188,13 +259,19 @@ async fn a_socks_proxy_is_asked_for_the_host() {
         stream.read_exact(&mut head).await.unwrap();
         let mut rest = vec![0; usize::from(head[4]) + 2];
         stream.read_exact(&mut rest).await.unwrap();
-        stream.write_all(&[5, 0, 0, 1, 127, 0, 0, 1, 0, 0]).await.unwrap();
+        stream
+            .write_all(&[5, 0, 0, 1, 127, 0, 0, 1, 0, 0])
+            .await
+            .unwrap();
         let mut server = TcpStream::connect(address).await.unwrap();
         let _ = tokio::io::copy_bidirectional(&mut stream, &mut server).await;
         String::from_utf8_lossy(&rest[..rest.len() - 2]).into_owned()
     });
     let text = format!("proxy_url = \"socks5://{proxy}\"");
-    assert_eq!(get(&client(&text), "http://example.test/x").await, Ok(StatusCode::OK));
+    assert_eq!(
+        get(&client(&text), "http://example.test/x").await,
+        Ok(StatusCode::OK)
+    );
     drop(server);
     assert_eq!(asked.await.unwrap(), "example.test");
 }
@@ -210,7 +287,10 @@ fn oauth2(tokens: &Server, more: &str) -> HttpClient {
 async fn a_token_is_fetched_once_and_again_when_it_expires() {
     let (tokens, server) = (Server::start(None).await, Server::start(None).await);
     let client = oauth2(&tokens, "");
-    tokens.json(200, r#"{"access_token": "t1", "token_type": "bearer", "expires_in": 1}"#);
+    tokens.json(
+        200,
+        r#"{"access_token": "t1", "token_type": "bearer", "expires_in": 1}"#,
+    );
     tokens.json(200, r#"{"access_token": "t2", "expires_in": "3600"}"#);
     let url = server.http();
     assert_eq!(
@@ -224,7 +304,10 @@ async fn a_token_is_fetched_once_and_again_when_it_expires() {
         "Basic bWUlMkIxOmElMjBi",
         "both parts are encoded: RFC 6749, 2.3.1"
     );
-    assert_eq!(asked.body, "grant_type=client_credentials&scope=r%20w&x=1%202");
+    assert_eq!(
+        asked.body,
+        "grant_type=client_credentials&scope=r%20w&x=1%202"
+    );
     assert_eq!(server.last().header("authorization"), "Bearer t1");
     let deadline = Instant::now() + PATIENCE;
     while server.last().header("authorization") != "Bearer t2" {
@@ -247,21 +330,34 @@ async fn a_token_comes_in_a_form_with_any_good_status_and_for_any_grant() {
     assert_eq!(server.last().header("authorization"), "Bearer a/b");
     let asked = tokens.last();
     assert_eq!(asked.body, "grant_type=password");
-    assert!(asked.header("user-agent").starts_with("alloy-bin/"), "{asked:?}");
+    assert!(
+        asked.header("user-agent").starts_with("alloy-bin/"),
+        "{asked:?}"
+    );
 }
 
 #[tokio::test]
 async fn a_token_server_may_want_the_client_in_the_form_and_may_fail() {
     let (tokens, server) = (Server::start(None).await, Server::start(None).await);
     let client = oauth2(&tokens, "");
-    tokens.json(500, r#"{"error": "server_error", "error_description": "a b is wrong"}"#);
+    tokens.json(
+        500,
+        r#"{"error": "server_error", "error_description": "a b is wrong"}"#,
+    );
     let failed = get(&client, &server.http()).await.unwrap_err();
-    assert!(failed.contains("status 500") && failed.contains("server_error"), "{failed}");
+    assert!(
+        failed.contains("status 500") && failed.contains("server_error"),
+        "{failed}"
+    );
     assert!(!failed.contains("a b"), "{failed}");
     let asked = tokens.seen().len();
     assert_eq!(asked, 2, "both ways are tried");
     get(&client, &server.http()).await.unwrap_err();
-    assert_eq!(tokens.seen().len(), asked, "a server in trouble is left alone for a moment");
+    assert_eq!(
+        tokens.seen().len(),
+        asked,
+        "a server in trouble is left alone for a moment"
+    );
     assert!(server.seen().is_empty());
 
     tokens.script.lock().unwrap().clear();
@@ -272,6 +368,13 @@ async fn a_token_server_may_want_the_client_in_the_form_and_may_fail() {
         assert!(Instant::now() < deadline, "it does not recover");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert!(tokens.last().body.contains("client_id=me%2B1&client_secret=a%20b"), "{:?}", tokens.last());
+    assert!(
+        tokens
+            .last()
+            .body
+            .contains("client_id=me%2B1&client_secret=a%20b"),
+        "{:?}",
+        tokens.last()
+    );
     assert_eq!(server.last().header("authorization"), "MAC t");
 }

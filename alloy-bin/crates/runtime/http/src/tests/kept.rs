@@ -27,7 +27,10 @@ async fn one_answer_for_each_connection(second: Second) -> (String, Arc<AtomicUs
             let mut stream = BufReader::new(stream);
             tokio::spawn(async move {
                 read_head(&mut stream).await;
-                stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+                stream
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
+                    .await
+                    .unwrap();
                 if second == Second::Resets {
                     // Closing a socket with unread bytes resets the connection.
                     return stream.get_ref().readable().await.unwrap();
@@ -60,7 +63,11 @@ async fn a_get_outlives_the_connection_that_is_closed_below_it() {
         }
         assert_eq!(connections.load(Ordering::Relaxed), 5, "{second:?}");
         let post = async || send(&client, Method::POST, &url, "x").await;
-        assert_eq!(post().await, Ok(StatusCode::OK), "{second:?}: a new connection");
+        assert_eq!(
+            post().await,
+            Ok(StatusCode::OK),
+            "{second:?}: a new connection"
+        );
         assert_ne!(post().await, Ok(StatusCode::OK), "{second:?}");
         assert_eq!(connections.load(Ordering::Relaxed), 6, "{second:?}");
     }
@@ -75,7 +82,11 @@ async fn a_server_that_closes_new_connections_is_not_asked_again() {
         read_head(&mut BufReader::new(listener.accept().await.unwrap().0)).await;
     });
     answer.unwrap_err();
-    assert!(tokio::time::timeout(Duration::ZERO, listener.accept()).await.is_err());
+    assert!(
+        tokio::time::timeout(Duration::ZERO, listener.accept())
+            .await
+            .is_err()
+    );
 }
 
 /// The reaction of an HTTP/2 server to a request.
@@ -92,12 +103,17 @@ async fn http2_server(script: &'static [Http2]) -> (String, HttpClient, Arc<Atom
     let authority = Authority::new();
     let acceptor = TlsAcceptor::from(Arc::new(authority.server("localhost", None)));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
+    let url = format!(
+        "https://localhost:{}/",
+        listener.local_addr().unwrap().port()
+    );
     let count = Arc::new(AtomicUsize::new(0));
     let requests = count.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let mut connection = h2::server::handshake(acceptor.accept(stream).await.unwrap()).await.unwrap();
+            let mut connection = h2::server::handshake(acceptor.accept(stream).await.unwrap())
+                .await
+                .unwrap();
             let (mut steps, mut unanswered) = (script.iter(), Vec::new());
             while let Some(Ok((_, mut respond))) = connection.accept().await {
                 requests.fetch_add(1, Ordering::Relaxed);
@@ -110,7 +126,14 @@ async fn http2_server(script: &'static [Http2]) -> (String, HttpClient, Arc<Atom
             }
         }
     });
-    (url, client(&format!("tls_config {{\nca_pem = {}\n}}", raw(&authority.pem()))), count)
+    (
+        url,
+        client(&format!(
+            "tls_config {{\nca_pem = {}\n}}",
+            raw(&authority.pem())
+        )),
+        count,
+    )
 }
 
 /// An HTTP/2 server that refuses a request thereby reports that it has not processed it, so
@@ -118,9 +141,22 @@ async fn http2_server(script: &'static [Http2]) -> (String, HttpClient, Arc<Atom
 #[tokio::test]
 async fn a_refused_stream_and_a_connection_that_goes_away_cost_no_request() {
     const REFUSES: Http2 = Http2::Resets(h2::Reason::REFUSED_STREAM);
-    let script = &[Http2::Answers, REFUSES, REFUSES, Http2::Answers, Http2::Answers, Http2::GoesAway];
+    let script = &[
+        Http2::Answers,
+        REFUSES,
+        REFUSES,
+        Http2::Answers,
+        Http2::Answers,
+        Http2::GoesAway,
+    ];
     let (url, client, requests) = http2_server(script).await;
-    for method in [Method::GET, Method::POST, Method::GET, Method::GET, Method::GET] {
+    for method in [
+        Method::GET,
+        Method::POST,
+        Method::GET,
+        Method::GET,
+        Method::GET,
+    ] {
         assert_eq!(send(&client, method, &url, "").await, Ok(StatusCode::OK));
     }
     assert_eq!(requests.load(Ordering::Relaxed), 5 + 2 + 1 + 2);
@@ -128,7 +164,11 @@ async fn a_refused_stream_and_a_connection_that_goes_away_cost_no_request() {
 
 #[tokio::test]
 async fn a_request_that_fails_on_an_http2_connection_which_goes_on_is_not_repeated() {
-    let script = &[Http2::Answers, Http2::Resets(h2::Reason::INTERNAL_ERROR), Http2::Answers];
+    let script = &[
+        Http2::Answers,
+        Http2::Resets(h2::Reason::INTERNAL_ERROR),
+        Http2::Answers,
+    ];
     let (url, client, requests) = http2_server(script).await;
     assert_eq!(get(&client, &url).await, Ok(StatusCode::OK));
     get(&client, &url).await.unwrap_err();
@@ -139,7 +179,11 @@ async fn a_request_that_fails_on_an_http2_connection_which_goes_on_is_not_repeat
 /// Heads like those that devices and scripts send.
 #[tokio::test]
 async fn odd_and_large_heads_are_read() {
-    let many = |count: usize| (0..count).map(|at| format!("x-{at}: 1\r\n")).collect::<String>();
+    let many = |count: usize| {
+        (0..count)
+            .map(|at| format!("x-{at}: 1\r\n"))
+            .collect::<String>()
+    };
     let large = |bytes: usize| format!("x: {}\r\n", "a".repeat(bytes));
     let heads = [
         "Server : x\r\n".to_owned(),
@@ -161,7 +205,9 @@ async fn odd_and_large_heads_are_read() {
             tokio::spawn(async move {
                 loop {
                     read_head(&mut stream).await;
-                    let Some(head) = answers.lock().unwrap().next() else { return };
+                    let Some(head) = answers.lock().unwrap().next() else {
+                        return;
+                    };
                     let answer = format!("HTTP/1.1 200 OK\r\n{head}content-length: 2\r\n\r\nok");
                     stream.write_all(answer.as_bytes()).await.unwrap();
                 }
@@ -170,7 +216,12 @@ async fn odd_and_large_heads_are_read() {
     });
     let client = client("follow_redirects = true");
     for head in heads {
-        assert_eq!(get(&client, &url).await, Ok(StatusCode::OK), "{}", &head[..head.len().min(80)]);
+        assert_eq!(
+            get(&client, &url).await,
+            Ok(StatusCode::OK),
+            "{}",
+            &head[..head.len().min(80)]
+        );
     }
 }
 
@@ -178,7 +229,9 @@ async fn odd_and_large_heads_are_read() {
 #[tokio::test]
 async fn no_read_of_a_large_body_fills_a_buffer_of_16_kib() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let near = TcpStream::connect(listener.local_addr().unwrap())
+        .await
+        .unwrap();
     let mut far = listener.accept().await.unwrap().0;
     let mut stream = TokioIo::new(Stream::new(TokioIo::new(near)));
     // A connection reads nothing before its first request.
@@ -212,7 +265,10 @@ async fn a_socket_waits_for_the_next_get_and_is_closed_when_the_server_does() {
                 stream.read_line(&mut line).await.unwrap();
                 assert_eq!(line, "GET /a?b=c HTTP/1.1\r\n");
                 read_head(&mut stream).await;
-                stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+                stream
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
+                    .await
+                    .unwrap();
             }
         };
         let requests = async {

@@ -8,8 +8,14 @@ fn what_excludes_each_other_is_refused() {
     let check = |text: &str, expected: &str| match options(text) {
         Ok(_) => assert_eq!(expected, "", "{text}"),
         Err(error) => {
-            assert!(!expected.is_empty() && error.contains(expected), "{text}\n{error}");
-            assert!(!error.split('\n').next().unwrap().contains("hunter2"), "{error}");
+            assert!(
+                !expected.is_empty() && error.contains(expected),
+                "{text}\n{error}"
+            );
+            assert!(
+                !error.split('\n').next().unwrap().contains("hunter2"),
+                "{error}"
+            );
         }
     };
     let one = "at most one of basic_auth, authorization, oauth2, bearer_token & bearer_token_file";
@@ -29,7 +35,10 @@ fn what_excludes_each_other_is_refused() {
         "at most one of password & password_file",
     );
     check("basic_auth {\nusername = \"a:b\"\n}", "cannot have a colon");
-    check("authorization {\ntype = \"basic\"\n}", "use \"basic_auth\" instead");
+    check(
+        "authorization {\ntype = \"basic\"\n}",
+        "use \"basic_auth\" instead",
+    );
     check(
         "authorization {\ncredentials = \"hunter2\"\ncredentials_file = \"/f\"\n}",
         "at most one of credentials &",
@@ -42,18 +51,42 @@ fn what_excludes_each_other_is_refused() {
         "oauth2 {\nclient_secret = \"a\"\ntoken_url = \"http://h/\"\n}",
         "missing required attribute \"client_id\"",
     );
-    check("oauth2 {\nclient_id = \"a\"\nclient_secret = \"a\"\ntoken_url = \"ftp://h/\"\n}", "is not a URL");
+    check(
+        "oauth2 {\nclient_id = \"a\"\nclient_secret = \"a\"\ntoken_url = \"ftp://h/\"\n}",
+        "is not a URL",
+    );
     check(
         "oauth2 {\nclient_id = \"a\"\nclient_secret = \"a\"\ntoken_url = \"http://a:hunter2@h/\"\n}",
         "put them into basic_auth",
     );
-    check("tls_config {\nca_pem = \"x\"\nca_file = \"/f\"\n}", "at most one of ca_pem & ca_file");
-    check("tls_config {\nca_pem = \"hunter2\"\n}", "has no certificate in PEM");
-    check("tls_config {\ncert_file = \"/f\"\n}", "exactly one of key_pem or key_file");
-    check("tls_config {\nkey_file = \"/f\"\n}", "exactly one of cert_pem or cert_file");
-    check("tls_config {\ncert_file = \"/f\"\nkey_pem = \"hunter2\"\n}", "has no private key in PEM");
-    check("tls_config {\nmin_version = \"TLS10\"\n}", "TLS 1.0 and 1.1 are not spoken here");
-    check("tls_config {\nmin_version = \"TLS14\"\n}", "expected one of \"TLS12\", \"TLS13\"");
+    check(
+        "tls_config {\nca_pem = \"x\"\nca_file = \"/f\"\n}",
+        "at most one of ca_pem & ca_file",
+    );
+    check(
+        "tls_config {\nca_pem = \"hunter2\"\n}",
+        "has no certificate in PEM",
+    );
+    check(
+        "tls_config {\ncert_file = \"/f\"\n}",
+        "exactly one of key_pem or key_file",
+    );
+    check(
+        "tls_config {\nkey_file = \"/f\"\n}",
+        "exactly one of cert_pem or cert_file",
+    );
+    check(
+        "tls_config {\ncert_file = \"/f\"\nkey_pem = \"hunter2\"\n}",
+        "has no private key in PEM",
+    );
+    check(
+        "tls_config {\nmin_version = \"TLS10\"\n}",
+        "TLS 1.0 and 1.1 are not spoken here",
+    );
+    check(
+        "tls_config {\nmin_version = \"TLS14\"\n}",
+        "expected one of \"TLS12\", \"TLS13\"",
+    );
     check("no_proxy = \"a\"", "proxy_url must also be configured");
     check(
         "proxy_url = \"http://p\"\nproxy_from_environment = true",
@@ -63,14 +96,26 @@ fn what_excludes_each_other_is_refused() {
         "proxy_connect_header = { a = [\"b\"] }",
         "proxy_url or proxy_from_environment must also be configured",
     );
-    check("proxy_url = \"gopher://a:hunter2@p\"", "is not the URL of a proxy");
-    check("proxy_url = \"socks5://a:hunter2@p:1080\"\nno_proxy = \"x\"", "");
+    check(
+        "proxy_url = \"gopher://a:hunter2@p\"",
+        "is not the URL of a proxy",
+    );
+    check(
+        "proxy_url = \"socks5://a:hunter2@p:1080\"\nno_proxy = \"x\"",
+        "",
+    );
     check(
         "http_headers = { Authorization = [\"hunter2\"] }",
         "setting header \"Authorization\" is not allowed",
     );
-    check("http_headers = { \"a b\" = [\"x\"] }", "is not a header's name");
-    check("http_headers = { a = [\"hunter2\\n\"] }", "characters that a header may not have");
+    check(
+        "http_headers = { \"a b\" = [\"x\"] }",
+        "is not a header's name",
+    );
+    check(
+        "http_headers = { a = [\"hunter2\\n\"] }",
+        "characters that a header may not have",
+    );
     check("follow_redirects = false\nenable_http2 = false", "");
 }
 
@@ -86,7 +131,11 @@ fn no_secret_is_printed() {
             token_url     = "http://h/"
         }
     "#;
-    for text in [text, "bearer_token = \"hunter2\"", "basic_auth {\npassword = \"hunter2\"\n}"] {
+    for text in [
+        text,
+        "bearer_token = \"hunter2\"",
+        "basic_auth {\npassword = \"hunter2\"\n}",
+    ] {
         let options = options(text).unwrap();
         assert!(!format!("{options:?}").contains("hunter2"), "{options:?}");
     }
@@ -106,27 +155,50 @@ async fn credentials_and_headers_arrive() {
             "basic_auth {\nusername = \"Aladdin\"\npassword = \"open sesame\"\n}".to_owned(),
             "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==",
         ),
-        ("basic_auth {\nusername = \"me\"\n}".to_owned(), "Basic bWU6"),
+        (
+            "basic_auth {\nusername = \"me\"\n}".to_owned(),
+            "Basic bWU6",
+        ),
         (
             format!("basic_auth {{\nusername = \"me\"\npassword_file = \"{file}\"\n}}"),
             "Basic bWU6ZnJvbSBmaWxl",
         ),
         ("bearer_token = \"abc\"".to_owned(), "Bearer abc"),
-        (format!("bearer_token_file = \"{file}\""), "Bearer from file"),
-        ("authorization {\ncredentials = \"abc\"\n}".to_owned(), "Bearer abc"),
+        (
+            format!("bearer_token_file = \"{file}\""),
+            "Bearer from file",
+        ),
+        (
+            "authorization {\ncredentials = \"abc\"\n}".to_owned(),
+            "Bearer abc",
+        ),
         (
             format!("authorization {{\ntype = \"Api-Key\"\ncredentials_file = \"{file}\"\n}}"),
             "Api-Key from file",
         ),
     ];
     for (text, expected) in cases {
-        assert_eq!(get(&client(&text), &server.http()).await, Ok(StatusCode::OK));
+        assert_eq!(
+            get(&client(&text), &server.http()).await,
+            Ok(StatusCode::OK)
+        );
         assert_eq!(server.last().header("authorization"), expected, "{text}");
     }
-    get(&client("http_headers = { \"X-Id\" = [\"a\", \"b\"] }"), &server.http()).await.unwrap();
+    get(
+        &client("http_headers = { \"X-Id\" = [\"a\", \"b\"] }"),
+        &server.http(),
+    )
+    .await
+    .unwrap();
     let seen = server.last();
-    assert_eq!(seen.headers.get_all("x-id").iter().collect::<Vec<_>>(), ["a", "b"]);
-    assert!(seen.header("user-agent").starts_with("alloy-bin/"), "{seen:?}");
+    assert_eq!(
+        seen.headers.get_all("x-id").iter().collect::<Vec<_>>(),
+        ["a", "b"]
+    );
+    assert!(
+        seen.header("user-agent").starts_with("alloy-bin/"),
+        "{seen:?}"
+    );
 }
 
 /// A file may be missing at first, and may disappear or become invalid later: then its last valid
@@ -145,8 +217,11 @@ async fn a_changed_file_is_read_again() {
     assert_eq!(server.last().header("authorization"), "Bearer one");
     for content in ["two", "bro\nken", "three"] {
         std::fs::write(&file, content).unwrap();
-        let expected =
-            if content.contains('\n') { "Bearer two".to_owned() } else { format!("Bearer {content}") };
+        let expected = if content.contains('\n') {
+            "Bearer two".to_owned()
+        } else {
+            format!("Bearer {content}")
+        };
         let deadline = Instant::now() + PATIENCE;
         loop {
             get(&client, &server.http()).await.unwrap();
@@ -169,28 +244,52 @@ async fn redirects_are_followed_and_credentials_stay_with_their_host() {
     first.redirect(307, "/other?x=1#part");
     first.redirect(302, "relative");
     first.redirect(301, &second.http());
-    assert_eq!(send(&with, Method::POST, &first.http(), "body").await, Ok(StatusCode::OK));
+    assert_eq!(
+        send(&with, Method::POST, &first.http(), "body").await,
+        Ok(StatusCode::OK)
+    );
     let seen = first.seen();
     assert_eq!(
-        seen.iter().map(|seen| seen.uri.as_str()).collect::<Vec<_>>(),
+        seen.iter()
+            .map(|seen| seen.uri.as_str())
+            .collect::<Vec<_>>(),
         ["/metrics", "/other?x=1", "/relative"]
     );
-    assert!(seen.iter().all(|seen| seen.header("authorization") == "Bearer abc" && seen.header("a") == "b"));
+    assert!(
+        seen.iter()
+            .all(|seen| seen.header("authorization") == "Bearer abc" && seen.header("a") == "b")
+    );
     let seen = second.last();
     assert_eq!(
-        (seen.method.as_str(), seen.body.as_str(), seen.header("authorization"), seen.header("a")),
+        (
+            seen.method.as_str(),
+            seen.body.as_str(),
+            seen.header("authorization"),
+            seen.header("a")
+        ),
         ("POST", "body", "-", "-")
     );
 
     let without = client("follow_redirects = false");
-    assert_eq!(get(&without, &first.http()).await, Ok(StatusCode::MOVED_PERMANENTLY));
+    assert_eq!(
+        get(&without, &first.http()).await,
+        Ok(StatusCode::MOVED_PERMANENTLY)
+    );
     let round = Server::start(None).await;
     round.redirect(302, "/");
-    assert!(get(&with, &round.http()).await.unwrap_err().contains("stopped after 10 redirects"));
+    assert!(
+        get(&with, &round.http())
+            .await
+            .unwrap_err()
+            .contains("stopped after 10 redirects")
+    );
     assert_eq!(round.seen().len(), 11);
     let see_other = Server::start(None).await;
     see_other.redirect(303, "/");
-    assert_eq!(send(&with, Method::POST, &see_other.http(), "").await, Ok(StatusCode::SEE_OTHER));
+    assert_eq!(
+        send(&with, Method::POST, &see_other.http(), "").await,
+        Ok(StatusCode::SEE_OTHER)
+    );
 }
 
 #[tokio::test]
@@ -200,46 +299,84 @@ async fn secret_headers_of_a_request_do_not_follow_it_to_another_host() {
     first.redirect(307, &second.http());
     let mut secret = http::HeaderValue::from_static("s");
     secret.set_sensitive(true);
-    let request = Request::post(first.http()).header("authorization", "s").header("accept", "s");
-    let request = request.header("api-key", &secret).header("x-scope-orgid", &secret).body(Bytes::new());
-    let response = HttpClient::new(&HttpClientOptions::default()).send(request.unwrap()).await.unwrap();
+    let request = Request::post(first.http())
+        .header("authorization", "s")
+        .header("accept", "s");
+    let request = request
+        .header("api-key", &secret)
+        .header("x-scope-orgid", &secret)
+        .body(Bytes::new());
+    let response = HttpClient::new(&HttpClientOptions::default())
+        .send(request.unwrap())
+        .await
+        .unwrap();
     assert!(is_redirected(&response));
     let names = ["authorization", "api-key", "accept", "x-scope-orgid"];
     assert_eq!(first.last().uri, "/login?back=http://a/b");
-    assert_eq!(names.map(|name| first.last().header(name).to_owned()), ["s"; 4]);
-    assert_eq!(names.map(|name| second.last().header(name).to_owned()), ["-", "-", "s", "s"]);
+    assert_eq!(
+        names.map(|name| first.last().header(name).to_owned()),
+        ["s"; 4]
+    );
+    assert_eq!(
+        names.map(|name| second.last().header(name).to_owned()),
+        ["-", "-", "s", "s"]
+    );
 }
 
 #[tokio::test]
 async fn wrong_credentials_are_told_from_an_outage() {
     let server = Server::start(None).await;
     let failure = async |client: &HttpClient, url: &str| {
-        Failure::of(&client.send(Request::post(url).body(Bytes::new()).unwrap()).await.unwrap_err())
+        Failure::of(
+            &client
+                .send(Request::post(url).body(Bytes::new()).unwrap())
+                .await
+                .unwrap_err(),
+        )
     };
-    for (status, expected) in
-        [(401, Failure::Credentials), (400, Failure::Credentials), (503, Failure::Other)]
-    {
+    for (status, expected) in [
+        (401, Failure::Credentials),
+        (400, Failure::Credentials),
+        (503, Failure::Other),
+    ] {
         let tokens = Server::start(None).await;
         tokens.json(status, "{}");
         let url = tokens.http();
-        let client =
-            client(&format!("oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = {url:?}\n}}"));
+        let client = client(&format!(
+            "oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = {url:?}\n}}"
+        ));
         assert_eq!(failure(&client, &server.http()).await, expected, "{status}");
-        assert_eq!(failure(&client, &server.http()).await, expected, "{status}, remembered");
+        assert_eq!(
+            failure(&client, &server.http()).await,
+            expected,
+            "{status}, remembered"
+        );
     }
     let folder = tempfile::tempdir().unwrap();
-    let missing = client(&format!("bearer_token_file = {:?}", folder.path().join("missing")));
-    assert_eq!(failure(&missing, &server.http()).await, Failure::Credentials);
+    let missing = client(&format!(
+        "bearer_token_file = {:?}",
+        folder.path().join("missing")
+    ));
+    assert_eq!(
+        failure(&missing, &server.http()).await,
+        Failure::Credentials
+    );
     let down = tokio::net::TcpSocket::new_v4().unwrap();
     down.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let url = format!("http://{}/", down.local_addr().unwrap());
-    assert_eq!(failure(&client("enable_http2 = true"), &url).await, Failure::Unreachable);
+    assert_eq!(
+        failure(&client("enable_http2 = true"), &url).await,
+        Failure::Unreachable
+    );
 }
 
 #[tokio::test]
 async fn a_request_for_a_token_follows_redirects_only_within_its_origin() {
-    let (tokens, other, server) =
-        (Server::start(None).await, Server::start(None).await, Server::start(None).await);
+    let (tokens, other, server) = (
+        Server::start(None).await,
+        Server::start(None).await,
+        Server::start(None).await,
+    );
     let oauth2 = |tokens: &Server| {
         client(&format!(
             "oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = {:?}\n}}",
@@ -248,8 +385,17 @@ async fn a_request_for_a_token_follows_redirects_only_within_its_origin() {
     };
     tokens.redirect(308, "/moved");
     tokens.json(200, r#"{"access_token": "t"}"#);
-    assert_eq!(get(&oauth2(&tokens), &server.http()).await, Ok(StatusCode::OK));
-    assert_eq!((tokens.last().uri.as_str(), server.last().header("authorization")), ("/moved", "Bearer t"));
+    assert_eq!(
+        get(&oauth2(&tokens), &server.http()).await,
+        Ok(StatusCode::OK)
+    );
+    assert_eq!(
+        (
+            tokens.last().uri.as_str(),
+            server.last().header("authorization")
+        ),
+        ("/moved", "Bearer t")
+    );
     let tokens = Server::start(None).await;
     tokens.redirect(308, &other.http());
     assert!(get(&oauth2(&tokens), &server.http()).await.is_err() && other.seen().is_empty());

@@ -18,7 +18,9 @@ async fn each_address_gets_its_share_and_one_that_is_down_fails_no_request() {
     let url = first.url("http", "store.test");
     let make = || Request::post(&url).body(Full::default()).unwrap();
     for _ in 0..10 {
-        all.request("store.test", Repeat::IfUnread, make).await.unwrap();
+        all.request("store.test", Repeat::IfUnread, make)
+            .await
+            .unwrap();
     }
     assert_eq!((first.seen().len(), second.seen().len()), (5, 5));
     assert!(second.last().header("host").starts_with("store.test:"));

@@ -23,7 +23,10 @@ impl Decode for Wanted {
             if !allowed.contains(&selector.role) {
                 let names: Vec<&str> = allowed.iter().map(|role| role.name()).collect();
                 let role = arguments.role.name();
-                body.error(format!("{role} role supports only {} selectors", names.join(", ")));
+                body.error(format!(
+                    "{role} role supports only {} selectors",
+                    names.join(", ")
+                ));
             }
         }
         arguments
@@ -38,7 +41,10 @@ impl FromValue for Role {
 
 impl Decode for Namespaces {
     fn decode(body: &mut Body<'_>) -> Self {
-        Namespaces { own: body.optional("own_namespace", false), names: body.optional("names", Vec::new()) }
+        Namespaces {
+            own: body.optional("own_namespace", false),
+            names: body.optional("names", Vec::new()),
+        }
     }
 }
 
@@ -54,6 +60,9 @@ impl Decode for Selector {
 
 impl Decode for Attach {
     fn decode(body: &mut Body<'_>) -> Self {
-        Attach { node: body.optional("node", false), namespace: body.optional("namespace", false) }
+        Attach {
+            node: body.optional("node", false),
+            namespace: body.optional("namespace", false),
+        }
     }
 }

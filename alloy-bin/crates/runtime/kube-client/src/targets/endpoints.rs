@@ -17,7 +17,10 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 impl EndpointSlice {
     /// Returns the name of the slice's service, or an empty string.
     pub(super) fn service(&self) -> &str {
-        self.metadata.labels.get(SERVICE_NAME).map_or("", |name| name)
+        self.metadata
+            .labels
+            .get(SERVICE_NAME)
+            .map_or("", |name| name)
     }
 }
 
@@ -36,9 +39,12 @@ impl Sources {
             for port in &subset.ports {
                 let number = port.port.unwrap_or(0);
                 let ready = subset.addresses.iter().map(|address| (address, "true"));
-                for (address, ready) in
-                    ready.chain(subset.not_ready_addresses.iter().map(|address| (address, "false")))
-                {
+                for (address, ready) in ready.chain(
+                    subset
+                        .not_ready_addresses
+                        .iter()
+                        .map(|address| (address, "false")),
+                ) {
                     let mut labels = group.clone();
                     set_address(&mut labels, address, port, ready);
                     match (&address.target_ref, &*address.node_name) {
@@ -80,10 +86,17 @@ impl Sources {
                         }
                         _ => self.attach_node(&mut labels, &endpoint.node_name),
                     }
-                    self.join_pod(&mut labels, endpoint.target_ref.as_ref(), port.port, None, &mut seen);
+                    self.join_pod(
+                        &mut labels,
+                        endpoint.target_ref.as_ref(),
+                        port.port,
+                        None,
+                        &mut seen,
+                    );
                     targets.push(
-                        labels
-                            .at(port.port.map_or(address.to_string(), |port| join_host_port(address, port))),
+                        labels.at(port
+                            .port
+                            .map_or(address.to_string(), |port| join_host_port(address, port))),
                     );
                 }
             }
@@ -93,8 +106,11 @@ impl Sources {
     }
 
     fn of_service(&self, namespace: &str, name: &str) -> Labels {
-        let mut labels =
-            self.services.get(namespace, name).map(|service| service_labels(&service)).unwrap_or_default();
+        let mut labels = self
+            .services
+            .get(namespace, name)
+            .map(|service| service_labels(&service))
+            .unwrap_or_default();
         self.set_namespace(&mut labels, namespace);
         labels
     }
@@ -109,27 +125,44 @@ impl Sources {
         protocol: Option<&str>,
         seen: &mut Seen,
     ) {
-        let Some(reference) = reference.filter(|reference| &*reference.kind == "Pod") else { return };
-        let Some(pod) = self.pods.get(&reference.namespace, &reference.name) else { return };
+        let Some(reference) = reference.filter(|reference| &*reference.kind == "Pod") else {
+            return;
+        };
+        let Some(pod) = self.pods.get(&reference.namespace, &reference.name) else {
+            return;
+        };
         *labels = labels.and(&pod_labels(&pod));
         for (container, is_init) in containers(&pod) {
-            let port = container.ports.iter().find(|port| Some(port.container_port) == number);
+            let port = container
+                .ports
+                .iter()
+                .find(|port| Some(port.container_port) == number);
             if let Some(port) = port {
                 set_container(labels, container, is_init);
                 set_port(labels, port, protocol.unwrap_or(&port.protocol));
             }
         }
         let key = (reference.namespace.clone(), reference.name.clone());
-        seen.entry(key).or_insert_with(|| (pod, Vec::new())).1.extend(number);
+        seen.entry(key)
+            .or_insert_with(|| (pod, Vec::new()))
+            .1
+            .extend(number);
     }
 }
 
 /// Adds targets for container ports that are not endpoints, because a service does not have to list
 /// the port with the metrics.
 fn other_ports(sources: &Sources, group: &Labels, seen: Seen, targets: &mut Vec<Target>) {
-    for (pod, known) in seen.values().filter(|(pod, _)| !pod.status.pod_ip.is_empty()) {
+    for (pod, known) in seen
+        .values()
+        .filter(|(pod, _)| !pod.status.pod_ip.is_empty())
+    {
         for (container, is_init) in containers(pod) {
-            for port in container.ports.iter().filter(|port| !known.contains(&port.container_port)) {
+            for port in container
+                .ports
+                .iter()
+                .filter(|port| !known.contains(&port.container_port))
+            {
                 let mut labels = group.and(&pod_labels(pod));
                 sources.attach_zone(&mut labels, &pod.spec.node_name);
                 set_container(&mut labels, container, is_init);
@@ -157,9 +190,18 @@ fn set_endpoint(labels: &mut Labels, endpoint: &Endpoint, port: &Port) {
     labels.set("endpointslice_port_protocol", &*port.protocol);
     labels.set_some("endpointslice_port", port.port);
     labels.set("endpointslice_port_app_protocol", &*port.app_protocol);
-    labels.set_some("endpointslice_endpoint_conditions_ready", endpoint.conditions.ready);
-    labels.set_some("endpointslice_endpoint_conditions_serving", endpoint.conditions.serving);
-    labels.set_some("endpointslice_endpoint_conditions_terminating", endpoint.conditions.terminating);
+    labels.set_some(
+        "endpointslice_endpoint_conditions_ready",
+        endpoint.conditions.ready,
+    );
+    labels.set_some(
+        "endpointslice_endpoint_conditions_serving",
+        endpoint.conditions.serving,
+    );
+    labels.set_some(
+        "endpointslice_endpoint_conditions_terminating",
+        endpoint.conditions.terminating,
+    );
     labels.set("endpointslice_endpoint_hostname", &*endpoint.hostname);
     labels.set("endpointslice_endpoint_node_name", &*endpoint.node_name);
     labels.set("endpointslice_endpoint_zone", &*endpoint.zone);

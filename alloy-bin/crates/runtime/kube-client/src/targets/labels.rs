@@ -31,7 +31,11 @@ impl Labels {
 
     /// Sets the labels for the labels and annotations of an object, but not for its name.
     pub(super) fn set_described(&mut self, role: &str, meta: &Meta) {
-        self.set_map(&format!("{role}_label_"), &format!("{role}_labelpresent_"), &meta.labels);
+        self.set_map(
+            &format!("{role}_label_"),
+            &format!("{role}_labelpresent_"),
+            &meta.labels,
+        );
         self.set_map(
             &format!("{role}_annotation_"),
             &format!("{role}_annotationpresent_"),
@@ -39,7 +43,12 @@ impl Labels {
         );
     }
 
-    pub(super) fn set_map(&mut self, prefix: &str, present: &str, map: &BTreeMap<Box<str>, Box<str>>) {
+    pub(super) fn set_map(
+        &mut self,
+        prefix: &str,
+        present: &str,
+        map: &BTreeMap<Box<str>, Box<str>>,
+    ) {
         for (name, value) in map {
             let name = sanitized(name);
             self.set(&format!("{prefix}{name}"), &**value);
@@ -51,7 +60,11 @@ impl Labels {
     /// used.
     pub(super) fn and(&self, more: &Labels) -> Labels {
         let mut both = self.clone();
-        both.0.extend(more.0.iter().map(|(name, value)| (name.clone(), value.clone())));
+        both.0.extend(
+            more.0
+                .iter()
+                .map(|(name, value)| (name.clone(), value.clone())),
+        );
         both
     }
 
@@ -72,5 +85,7 @@ impl Labels {
 
 /// Replaces all characters that are invalid in label names.
 pub fn sanitized(name: &str) -> String {
-    name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
+    name.chars()
+        .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+        .collect()
 }

@@ -121,8 +121,12 @@ pub struct ContainerStatus {
 
 fn readiness<'de, D: Deserializer<'de>>(from: D) -> Result<Box<str>, D::Error> {
     let conditions: Vec<Condition> = null_is_empty(from)?;
-    let ready = conditions.into_iter().find(|condition| &*condition.r#type == "Ready");
-    Ok(ready.map(|condition| condition.status.to_lowercase().into()).unwrap_or_default())
+    let ready = conditions
+        .into_iter()
+        .find(|condition| &*condition.r#type == "Ready");
+    Ok(ready
+        .map(|condition| condition.status.to_lowercase().into())
+        .unwrap_or_default())
 }
 
 /// A node.

@@ -8,8 +8,14 @@ use alloy_component::Target;
 use alloy_go_compat::address::join_host_port;
 
 /// The types of a node's addresses, by priority. The first type that the node has is used.
-const NODE_ADDRESSES: [&str; 6] =
-    ["InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname"];
+const NODE_ADDRESSES: [&str; 6] = [
+    "InternalIP",
+    "InternalDNS",
+    "ExternalIP",
+    "ExternalDNS",
+    "LegacyHostIP",
+    "Hostname",
+];
 
 impl Sources {
     /// Returns one target for each container port, and one for each container without ports. A pod
@@ -23,8 +29,11 @@ impl Sources {
         self.attach_node(&mut group, &pod.spec.node_name);
         let mut targets = Vec::new();
         for (container, is_init) in containers(pod) {
-            let statuses =
-                if is_init { &pod.status.init_container_statuses } else { &pod.status.container_statuses };
+            let statuses = if is_init {
+                &pod.status.init_container_statuses
+            } else {
+                &pod.status.container_statuses
+            };
             let status = statuses.iter().find(|status| status.name == container.name);
             let mut labels = group.clone();
             labels.set(
@@ -48,9 +57,13 @@ impl Sources {
     /// Returns one target for the node's kubelet.
     pub fn node(&self, node: &Node) -> Vec<Target> {
         let mut target = kubelet(node);
-        if let (Some(target), Some(zone)) = (&mut target, zone(&node.metadata).filter(|_| discovers_zones()))
-        {
-            target.0.insert(TARGET_ZONE_LABEL.to_owned(), zone.to_owned());
+        if let (Some(target), Some(zone)) = (
+            &mut target,
+            zone(&node.metadata).filter(|_| discovers_zones()),
+        ) {
+            target
+                .0
+                .insert(TARGET_ZONE_LABEL.to_owned(), zone.to_owned());
         }
         target.into_iter().collect()
     }
@@ -74,7 +87,10 @@ impl Sources {
             labels.set("service_port_name", &*port.name);
             labels.set("service_port_number", number.to_string());
             labels.set("service_port_protocol", &*port.protocol);
-            labels.at(join_host_port(&format!("{}.{}.svc", meta.name, meta.namespace), number))
+            labels.at(join_host_port(
+                &format!("{}.{}.svc", meta.name, meta.namespace),
+                number,
+            ))
         };
         spec.ports.iter().map(target).collect()
     }
@@ -88,11 +104,23 @@ impl Sources {
         group.set("ingress_class_name", &*spec.ingress_class_name);
         let mut targets = Vec::new();
         for rule in &spec.rules {
-            let is_secure = spec.tls.iter().flat_map(|tls| &tls.hosts).any(|host| is_host(host, &rule.host));
+            let is_secure = spec
+                .tls
+                .iter()
+                .flat_map(|tls| &tls.hosts)
+                .any(|host| is_host(host, &rule.host));
             group.set("ingress_scheme", if is_secure { "https" } else { "http" });
             group.set("ingress_host", &*rule.host);
-            let paths = rule.http.iter().flat_map(|http| &http.paths).map(|path| &*path.path);
-            let paths: Vec<&str> = if rule.http.is_some() { paths.collect() } else { vec!["/"] };
+            let paths = rule
+                .http
+                .iter()
+                .flat_map(|http| &http.paths)
+                .map(|path| &*path.path);
+            let paths: Vec<&str> = if rule.http.is_some() {
+                paths.collect()
+            } else {
+                vec!["/"]
+            };
             for path in paths {
                 let mut labels = group.clone();
                 labels.set("ingress_path", if path.is_empty() { "/" } else { path });
@@ -114,16 +142,19 @@ impl Sources {
     /// Adds the label with the node's zone, if it is wanted.
     pub(super) fn attach_zone(&self, labels: &mut Labels, name: &str) {
         if let Some(node) = self.zones.get("", name) {
-            labels
-                .set_plain(TARGET_ZONE_LABEL.to_owned(), zone(&node.metadata).unwrap_or_default().to_owned());
+            labels.set_plain(
+                TARGET_ZONE_LABEL.to_owned(),
+                zone(&node.metadata).unwrap_or_default().to_owned(),
+            );
         }
     }
 
     /// Adds the labels with the node's zone and metadata, if they are wanted.
     pub(super) fn attach_node(&self, labels: &mut Labels, name: &str) {
         self.attach_zone(labels, name);
-        if let Some(node) =
-            Some(name).filter(|_| self.wanted.attach.node).and_then(|name| self.nodes.get("", name))
+        if let Some(node) = Some(name)
+            .filter(|_| self.wanted.attach.node)
+            .and_then(|name| self.nodes.get("", name))
         {
             labels.set_meta("node", &node.metadata);
         }
@@ -142,14 +173,23 @@ fn kubelet(node: &Node) -> Option<Target> {
     labels.set("node_provider_id", &*node.spec.provider_id);
     for condition in &node.status.conditions {
         let name = sanitized(&condition.r#type.to_lowercase());
-        labels.set(&format!("node_condition_{name}"), condition.status.to_lowercase());
+        labels.set(
+            &format!("node_condition_{name}"),
+            condition.status.to_lowercase(),
+        );
     }
     labels.set_plain("instance".to_owned(), node.metadata.name.to_string());
     // If there are several addresses of the same type, the first one is used.
     for address in addresses.iter().rev() {
-        labels.set(&format!("node_address_{}", sanitized(&address.r#type)), &*address.address);
+        labels.set(
+            &format!("node_address_{}", sanitized(&address.r#type)),
+            &*address.address,
+        );
     }
-    Some(labels.at(join_host_port(&address.address, node.status.daemon_endpoints.kubelet_endpoint.port)))
+    Some(labels.at(join_host_port(
+        &address.address,
+        node.status.daemon_endpoints.kubelet_endpoint.port,
+    )))
 }
 
 pub(super) fn pod_labels(pod: &Pod) -> Labels {
@@ -157,12 +197,24 @@ pub(super) fn pod_labels(pod: &Pod) -> Labels {
     let mut labels = Labels::default();
     labels.set_meta("pod", &pod.metadata);
     labels.set("pod_ip", &*status.pod_ip);
-    labels.set("pod_ready", if status.ready.is_empty() { "unknown" } else { &status.ready });
+    labels.set(
+        "pod_ready",
+        if status.ready.is_empty() {
+            "unknown"
+        } else {
+            &status.ready
+        },
+    );
     labels.set("pod_phase", &*status.phase);
     labels.set("pod_node_name", &*pod.spec.node_name);
     labels.set("pod_host_ip", &*status.host_ip);
     labels.set("pod_uid", &*pod.metadata.uid);
-    if let Some(owner) = pod.metadata.owner_references.iter().find(|owner| owner.controller) {
+    if let Some(owner) = pod
+        .metadata
+        .owner_references
+        .iter()
+        .find(|owner| owner.controller)
+    {
         labels.set("pod_controller_kind", &*owner.kind);
         labels.set("pod_controller_name", &*owner.name);
     }
@@ -177,8 +229,16 @@ pub(super) fn service_labels(service: &Service) -> Labels {
 
 /// Returns all containers, each with true if it is an init container.
 pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = (&Container, bool)> {
-    let first = pod.spec.init_containers.iter().map(|container| (container, true));
-    pod.spec.containers.iter().map(|container| (container, false)).chain(first)
+    let first = pod
+        .spec
+        .init_containers
+        .iter()
+        .map(|container| (container, true));
+    pod.spec
+        .containers
+        .iter()
+        .map(|container| (container, false))
+        .chain(first)
 }
 
 pub(super) fn set_container(labels: &mut Labels, container: &Container, is_init: bool) {
@@ -197,7 +257,9 @@ pub(super) fn set_port(labels: &mut Labels, port: &ContainerPort, protocol: &str
 fn is_host(pattern: &str, host: &str) -> bool {
     let behind_first = |name: &str| name.split_once('.').map(|(_, rest)| rest.to_owned());
     pattern == host
-        || pattern.strip_prefix("*.").is_some_and(|rest| behind_first(host).is_some_and(|host| host == rest))
+        || pattern
+            .strip_prefix("*.")
+            .is_some_and(|rest| behind_first(host).is_some_and(|host| host == rest))
 }
 
 #[cfg(test)]
@@ -212,9 +274,16 @@ mod tests {
             {"type": "example.com/Disk", "status": "Unknown"}]}}"#;
         let Target(labels) = kubelet(&serde_json::from_str(node).unwrap()).unwrap();
         let conditions = labels.iter().filter_map(|(name, value)| {
-            Some((name.strip_prefix("__meta_kubernetes_node_condition_")?, value.as_str()))
+            Some((
+                name.strip_prefix("__meta_kubernetes_node_condition_")?,
+                value.as_str(),
+            ))
         });
-        let expected = [("example_com_disk", "unknown"), ("memorypressure", "false"), ("ready", "true")];
+        let expected = [
+            ("example_com_disk", "unknown"),
+            ("memorypressure", "false"),
+            ("ready", "true"),
+        ];
         assert_eq!(conditions.collect::<Vec<_>>(), expected);
         assert_eq!(labels["__address__"], "10.0.0.1:10250");
     }

@@ -47,15 +47,24 @@ impl Sources {
     pub fn new(wanted: &Arc<Wanted>, id: &str) -> anyhow::Result<Self> {
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let api = Api::shared(&wanted.access)?;
-        let node = std::env::var(NODE).ok().filter(|node| !node.is_empty() && !wanted.all_nodes);
-        let plan = Plan { node: plan_node(node, wanted, id), api: &api, wanted };
+        let node = std::env::var(NODE)
+            .ok()
+            .filter(|node| !node.is_empty() && !wanted.all_nodes);
+        let plan = Plan {
+            node: plan_node(node, wanted, id),
+            api: &api,
+            wanted,
+        };
         let role = wanted.role;
         let (is_endpoints, is_slices) = (role == Role::Endpoints, role == Role::EndpointSlice);
         let attach = wanted.attach;
         let has_node = matches!(role, Role::Pod | Role::Endpoints | Role::EndpointSlice);
         Ok(Sources {
             pods: plan.stores(Role::Pod, role == Role::Pod || is_endpoints || is_slices),
-            services: plan.stores(Role::Service, role == Role::Service || is_endpoints || is_slices),
+            services: plan.stores(
+                Role::Service,
+                role == Role::Service || is_endpoints || is_slices,
+            ),
             endpoints: plan.stores(Role::Endpoints, is_endpoints),
             slices: plan.stores(Role::EndpointSlice, is_slices),
             ingresses: plan.stores(Role::Ingress, role == Role::Ingress),
@@ -105,7 +114,8 @@ impl Sources {
         let mut others = self.namespaces.generation() + self.zones.generation();
         match self.wanted.role {
             Role::Endpoints | Role::EndpointSlice => {
-                others += self.pods.generation() + self.services.generation() + self.nodes.generation();
+                others +=
+                    self.pods.generation() + self.services.generation() + self.nodes.generation();
             }
             Role::Pod => others += self.nodes.generation(),
             Role::Node | Role::Service | Role::Ingress => {}
@@ -115,11 +125,19 @@ impl Sources {
 
     /// Returns the targets whose object is wanted; for endpoints, their service counts. `is_wanted`
     /// decides by namespace and labels.
-    pub fn select(&self, is_wanted: impl Fn(&str, &BTreeMap<Box<str>, Box<str>>) -> bool) -> Vec<Target> {
+    pub fn select(
+        &self,
+        is_wanted: impl Fn(&str, &BTreeMap<Box<str>, Box<str>>) -> bool,
+    ) -> Vec<Target> {
         let none = BTreeMap::new();
         let of_service = |namespace: &str, name: &str| {
             let service = self.services.get(namespace, name);
-            is_wanted(namespace, service.as_ref().map_or(&none, |service| &service.metadata.labels))
+            is_wanted(
+                namespace,
+                service
+                    .as_ref()
+                    .map_or(&none, |service| &service.metadata.labels),
+            )
         };
         let mut targets = Vec::new();
         let role = self.wanted.role;
@@ -159,7 +177,8 @@ impl Sources {
     /// Returns a number that changes whenever targets may have changed, and that differs between
     /// instances.
     pub fn number(&self) -> u64 {
-        let own = self.endpoints.generation() + self.slices.generation() + self.ingresses.generation();
+        let own =
+            self.endpoints.generation() + self.slices.generation() + self.ingresses.generation();
         let shared = self.pods.generation() + self.nodes.generation() + self.services.generation();
         (own + shared + self.zones.generation() + self.namespaces.generation())
             .wrapping_add(self.number << 32)
@@ -167,12 +186,20 @@ impl Sources {
 
     /// Returns the counters for the changes of objects, by role.
     pub fn tallies(&self) -> Vec<(&'static str, &Tally)> {
-        fn all<T: Object>(role: Role, stores: &Stores<T>) -> impl Iterator<Item = (&'static str, &Tally)> {
-            stores.0.iter().take(1).map(move |store| (role.name(), store.tally()))
+        fn all<T: Object>(
+            role: Role,
+            stores: &Stores<T>,
+        ) -> impl Iterator<Item = (&'static str, &Tally)> {
+            stores
+                .0
+                .iter()
+                .take(1)
+                .map(move |store| (role.name(), store.tally()))
         }
         let tallies = all(Role::Pod, &self.pods).chain(all(Role::Node, &self.nodes));
-        let tallies =
-            tallies.chain(all(Role::Service, &self.services)).chain(all(Role::Endpoints, &self.endpoints));
+        let tallies = tallies
+            .chain(all(Role::Service, &self.services))
+            .chain(all(Role::Endpoints, &self.endpoints));
         let tallies = tallies.chain(all(Role::EndpointSlice, &self.slices));
         tallies.chain(all(Role::Ingress, &self.ingresses)).collect()
     }
@@ -181,7 +208,10 @@ impl Sources {
 /// Returns the node to which discovery is limited, and logs this once.
 fn plan_node(node: Option<String>, wanted: &Wanted, id: &str) -> Option<String> {
     let role = wanted.role;
-    let has_own = wanted.selectors.iter().any(|own| own.role == role && !own.field.is_empty());
+    let has_own = wanted
+        .selectors
+        .iter()
+        .any(|own| own.role == role && !own.field.is_empty());
     let node = node.filter(|_| matches!(role, Role::Pod | Role::Node) && !has_own)?;
     tracing::info!(
         component_id = id,
@@ -205,13 +235,23 @@ impl Plan<'_> {
         }
         let Wanted { namespaces, .. } = self.wanted;
         let own = namespaces.own.then(|| self.api.namespace()).flatten();
-        let mut names: Vec<String> = namespaces.names.iter().cloned().chain(own.map(str::to_owned)).collect();
+        let mut names: Vec<String> = namespaces
+            .names
+            .iter()
+            .cloned()
+            .chain(own.map(str::to_owned))
+            .collect();
         names.sort_unstable();
         names.dedup();
         if names.is_empty() {
             names.push(String::new());
         }
-        Stores(names.into_iter().map(|name| self.api.store(self.selection(role, name))).collect())
+        Stores(
+            names
+                .into_iter()
+                .map(|name| self.api.store(self.selection(role, name)))
+                .collect(),
+        )
     }
 
     fn of_cluster<T: Object>(&self, role: Role, is_needed: bool) -> Stores<T> {
@@ -228,7 +268,11 @@ impl Plan<'_> {
                 _ => {}
             }
         }
-        Selection { namespace, labels, fields }
+        Selection {
+            namespace,
+            labels,
+            fields,
+        }
     }
 }
 
@@ -243,7 +287,11 @@ impl<T: Object> Stores<T> {
         if self.0.is_empty() {
             return None;
         }
-        let key = if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") };
+        let key = if namespace.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{namespace}/{name}")
+        };
         self.0.iter().find_map(|store| store.get(&key))
     }
 
@@ -252,8 +300,11 @@ impl<T: Object> Stores<T> {
     }
 
     fn troubles(&self, troubles: &mut Vec<String>) {
-        troubles
-            .extend(self.0.iter().filter_map(|store| Some(format!("{}: {}", T::PLURAL, store.trouble()?))));
+        troubles.extend(
+            self.0
+                .iter()
+                .filter_map(|store| Some(format!("{}: {}", T::PLURAL, store.trouble()?))),
+        );
     }
 
     fn generation(&self) -> u64 {

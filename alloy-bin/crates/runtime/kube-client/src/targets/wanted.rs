@@ -81,10 +81,20 @@ impl Wanted {
     /// all selectors of their kind.
     pub fn selection_of(&self, role: Role) -> (String, String) {
         let joined = |part: fn(&Selector) -> &str| {
-            let parts = self.selectors.iter().filter(|selector| selector.role == role).map(part);
-            parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
+            let parts = self
+                .selectors
+                .iter()
+                .filter(|selector| selector.role == role)
+                .map(part);
+            parts
+                .filter(|part| !part.is_empty())
+                .collect::<Vec<_>>()
+                .join(",")
         };
-        (joined(|selector| &selector.label), joined(|selector| &selector.field))
+        (
+            joined(|selector| &selector.label),
+            joined(|selector| &selector.field),
+        )
     }
 }
 
@@ -101,7 +111,10 @@ impl Role {
 
     /// Returns the role's name in the configuration.
     pub fn name(self) -> &'static str {
-        Self::NAMES.iter().find(|(_, role)| *role == self).map_or("", |(name, _)| name)
+        Self::NAMES
+            .iter()
+            .find(|(_, role)| *role == self)
+            .map_or("", |(name, _)| name)
     }
 
     /// Returns the kinds of objects that are always read for this role.
@@ -137,11 +150,20 @@ mod tests {
                 selector(Role::Node, "zone=1", ""),
                 selector(Role::Pod, "app=x", "status.phase=Running"),
             ],
-            attach: Attach { node: true, namespace: false },
+            attach: Attach {
+                node: true,
+                namespace: false,
+            },
             all_nodes: false,
         };
         let of = |role| wanted.selection_of(role);
-        assert_eq!(of(Role::Pod), ("app=x".to_owned(), "spec.nodeName=a,status.phase=Running".to_owned()));
+        assert_eq!(
+            of(Role::Pod),
+            (
+                "app=x".to_owned(),
+                "spec.nodeName=a,status.phase=Running".to_owned()
+            )
+        );
         assert_eq!(of(Role::Node), ("zone=1".to_owned(), String::new()));
         assert_eq!(of(Role::Service), (String::new(), String::new()));
         assert_eq!(wanted.selectable(), [Role::Pod, Role::Node]);

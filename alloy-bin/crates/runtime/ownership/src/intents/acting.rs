@@ -61,7 +61,8 @@ impl Acting {
                 period.from_ns = period.from_ns.max(base_ns - 1);
             }
             // If that node had read the new file too, its batches from this one on are still repeated.
-            self.batches.extend((sequence..).zip(announced.skip_while(|batch| batch.base_ns != base_ns)));
+            self.batches
+                .extend((sequence..).zip(announced.skip_while(|batch| batch.base_ns != base_ns)));
             if self.batches.contains_key(&sequence) {
                 return true;
             }
@@ -74,22 +75,42 @@ impl Acting {
         });
         let is_new = is_next && self.batches.len() < BATCHES_MAX;
         if is_new {
-            self.batches.insert(sequence, Batch { base_ns, bytes: bytes.clone(), since: None });
+            self.batches.insert(
+                sequence,
+                Batch {
+                    base_ns,
+                    bytes: bytes.clone(),
+                    since: None,
+                },
+            );
         }
         is_new
     }
 
     /// Removes batches that all endpoints have. While records wait, the last one stays: the next begins there.
     pub(super) fn tidy(&mut self) {
-        let mut waiting = self.endpoints.values().filter(|endpoint| endpoint.outstanding > 0).peekable();
+        let mut waiting = self
+            .endpoints
+            .values()
+            .filter(|endpoint| endpoint.outstanding > 0)
+            .peekable();
         let delivered_ns = if waiting.peek().is_some() {
-            waiting.map(|endpoint| endpoint.reached_ns).min().flatten().map(|reached_ns| reached_ns - 1)
+            waiting
+                .map(|endpoint| endpoint.reached_ns)
+                .min()
+                .flatten()
+                .map(|reached_ns| reached_ns - 1)
         } else {
             // Inherited batches that are not accepted yet are still being offered to other endpoints.
             self.repeats_to.is_none().then_some(self.accepted_ns)
         };
-        let is_waiting = self.endpoints.values().any(|endpoint| endpoint.outstanding > 0);
-        let Some(delivered_ns) = delivered_ns else { return };
+        let is_waiting = self
+            .endpoints
+            .values()
+            .any(|endpoint| endpoint.outstanding > 0);
+        let Some(delivered_ns) = delivered_ns else {
+            return;
+        };
         self.delivered_ns = self.delivered_ns.max(delivered_ns);
         while let Some(first) = self.batches.first_entry()
             && first.get().base_ns <= delivered_ns
@@ -108,7 +129,10 @@ impl Acting {
             periods: &self.periods,
             custody: self.custody.as_deref().unwrap_or_default(),
             accepted_ns: self.accepted_ns,
-            batches: self.batches.values().map(|batch| (batch.base_ns, &batch.bytes[..])),
+            batches: self
+                .batches
+                .values()
+                .map(|batch| (batch.base_ns, &batch.bytes[..])),
             lineage: &self.lineage,
         };
         state.encode()

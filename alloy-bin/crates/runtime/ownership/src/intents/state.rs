@@ -70,7 +70,13 @@ impl State {
         for _ in 0..state.try_get_u16_le().ok()? {
             batches.push((state.try_get_i64_le().ok()?, take_bytes(&mut state)?));
         }
-        Some(State { periods, custody, accepted_ns, batches, lineage: Lineage::decode(state) })
+        Some(State {
+            periods,
+            custody,
+            accepted_ns,
+            batches,
+            lineage: Lineage::decode(state),
+        })
     }
 
     /// Returns true if the state says where to continue. That of a file which nobody could open does not.
@@ -96,12 +102,17 @@ impl State {
     /// copy of this one, or both descend from one period and more lines were delivered under this one.
     /// Batches that the other one repeats with their times do not count.
     pub(crate) fn is_further_than(&self, other: &State) -> bool {
-        let (Some(own), Some(others)) = (self.progress(), other.progress()) else { return false };
+        let (Some(own), Some(others)) = (self.progress(), other.progress()) else {
+            return false;
+        };
         let has = |id: u64| self.periods.iter().any(|period| period.id == id);
         match has(other.last_period()) {
             true => own > others,
             false => {
-                let is_repeated = other.batches.iter().any(|(base_ns, _)| *base_ns == own.delivered_ns);
+                let is_repeated = other
+                    .batches
+                    .iter()
+                    .any(|(base_ns, _)| *base_ns == own.delivered_ns);
                 own.delivered_ns > others.delivered_ns
                     && !is_repeated
                     && other.periods.iter().any(|period| has(period.id))
@@ -130,9 +141,15 @@ pub(crate) struct StateRef<'a, B> {
 
 impl<'a, B: ExactSizeIterator<Item = (i64, &'a [u8])>> StateRef<'a, B> {
     pub(crate) fn encode(self) -> Bytes {
-        let labels = self.lineage.labels.iter().map(|(_, labels)| 10 + labels.as_ref().packed().len());
-        let lists = self.periods.len() * 16 + self.batches.len() * 71 + self.lineage.former_keys.len() * 8;
-        let mut out = BytesMut::with_capacity(40 + self.custody.len() + lists + labels.sum::<usize>());
+        let labels = self
+            .lineage
+            .labels
+            .iter()
+            .map(|(_, labels)| 10 + labels.as_ref().packed().len());
+        let lists =
+            self.periods.len() * 16 + self.batches.len() * 71 + self.lineage.former_keys.len() * 8;
+        let mut out =
+            BytesMut::with_capacity(40 + self.custody.len() + lists + labels.sum::<usize>());
         out.put_slice(&[VERSION, u8::from(self.is_settled)]);
         put_periods(&mut out, self.periods);
         out.put_i64_le(self.accepted_ns);
@@ -151,21 +168,42 @@ impl Lineage {
     /// Returns the lineage of a key that has no earlier one.
     pub(crate) fn new(key: u64, source: u64, labels: Option<Labels>) -> Self {
         let labels = labels.filter(|labels| labels.as_ref().packed().len() <= LABELS_BYTES_MAX);
-        let labels = labels.map(|labels| (i64::MAX, labels)).into_iter().collect();
-        Lineage { key, source, delivered_ns: i64::MIN, former_keys: Vec::new(), labels }
+        let labels = labels
+            .map(|labels| (i64::MAX, labels))
+            .into_iter()
+            .collect();
+        Lineage {
+            key,
+            source,
+            delivered_ns: i64::MIN,
+            former_keys: Vec::new(),
+            labels,
+        }
     }
 
     /// Makes a new lineage continue that of the state with which its period begins.
     pub(super) fn inherit(&mut self, state: &State) {
-        let Some(earlier) = &state.lineage else { return };
+        let Some(earlier) = &state.lineage else {
+            return;
+        };
         self.delivered_ns = earlier.delivered_ns;
-        self.former_keys = earlier.former_keys.iter().copied().chain([earlier.key]).collect();
+        self.former_keys = earlier
+            .former_keys
+            .iter()
+            .copied()
+            .chain([earlier.key])
+            .collect();
         self.former_keys.retain(|former| *former != self.key);
-        self.former_keys.drain(..self.former_keys.len().saturating_sub(FORMER_KEYS_MAX));
+        self.former_keys
+            .drain(..self.former_keys.len().saturating_sub(FORMER_KEYS_MAX));
         // A repeated batch keeps its labels, because Loki recognizes a line only within its stream.
         let mut labels: Vec<(i64, Labels)> = Vec::new();
         for (base_ns, _) in &state.batches {
-            let Some((_, own)) = earlier.labels.iter().find(|(until_ns, _)| base_ns <= until_ns) else {
+            let Some((_, own)) = earlier
+                .labels
+                .iter()
+                .find(|(until_ns, _)| base_ns <= until_ns)
+            else {
                 break;
             };
             match labels.last_mut() {
@@ -180,7 +218,10 @@ impl Lineage {
 
     /// Returns the labels of new batches.
     pub(crate) fn current_labels(&self) -> Option<&Labels> {
-        self.labels.last().filter(|(until_ns, _)| *until_ns == i64::MAX).map(|(_, labels)| labels)
+        self.labels
+            .last()
+            .filter(|(until_ns, _)| *until_ns == i64::MAX)
+            .map(|(_, labels)| labels)
     }
 
     fn encode(&self, out: &mut BytesMut) {
@@ -204,7 +245,9 @@ impl Lineage {
         let (key, source) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
         let delivered_ns = bytes.try_get_i64_le().ok()?;
         let count = bytes.try_get_u8().ok()?;
-        let former_keys = (0..count).map(|_| bytes.try_get_u64_le().ok()).collect::<Option<_>>()?;
+        let former_keys = (0..count)
+            .map(|_| bytes.try_get_u64_le().ok())
+            .collect::<Option<_>>()?;
         let mut labels = Vec::new();
         for _ in 0..bytes.try_get_u8().ok()? {
             let until_ns = bytes.try_get_i64_le().ok()?;
@@ -214,7 +257,13 @@ impl Lineage {
             }
             labels.push((until_ns, Labels::new(pairs)));
         }
-        Some(Lineage { key, source, delivered_ns, former_keys, labels })
+        Some(Lineage {
+            key,
+            source,
+            delivered_ns,
+            former_keys,
+            labels,
+        })
     }
 }
 
@@ -228,8 +277,12 @@ pub(super) fn put_periods(out: &mut BytesMut, periods: &[OwnershipPeriod]) {
 
 pub(super) fn take_periods(bytes: &mut impl Buf) -> Option<Vec<OwnershipPeriod>> {
     let count = bytes.try_get_u8().ok()?;
-    let one =
-        |_| Some(OwnershipPeriod { id: bytes.try_get_u64_le().ok()?, from_ns: bytes.try_get_i64_le().ok()? });
+    let one = |_| {
+        Some(OwnershipPeriod {
+            id: bytes.try_get_u64_le().ok()?,
+            from_ns: bytes.try_get_i64_le().ok()?,
+        })
+    };
     (0..count).map(one).collect()
 }
 

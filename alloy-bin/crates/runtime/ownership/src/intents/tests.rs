@@ -54,7 +54,11 @@ struct Place {
 impl Place {
     fn encode(self) -> Bytes {
         let mut out = BytesMut::new();
-        let offered = self.offered.unwrap_or(Range { from: 0, to: 0, base_ns: 0 });
+        let offered = self.offered.unwrap_or(Range {
+            from: 0,
+            to: 0,
+            base_ns: 0,
+        });
         out.put_u64_le(self.offset);
         out.put_i64_le(self.last_ns);
         out.put_u64_le(offered.to);
@@ -65,7 +69,15 @@ impl Place {
     fn decode(mut bytes: Bytes) -> Self {
         let (offset, last_ns) = (bytes.get_u64_le(), bytes.get_i64_le());
         let (to, base_ns) = (bytes.get_u64_le(), bytes.get_i64_le());
-        Place { offset, last_ns, offered: (to > 0).then_some(Range { from: offset, to, base_ns }) }
+        Place {
+            offset,
+            last_ns,
+            offered: (to > 0).then_some(Range {
+                from: offset,
+                to,
+                base_ns,
+            }),
+        }
     }
 }
 
@@ -114,7 +126,9 @@ struct Machine {
 
 /// Returns the seeds of the simulations. The environment variable `INTENTS_SEEDS` sets their number.
 fn seeds() -> std::ops::Range<u64> {
-    let given = std::env::var("INTENTS_SEEDS").ok().and_then(|count| count.parse().ok());
+    let given = std::env::var("INTENTS_SEEDS")
+        .ok()
+        .and_then(|count| count.parse().ok());
     0..given.unwrap_or(6)
 }
 
@@ -145,9 +159,14 @@ fn a_split_loses_nothing() {
 #[test]
 fn without_intents_lines_are_lost_and_doubled() {
     let outcomes = seeds().map(|seed| simulate(seed, false, true));
-    let (lost, doubled) = outcomes.fold((0, 0), |sum, (_, lost, doubled, _)| (sum.0 + lost, sum.1 + doubled));
+    let (lost, doubled) = outcomes.fold((0, 0), |sum, (_, lost, doubled, _)| {
+        (sum.0 + lost, sum.1 + doubled)
+    });
     println!("lost {lost}, doubled {doubled}");
-    assert!(lost > 0 && doubled > 0, "the simulation shows nothing: lost {lost}, doubled {doubled}");
+    assert!(
+        lost > 0 && doubled > 0,
+        "the simulation shows nothing: lost {lost}, doubled {doubled}"
+    );
 }
 
 #[test]
@@ -168,7 +187,8 @@ fn more_batches_than_are_announced_at_once_leave_none_out() {
         let (mut accepted, mut delivered) = (0, 0);
         while delivered < all {
             if accepted < all && chance.below(3) > 0 {
-                let (position, last_ns) = (lines(period, accepted).batch, 999 + 10 * accepted as i64);
+                let (position, last_ns) =
+                    (lines(period, accepted).batch, 999 + 10 * accepted as i64);
                 let offered = Some((accepted, lines(period, accepted).base_ns));
                 intents.handle_accepted_position(key, position, last_ns, offered);
                 // Some batches never become a record, because all their lines are dropped on the way.
@@ -196,6 +216,10 @@ fn more_batches_than_are_announced_at_once_leave_none_out() {
             );
         }
         let state = Inherited::decode(&intents.state(key).unwrap());
-        assert!(state.batches.len() <= 1, "seed {seed}: {} are left", state.batches.len());
+        assert!(
+            state.batches.len() <= 1,
+            "seed {seed}: {} are left",
+            state.batches.len()
+        );
     }
 }

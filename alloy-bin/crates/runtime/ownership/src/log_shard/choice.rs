@@ -27,7 +27,11 @@ pub(super) fn choose(
     records.sort_by_key(|record| std::cmp::Reverse(record.version));
     let mut best: BTreeMap<u64, Candidate> = BTreeMap::new();
     let states = records.into_iter().map(|record| (record.key, record.state));
-    for (key, bytes) in given.map(|given| (key, given.clone())).into_iter().chain(states) {
+    for (key, bytes) in given
+        .map(|given| (key, given.clone()))
+        .into_iter()
+        .chain(states)
+    {
         let Some(state) = State::decode(bytes.clone()) else {
             if given == Some(&bytes) {
                 // This is a plain position, which has nothing to compare.
@@ -35,21 +39,30 @@ pub(super) fn choose(
             }
             continue;
         };
-        if state.has_position() && best.get(&key).is_none_or(|known| state.is_further_than(&known.state)) {
+        if state.has_position()
+            && best
+                .get(&key)
+                .is_none_or(|known| state.is_further_than(&known.state))
+        {
             best.insert(key, Candidate { key, bytes, state });
         }
     }
     // Another target of the same file keeps its state for itself.
-    let former = best.values().filter(|other| other.key != key && !targets.contains_key(&other.key));
+    let former = best
+        .values()
+        .filter(|other| other.key != key && !targets.contains_key(&other.key));
     let chosen = match best.get(&key) {
         // The file had these labels before, and may have been read under others since then.
-        Some(own) => {
-            former.filter(|other| other.continues(own)).max_by_key(|other| other.recency()).unwrap_or(own)
-        }
+        Some(own) => former
+            .filter(|other| other.continues(own))
+            .max_by_key(|other| other.recency())
+            .unwrap_or(own),
         None => {
             let labels = targets.get(&key).and_then(|target| target.labels.as_ref());
             let is_last = |one: &Candidate| !best.values().any(|other| other.continues(one));
-            former.max_by_key(|other| (is_last(other), other.common_labels(labels), other.recency()))?
+            former.max_by_key(|other| {
+                (is_last(other), other.common_labels(labels), other.recency())
+            })?
         }
     };
     (given != Some(&chosen.bytes)).then(|| chosen.bytes.clone())
@@ -58,7 +71,11 @@ pub(super) fn choose(
 impl Candidate {
     /// Returns true if this state has taken the place of the other one, which has another key.
     fn continues(&self, other: &Candidate) -> bool {
-        let former_keys = self.state.lineage.as_ref().map_or(&[][..], |lineage| &lineage.former_keys);
+        let former_keys = self
+            .state
+            .lineage
+            .as_ref()
+            .map_or(&[][..], |lineage| &lineage.former_keys);
         former_keys.contains(&other.key) && self.state.last_period() > other.state.last_period()
     }
 
@@ -69,8 +86,17 @@ impl Candidate {
 
     /// Returns the number of these labels that the state's lines have too.
     fn common_labels(&self, labels: Option<&Labels>) -> usize {
-        let own = self.state.lineage.as_ref().and_then(|lineage| lineage.current_labels());
-        let (Some(own), Some(labels)) = (own, labels) else { return 0 };
-        labels.iter().filter(|(name, value)| own.get(name) == Some(value)).count()
+        let own = self
+            .state
+            .lineage
+            .as_ref()
+            .and_then(|lineage| lineage.current_labels());
+        let (Some(own), Some(labels)) = (own, labels) else {
+            return 0;
+        };
+        labels
+            .iter()
+            .filter(|(name, value)| own.get(name) == Some(value))
+            .count()
     }
 }

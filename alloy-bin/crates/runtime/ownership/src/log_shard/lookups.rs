@@ -109,13 +109,24 @@ impl Lookups {
         origin: Origin,
     ) {
         self.started.remove(&(source, key));
-        self.waiting.insert(key, Waiting { source, state, origin, attempts: 0, due: now });
+        self.waiting.insert(
+            key,
+            Waiting {
+                source,
+                state,
+                origin,
+                attempts: 0,
+                due: now,
+            },
+        );
         self.due.insert((now, key));
     }
 
     /// Handles a key that has to stop. Returns true if it was still waiting, so that the component does not know it.
     pub(super) fn handle_stop(&mut self, key: u64) -> bool {
-        let Some(waiting) = self.waiting.remove(&key) else { return false };
+        let Some(waiting) = self.waiting.remove(&key) else {
+            return false;
+        };
         self.due.remove(&(waiting.due, key));
         if let Some(round) = &mut self.round
             && round.keys.get(&waiting.source) == Some(&key)
@@ -130,10 +141,18 @@ impl Lookups {
         match Message::decode(message) {
             Some(Message::Questions { round, questions }) => {
                 let findings = self.answer(member, &questions);
-                self.outgoing.push_back((from.clone(), Message::Answer { round, findings }.encode()));
+                self.outgoing
+                    .push_back((from.clone(), Message::Answer { round, findings }.encode()));
             }
-            Some(Message::Answer { round: number, findings }) if number == self.rounds => {
-                let Some(round) = self.round.as_mut().filter(|round| round.unanswered.contains(from)) else {
+            Some(Message::Answer {
+                round: number,
+                findings,
+            }) if number == self.rounds => {
+                let Some(round) = self
+                    .round
+                    .as_mut()
+                    .filter(|round| round.unanswered.contains(from))
+                else {
                     return;
                 };
                 round.unanswered.retain(|name| name != from);
@@ -154,8 +173,12 @@ impl Lookups {
             if !round.unanswered.is_empty() && now < round.deadline {
                 if round.resend_at <= now {
                     round.resend_at = now + RESEND_INTERVAL;
-                    self.outgoing
-                        .extend(round.unanswered.iter().map(|name| (name.clone(), round.message.clone())));
+                    self.outgoing.extend(
+                        round
+                            .unanswered
+                            .iter()
+                            .map(|name| (name.clone(), round.message.clone())),
+                    );
                 }
                 return;
             }
@@ -165,7 +188,12 @@ impl Lookups {
 
     /// Discards the answers of the current round, because this member does not hear the others.
     pub(super) fn pause(&mut self, now: Instant) {
-        for key in self.round.take().into_iter().flat_map(|round| round.keys.into_values()) {
+        for key in self
+            .round
+            .take()
+            .into_iter()
+            .flat_map(|round| round.keys.into_values())
+        {
             self.postpone(now, key);
         }
     }
@@ -209,11 +237,21 @@ impl Lookups {
                 continue;
             }
             keys.insert(*source, key);
-            let state = state.clone().and_then(State::decode).filter(State::has_position);
+            let state = state
+                .clone()
+                .and_then(State::decode)
+                .filter(State::has_position);
             // Nothing is further than a state without a lineage.
-            let furthest = Progress { delivered_ns: i64::MAX, announced_ns: i64::MAX };
+            let furthest = Progress {
+                delivered_ns: i64::MAX,
+                announced_ns: i64::MAX,
+            };
             let progress = state.map(|state| state.progress().unwrap_or(furthest));
-            questions.push(Question { key, source: *source, progress });
+            questions.push(Question {
+                key,
+                source: *source,
+                progress,
+            });
         }
         if keys.is_empty() {
             return;
@@ -222,7 +260,11 @@ impl Lookups {
         let own = self.answer(member, &questions);
         let mut round = Round {
             keys,
-            message: Message::Questions { round: self.rounds, questions }.encode(),
+            message: Message::Questions {
+                round: self.rounds,
+                questions,
+            }
+            .encode(),
             unanswered: others.to_vec(),
             findings: BTreeMap::new(),
             resend_at: now,
@@ -233,7 +275,15 @@ impl Lookups {
     }
 
     fn end_round(&mut self, now: Instant, member: &Member<'_>) {
-        let Some(Round { keys, mut findings, unanswered, .. }) = self.round.take() else { return };
+        let Some(Round {
+            keys,
+            mut findings,
+            unanswered,
+            ..
+        }) = self.round.take()
+        else {
+            return;
+        };
         for (source, key) in keys {
             let (mut records, mut has_to_wait) = (Vec::new(), false);
             for finding in findings.remove(&key).unwrap_or_default() {
@@ -252,7 +302,13 @@ impl Lookups {
                     Some(better) => (Some(better), Origin::Replica),
                     None => (state, origin),
                 };
-                tracing::debug!(key, found, ?origin, ?unanswered, "the lookup of a log's position has ended");
+                tracing::debug!(
+                    key,
+                    found,
+                    ?origin,
+                    ?unanswered,
+                    "the lookup of a log's position has ended"
+                );
                 self.started.insert((source, key));
                 self.turns.push_back(Turn::Start { key, state, origin });
             }
@@ -262,8 +318,16 @@ impl Lookups {
     /// Returns what this member knows about the sources.
     fn answer(&self, member: &Member<'_>, questions: &[Question]) -> Vec<(u64, Finding)> {
         let (mut findings, mut bytes) = (Vec::new(), 0);
-        for Question { key, source, progress } in questions.iter().copied() {
-            let asked_here = self.round.as_ref().and_then(|round| round.keys.get(&source));
+        for Question {
+            key,
+            source,
+            progress,
+        } in questions.iter().copied()
+        {
+            let asked_here = self
+                .round
+                .as_ref()
+                .and_then(|round| round.keys.get(&source));
             if asked_here.is_some_and(|other| *other != key) || bytes > ANSWER_BYTES_MAX {
                 findings.push((key, Finding::AskAgain));
                 continue;
@@ -275,8 +339,14 @@ impl Lookups {
                     findings.push((key, Finding::IsRead(*other)));
                 }
             }
-            let other_keys = member.saved.of_source(source).filter(|record| record.key != key);
-            let same_key = member.saved.get(key).filter(|record| may_be_further(record, progress));
+            let other_keys = member
+                .saved
+                .of_source(source)
+                .filter(|record| record.key != key);
+            let same_key = member
+                .saved
+                .get(key)
+                .filter(|record| may_be_further(record, progress));
             for record in other_keys.chain(same_key) {
                 bytes += record.state.len();
                 findings.push((key, Finding::State(record)));
@@ -286,7 +356,9 @@ impl Lookups {
     }
 
     fn postpone(&mut self, now: Instant, key: u64) {
-        let Some(waiting) = self.waiting.get_mut(&key) else { return };
+        let Some(waiting) = self.waiting.get_mut(&key) else {
+            return;
+        };
         // The keys of one round get the same share, so that they stay together.
         let share = 0.5 + (XxHash64::oneshot(0, &self.rounds.to_le_bytes()) % 1000) as f64 / 1000.0;
         waiting.due = now + (PAUSE * (1 << waiting.attempts.min(DOUBLINGS_MAX))).mul_f64(share);
@@ -305,7 +377,8 @@ impl Round {
 
 /// Returns true if the state has more progress than that, or if there is none to compare.
 fn may_be_further(record: &Record, progress: Option<Progress>) -> bool {
-    progress.is_none() || State::decode(record.state.clone()).and_then(|state| state.progress()) > progress
+    progress.is_none()
+        || State::decode(record.state.clone()).and_then(|state| state.progress()) > progress
 }
 
 #[cfg(test)]

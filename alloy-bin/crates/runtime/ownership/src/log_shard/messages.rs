@@ -53,7 +53,12 @@ impl Message {
             Message::Questions { round, questions } => {
                 out.put_u8(0);
                 out.put_u64_le(*round);
-                for Question { key, source, progress } in questions {
+                for Question {
+                    key,
+                    source,
+                    progress,
+                } in questions
+                {
                     out.put_u64_le(*key);
                     out.put_u64_le(*source);
                     out.put_u8(u8::from(progress.is_some()));
@@ -80,11 +85,19 @@ impl Message {
         while !bytes.is_empty() {
             let key = bytes.try_get_u64_le().ok()?;
             if kind == 0 {
-                let (source, has_position) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u8().ok()? == 1);
+                let (source, has_position) =
+                    (bytes.try_get_u64_le().ok()?, bytes.try_get_u8().ok()? == 1);
                 let (delivered_ns, announced_ns) =
                     (bytes.try_get_i64_le().ok()?, bytes.try_get_i64_le().ok()?);
-                let progress = has_position.then_some(Progress { delivered_ns, announced_ns });
-                questions.push(Question { key, source, progress });
+                let progress = has_position.then_some(Progress {
+                    delivered_ns,
+                    announced_ns,
+                });
+                questions.push(Question {
+                    key,
+                    source,
+                    progress,
+                });
             } else {
                 findings.push((key, take_finding(&mut bytes)?));
             }
@@ -104,7 +117,11 @@ fn put_finding(out: &mut BytesMut, finding: &Finding) {
             out.put_u8(1);
             out.put_u64_le(*key);
         }
-        Finding::State(Record { key, version, state }) => {
+        Finding::State(Record {
+            key,
+            version,
+            state,
+        }) => {
             out.put_u8(2);
             out.put_u64_le(*key);
             out.put_u64_le(version.term);
@@ -121,11 +138,17 @@ fn take_finding(bytes: &mut &[u8]) -> Option<Finding> {
         1 => Some(Finding::IsRead(bytes.try_get_u64_le().ok()?)),
         2 => {
             let key = bytes.try_get_u64_le().ok()?;
-            let version =
-                Version { term: bytes.try_get_u64_le().ok()?, sequence: bytes.try_get_u64_le().ok()? };
+            let version = Version {
+                term: bytes.try_get_u64_le().ok()?,
+                sequence: bytes.try_get_u64_le().ok()?,
+            };
             let length = bytes.try_get_u32_le().ok()? as usize;
             let state = Bytes::copy_from_slice(bytes.split_off(..length)?);
-            Some(Finding::State(Record { key, version, state }))
+            Some(Finding::State(Record {
+                key,
+                version,
+                state,
+            }))
         }
         _ => None,
     }

@@ -52,12 +52,21 @@ impl SavedStates {
     /// Stores the present state of a key, if it has a position. The known state stays, with the new version, if it
     /// is further.
     pub(super) fn put(&mut self, now: Instant, record: Record) {
-        let Record { key, version, state } = record;
+        let Record {
+            key,
+            version,
+            state,
+        } = record;
         let decoded = State::decode(state.clone());
-        if decoded.as_ref().is_some_and(|decoded| !decoded.has_position()) {
+        if decoded
+            .as_ref()
+            .is_some_and(|decoded| !decoded.has_position())
+        {
             return;
         }
-        let mut source = decoded.as_ref().and_then(|decoded| Some(decoded.lineage.as_ref()?.source));
+        let mut source = decoded
+            .as_ref()
+            .and_then(|decoded| Some(decoded.lineage.as_ref()?.source));
         if let Some(known) = self.entries.get_mut(&key) {
             // Within a term, each state continues the one before it.
             let is_next = known.version.term == version.term && known.version < version;
@@ -74,22 +83,39 @@ impl SavedStates {
         self.remove(key);
         let source = source.unwrap_or(key);
         self.bytes += state.len();
-        self.entries.insert(key, Entry { version, state, source, needed: now });
+        self.entries.insert(
+            key,
+            Entry {
+                version,
+                state,
+                source,
+                needed: now,
+            },
+        );
         self.by_source.insert((source, key));
         self.changed.insert(key);
     }
 
     /// Returns the states of all keys under which a source was read.
     pub(super) fn of_source(&self, source: u64) -> impl Iterator<Item = Record> {
-        self.by_source.range((source, 0)..=(source, u64::MAX)).filter_map(|(_, key)| self.get(*key))
+        self.by_source
+            .range((source, 0)..=(source, u64::MAX))
+            .filter_map(|(_, key)| self.get(*key))
     }
 
     pub(super) fn get(&self, key: u64) -> Option<Record> {
-        self.entries.get(&key).map(|entry| Record { key, version: entry.version, state: entry.state.clone() })
+        self.entries.get(&key).map(|entry| Record {
+            key,
+            version: entry.version,
+            state: entry.state.clone(),
+        })
     }
 
     pub(super) fn all(&self) -> Vec<Record> {
-        self.entries.keys().filter_map(|key| self.get(*key)).collect()
+        self.entries
+            .keys()
+            .filter_map(|key| self.get(*key))
+            .collect()
     }
 
     /// Returns the length of all states together.
@@ -99,7 +125,10 @@ impl SavedStates {
 
     /// Returns the states that have changed since the last call.
     pub(super) fn poll_changed(&mut self) -> Vec<Record> {
-        std::mem::take(&mut self.changed).into_iter().filter_map(|key| self.get(key)).collect()
+        std::mem::take(&mut self.changed)
+            .into_iter()
+            .filter_map(|key| self.get(key))
+            .collect()
     }
 
     /// Removes the states of keys that have not been targets for a day, and the oldest ones if there are too many.
@@ -113,7 +142,9 @@ impl SavedStates {
             }
         }
         unused.sort_unstable();
-        let kept = unused.partition_point(|(age, _)| *age < KEPT).min(UNUSED_MAX);
+        let kept = unused
+            .partition_point(|(age, _)| *age < KEPT)
+            .min(UNUSED_MAX);
         for (_, key) in &unused[kept..] {
             self.remove(*key);
         }

@@ -83,7 +83,11 @@ impl Task {
         }
     }
 
-    pub(super) async fn run(mut self, own: oneshot::Receiver<OwnPositions>, stop: CancellationToken) {
+    pub(super) async fn run(
+        mut self,
+        own: oneshot::Receiver<OwnPositions>,
+        stop: CancellationToken,
+    ) {
         let Ok(own) = own.await else { return };
         self.restore(own).await;
         let shard = self.shard.clone();
@@ -106,13 +110,22 @@ impl Task {
                 written = join(&mut self.write) => self.handle_written(written),
             }
         }
-        if tokio::time::timeout(LAST_SAVE_MAX, self.save_last()).await.is_err() {
+        if tokio::time::timeout(LAST_SAVE_MAX, self.save_last())
+            .await
+            .is_err()
+        {
             tracing::warn!(component_id = %shard.core.component, "the last positions of shared logs are not saved");
         }
         shard.core.lock().intents.closed_at = Some(Instant::now());
         if let Some(deadline) = self.ownership.leave_deadline() {
-            let Task { ownership, saved, messages, .. } = self;
-            let answering = answer_while_leaving(ownership, shard.core.component.clone(), saved, messages);
+            let Task {
+                ownership,
+                saved,
+                messages,
+                ..
+            } = self;
+            let answering =
+                answer_while_leaving(ownership, shard.core.component.clone(), saved, messages);
             alloy_system::spawn(tokio::time::timeout_at(deadline + LAST_SAVE_MAX, answering));
         }
     }
@@ -127,19 +140,34 @@ impl Task {
                 "cannot read the saved positions of shared logs, those of the other members are used");
             Vec::new()
         });
-        let loaded: Vec<Record> =
-            loaded.into_iter().map(|(key, version, state)| Record { key, version, state }).collect();
-        let records = if loaded.is_empty() || own.replace_states { own.records } else { loaded };
+        let loaded: Vec<Record> = loaded
+            .into_iter()
+            .map(|(key, version, state)| Record {
+                key,
+                version,
+                state,
+            })
+            .collect();
+        let records = if loaded.is_empty() || own.replace_states {
+            own.records
+        } else {
+            loaded
+        };
         let now = Instant::now();
-        records.into_iter().for_each(|record| self.saved.put(now, record));
-        self.shard.restore(self.saved.all().iter().map(Record::to_saved).collect());
+        records
+            .into_iter()
+            .for_each(|record| self.saved.put(now, record));
+        self.shard
+            .restore(self.saved.all().iter().map(Record::to_saved).collect());
     }
 
     /// Does everything that is due. Returns the time of the next work.
     fn work(&mut self, now: Instant) -> Instant {
         let view = self.ownership.membership().view();
-        let others =
-            view.members().iter().filter(|member| member.node.name != *self.ownership.membership().me());
+        let others = view
+            .members()
+            .iter()
+            .filter(|member| member.node.name != *self.ownership.membership().me());
         let keeper = self.shard.keeper();
         // The version of a joining member may not be known yet.
         let others = others.filter(|other| {
@@ -151,7 +179,11 @@ impl Task {
             true => lookups.pause(now),
             false => lookups.advance(now, member, &others),
         });
-        send_messages(&self.ownership, &self.shard.core.component, &mut self.lookups);
+        send_messages(
+            &self.ownership,
+            &self.shard.core.component,
+            &mut self.lookups,
+        );
         while let Some(turn) = self.lookups.poll_turn() {
             self.pass_on(turn);
         }
@@ -163,9 +195,16 @@ impl Task {
         }
         self.start_write(now);
         self.start_sync(now);
-        let lookups = if is_paused { Some(now + SYNC_INTERVAL) } else { self.lookups.poll_deadline() };
+        let lookups = if is_paused {
+            Some(now + SYNC_INTERVAL)
+        } else {
+            self.lookups.poll_deadline()
+        };
         let retry_at = self.retry_at.filter(|_| self.write.is_none());
-        [lookups, retry_at, self.sync_at].into_iter().flatten().fold(self.expire_at, Instant::min)
+        [lookups, retry_at, self.sync_at]
+            .into_iter()
+            .flatten()
+            .fold(self.expire_at, Instant::min)
     }
 
     fn handle_turn(&mut self, first: Turn) {
@@ -175,10 +214,14 @@ impl Task {
         while let Some(turn) = next {
             match turn {
                 Turn::Start { key, state, origin } => {
-                    let source = lock(&self.targets).get(&key).map_or(key, |target| target.source);
+                    let source = lock(&self.targets)
+                        .get(&key)
+                        .map_or(key, |target| target.source);
                     self.lookups.handle_start(now, key, source, state, origin);
                 }
-                Turn::Stop { key } if self.lookups.handle_stop(key) => self.shard.stopped(key, None),
+                Turn::Stop { key } if self.lookups.handle_stop(key) => {
+                    self.shard.stopped(key, None)
+                }
                 Turn::Stop { .. } | Turn::Try { .. } => self.pass_on(turn),
             }
             next = self.shard.core.lock().next_turn();
@@ -198,23 +241,41 @@ impl Task {
         let now = Instant::now();
         while let Some(key) = handover.poll_changed_state() {
             if let Some((version, state)) = handover.state(key) {
-                self.saved.put(now, Record { key, version, state });
+                self.saved.put(
+                    now,
+                    Record {
+                        key,
+                        version,
+                        state,
+                    },
+                );
             }
         }
         let is_running = |key| {
             let activity = handover.status(key).map(|status| status.activity);
             matches!(activity, Some(Activity::Acting | Activity::Stopping))
         };
-        work(&mut self.lookups, &Member { targets: &targets, saved: &self.saved, is_running: &is_running });
+        work(
+            &mut self.lookups,
+            &Member {
+                targets: &targets,
+                saved: &self.saved,
+                is_running: &is_running,
+            },
+        );
     }
 
     fn start_write(&mut self, now: Instant) {
         if self.retry_at.is_some_and(|at| now < at) {
             return;
         }
-        let Some(mut file) = self.file.take() else { return };
+        let Some(mut file) = self.file.take() else {
+            return;
+        };
         let changed = self.saved.poll_changed();
-        let all = file.needs_replacing(self.saved.bytes()).then(|| self.saved.all());
+        let all = file
+            .needs_replacing(self.saved.bytes())
+            .then(|| self.saved.all());
         if changed.is_empty() && all.is_none() {
             self.file = Some(file);
             return;
@@ -240,7 +301,9 @@ impl Task {
         self.shard.core.change_both(|_, intents, _| {
             // Lines do not wait for a disk that fails.
             intents.are_states_saved = result.is_ok();
-            records.iter().for_each(|record| intents.handle_saved(record.key, record.version));
+            records
+                .iter()
+                .for_each(|record| intents.handle_saved(record.key, record.version));
         });
     }
 
@@ -255,7 +318,9 @@ impl Task {
         };
         self.sync_at = None;
         // After a failed sync, a power loss costs the latest states of this member. The second member has them too.
-        self.sync = file.handle().map(|file| spawn_blocking(move || _ = file.sync_data()));
+        self.sync = file
+            .handle()
+            .map(|file| spawn_blocking(move || _ = file.sync_data()));
     }
 
     async fn save_last(&mut self) {
@@ -284,7 +349,11 @@ async fn answer_while_leaving(
 ) {
     let mut lookups = Lookups::new(0);
     while let Some(message) = messages.recv().await {
-        let member = Member { targets: &BTreeMap::new(), saved: &saved, is_running: &|_| false };
+        let member = Member {
+            targets: &BTreeMap::new(),
+            saved: &saved,
+            is_running: &|_| false,
+        };
         lookups.handle_message(&member, &message.from, &message.payload);
         send_messages(&ownership, &component, &mut lookups);
     }
@@ -293,7 +362,9 @@ async fn answer_while_leaving(
 fn send_messages(ownership: &Ownership, component: &str, lookups: &mut Lookups) {
     while let Some((to, message)) = lookups.poll_message() {
         if let Some(peers) = ownership.network() {
-            peers.cluster.send(&to, &format!("{component}{LOOKUPS}"), message);
+            peers
+                .cluster
+                .send(&to, &format!("{component}{LOOKUPS}"), message);
         }
     }
 }

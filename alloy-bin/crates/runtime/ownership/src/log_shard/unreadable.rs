@@ -17,17 +17,27 @@ impl Unreadable {
     /// Takes the logs that fail now. Returns those for which another member has to be asked, each with the number of
     /// earlier requests.
     pub(super) fn report(&mut self, keys: impl IntoIterator<Item = u64>) -> Vec<(u64, usize)> {
-        self.0 = keys.into_iter().map(|key| (key, self.0.get(&key).map_or(1, |count| count + 1))).collect();
-        self.0.iter().filter_map(|(key, failures)| Some((*key, attempt(*failures)?))).collect()
+        self.0 = keys
+            .into_iter()
+            .map(|key| (key, self.0.get(&key).map_or(1, |count| count + 1)))
+            .collect();
+        self.0
+            .iter()
+            .filter_map(|(key, failures)| Some((*key, attempt(*failures)?)))
+            .collect()
     }
 }
 
 /// Returns the number of earlier requests, if another one is due after that many failures.
 fn attempt(failures: usize) -> Option<usize> {
-    let period = failures.is_multiple_of(ASK_EVERY).then(|| failures / ASK_EVERY - 1)?;
+    let period = failures
+        .is_multiple_of(ASK_EVERY)
+        .then(|| failures / ASK_EVERY - 1)?;
     match period.checked_sub(EAGER_REQUESTS) {
         None => Some(period),
-        Some(later) => later.is_multiple_of(10).then_some(EAGER_REQUESTS + later / 10),
+        Some(later) => later
+            .is_multiple_of(10)
+            .then_some(EAGER_REQUESTS + later / 10),
     }
 }
 
@@ -42,9 +52,17 @@ mod tests {
         for second in 1..90 {
             // The second log can be read now and then.
             let keys = if second % 3 == 0 { vec![1] } else { vec![1, 2] };
-            asked.extend(unreadable.report(keys).into_iter().map(|(key, attempt)| (second, key, attempt)));
+            asked.extend(
+                unreadable
+                    .report(keys)
+                    .into_iter()
+                    .map(|(key, attempt)| (second, key, attempt)),
+            );
         }
         assert_eq!(asked[..2], [(3, 1, 0), (6, 1, 1)]);
-        assert_eq!(asked[7..], [(24, 1, 7), (27, 1, 8), (57, 1, 9), (87, 1, 10)]);
+        assert_eq!(
+            asked[7..],
+            [(24, 1, 7), (27, 1, 8), (57, 1, 9), (87, 1, 10)]
+        );
     }
 }

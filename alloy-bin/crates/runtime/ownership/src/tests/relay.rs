@@ -43,26 +43,42 @@ async fn data_goes_to_its_owner_exactly_once() {
     let stop = CancellationToken::new();
     let one = clustered("one", flags(), &stop).await;
     // It takes longer than the time after which a request is repeated.
-    let slow = Arc::new(Inbox { pause: Duration::from_millis(2500), ..Inbox::default() });
-    let inbox = Arc::new(Inbox { refusals: Mutex::new(1), ..Inbox::default() });
+    let slow = Arc::new(Inbox {
+        pause: Duration::from_millis(2500),
+        ..Inbox::default()
+    });
+    let inbox = Arc::new(Inbox {
+        refusals: Mutex::new(1),
+        ..Inbox::default()
+    });
     let mine = one.relay("component", Arc::downgrade(&slow) as _);
     assert!(others(&mine).is_empty(), "there is nobody else");
 
     let other = clustered("other", joining(&one), &stop).await;
     let theirs = other.relay("component", Arc::downgrade(&inbox) as _);
-    until("they share", || others(&mine).len() + others(&theirs).len() == 100).await;
+    until("they share", || {
+        others(&mine).len() + others(&theirs).len() == 100
+    })
+    .await;
     let (here, there) = (others(&theirs), others(&mine));
     assert!(here.len() > 20 && there.len() > 20 && here.iter().all(|key| !there.contains(key)));
     let route = mine.route();
     assert_eq!(route.name(route.owner(there[0]).unwrap()), "other");
 
-    assert_eq!(mine.send("other", b"a").await, Err(Undelivered::Refused("no room".to_owned())));
+    assert_eq!(
+        mine.send("other", b"a").await,
+        Err(Undelivered::Refused("no room".to_owned()))
+    );
     let large = vec![7; 3 << 20];
     assert_eq!(mine.send("other", &large).await, Ok(()));
     assert_eq!(*inbox.taken.lock().unwrap(), [large]);
     assert_eq!(theirs.send("one", b"b").await, Ok(()));
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert_eq!(*slow.taken.lock().unwrap(), [Bytes::from_static(b"b")], "a repeated request is one request");
+    assert_eq!(
+        *slow.taken.lock().unwrap(),
+        [Bytes::from_static(b"b")],
+        "a repeated request is one request"
+    );
     stop.cancel();
 }
 
@@ -75,11 +91,17 @@ async fn a_member_without_the_component_or_that_is_gone_gets_nothing() {
     let other = clustered("other", joining(&one), &stop).await;
     until("they share", || !others(&relay).is_empty()).await;
     assert_eq!(relay.send("other", b"a").await, Err(Undelivered::Unknown));
-    assert!(others(&relay).is_empty(), "its keys have other owners for a while");
+    assert!(
+        others(&relay).is_empty(),
+        "its keys have other owners for a while"
+    );
     assert_eq!(relay.send("third", b"a").await, Err(Undelivered::Gone));
 
     // A request that waits ends when the member leaves.
-    let never = Arc::new(Inbox { pause: Duration::from_secs(3600), ..Inbox::default() });
+    let never = Arc::new(Inbox {
+        pause: Duration::from_secs(3600),
+        ..Inbox::default()
+    });
     let _theirs = other.relay("component", Arc::downgrade(&never) as _);
     let waiting = tokio::spawn({
         let relay = relay.clone();
@@ -105,7 +127,10 @@ async fn a_stalled_member_does_not_take_a_request_that_its_sender_has_given_up()
     let (resume, resumes) = std::sync::mpsc::channel::<()>();
     let (flags, its_stop, its_inbox) = (joining(&one), stop.clone(), inbox.clone());
     let thread = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let three = clustered("three", flags, &its_stop).await;
             let _relay = three.relay("component", Arc::downgrade(&its_inbox) as _);
@@ -124,11 +149,16 @@ async fn a_stalled_member_does_not_take_a_request_that_its_sender_has_given_up()
         send_until_taken(b"before").await;
         stall.send(()).unwrap();
         is_stalled.await.unwrap();
-        assert_eq!(relay.send("three", b"given up").await, Err(Undelivered::Gone));
+        assert_eq!(
+            relay.send("three", b"given up").await,
+            Err(Undelivered::Gone)
+        );
         resume.send(()).unwrap();
         send_until_taken(b"after").await;
     };
-    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the member comes back");
+    tokio::time::timeout(Duration::from_secs(60), test)
+        .await
+        .expect("the member comes back");
     assert_eq!(*inbox.taken.lock().unwrap(), ["before", "after"]);
     stop.cancel();
     thread.join().unwrap();

@@ -92,7 +92,8 @@ pub fn listing(arguments: Arguments, changed: impl Fn() + Send + 'static) -> Lis
 }
 
 fn system_resolver() -> anyhow::Result<TokioResolver> {
-    let mut builder = TokioResolver::builder_tokio().context("cannot use the system's resolv.conf")?;
+    let mut builder =
+        TokioResolver::builder_tokio().context("cannot use the system's resolv.conf")?;
     builder.options_mut().cache_size = 0;
     builder.build().context("cannot make a resolver")
 }
@@ -124,18 +125,29 @@ async fn look_with(resolver: anyhow::Result<TokioResolver>, arguments: &Arc<Argu
 }
 
 async fn lookup(resolver: &TokioResolver, arguments: &Arguments, name: &str) -> Outcome {
-    let Ok(answer) = tokio::time::timeout(LOOKUP_TIMEOUT, resolver.lookup(name, arguments.kind.0)).await
+    let Ok(answer) =
+        tokio::time::timeout(LOOKUP_TIMEOUT, resolver.lookup(name, arguments.kind.0)).await
     else {
-        return Outcome::Failed(format!("no {} records within {LOOKUP_TIMEOUT:?}", arguments.kind.0));
+        return Outcome::Failed(format!(
+            "no {} records within {LOOKUP_TIMEOUT:?}",
+            arguments.kind.0
+        ));
     };
     match answer {
         Ok(found) => {
             let records = found.answers().iter().map(|record| &record.data);
-            Outcome::Targets(records.filter_map(|record| target(record, arguments, name)).collect())
+            Outcome::Targets(
+                records
+                    .filter_map(|record| target(record, arguments, name))
+                    .collect(),
+            )
         }
         // An answer without records is a valid answer too.
         Err(error) if error.is_no_records_found() => Outcome::Targets(Vec::new()),
-        Err(error) => Outcome::Failed(format!("cannot look up {} records: {error}", arguments.kind.0)),
+        Err(error) => Outcome::Failed(format!(
+            "cannot look up {} records: {error}",
+            arguments.kind.0
+        )),
     }
 }
 
@@ -147,24 +159,43 @@ fn target(record: &RData, arguments: &Arguments, name: &str) -> Option<Target> {
         RData::SRV(srv) if arguments.kind.0 == RecordType::SRV => {
             labels.push(("__meta_dns_srv_record_target", srv.target.to_string()));
             labels.push(("__meta_dns_srv_record_port", srv.port.to_string()));
-            format!("{}:{}", srv.target.to_string().trim_end_matches('.'), srv.port)
+            format!(
+                "{}:{}",
+                srv.target.to_string().trim_end_matches('.'),
+                srv.port
+            )
         }
         RData::MX(mx) if arguments.kind.0 == RecordType::MX => {
             labels.push(("__meta_dns_mx_record_target", mx.exchange.to_string()));
-            format!("{}:{}", mx.exchange.to_string().trim_end_matches('.'), arguments.port)
+            format!(
+                "{}:{}",
+                mx.exchange.to_string().trim_end_matches('.'),
+                arguments.port
+            )
         }
         RData::NS(server) if arguments.kind.0 == RecordType::NS => {
             labels.push(("__meta_dns_ns_record_target", server.0.to_string()));
-            format!("{}:{}", server.0.to_string().trim_end_matches('.'), arguments.port)
+            format!(
+                "{}:{}",
+                server.0.to_string().trim_end_matches('.'),
+                arguments.port
+            )
         }
-        RData::A(address) if arguments.kind.0 == RecordType::A => host_port(address.0.into(), arguments.port),
+        RData::A(address) if arguments.kind.0 == RecordType::A => {
+            host_port(address.0.into(), arguments.port)
+        }
         RData::AAAA(address) if arguments.kind.0 == RecordType::AAAA => {
             host_port(address.0.into(), arguments.port)
         }
         _ => return None,
     };
     labels.push(("__address__", address));
-    Some(Target(labels.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()))
+    Some(Target(
+        labels
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect(),
+    ))
 }
 
 fn host_port(address: IpAddr, port: u16) -> String {

@@ -46,8 +46,12 @@ impl<'de> Deserialize<'de> for Group {
                 let mut group = Group::default();
                 while let Some(key) = map.next_key::<String>()? {
                     match key.to_ascii_lowercase().as_str() {
-                        "targets" => group.targets = map.next_value::<Option<_>>()?.unwrap_or_default(),
-                        "labels" => group.labels = map.next_value::<Option<_>>()?.unwrap_or_default(),
+                        "targets" => {
+                            group.targets = map.next_value::<Option<_>>()?.unwrap_or_default()
+                        }
+                        "labels" => {
+                            group.labels = map.next_value::<Option<_>>()?.unwrap_or_default()
+                        }
                         _ => return Err(Error::unknown_field(&key, &["targets", "labels"])),
                     }
                 }
@@ -61,19 +65,31 @@ impl<'de> Deserialize<'de> for Group {
 /// Creates one target per address, with the group's labels and a label that names the origin. A
 /// label without a value is left out, and so is an address without a text.
 pub fn targets(list: &[u8], format: Format, origin: (&str, &str)) -> anyhow::Result<Vec<Target>> {
-    let text = decode_text(list).context("the list is neither UTF-8 nor UTF-16 with a byte-order mark")?;
+    let text =
+        decode_text(list).context("the list is neither UTF-8 nor UTF-16 with a byte-order mark")?;
     let groups: Option<Vec<Option<Group>>> = match format {
-        Format::Json => serde_json::from_str(&text).context("not a list of target groups in JSON")?,
-        Format::Yaml if text.trim().is_empty() => None,
-        Format::Yaml => {
-            from_yaml(&text).map_err(anyhow::Error::msg).context("not a list of target groups in YAML")?
+        Format::Json => {
+            serde_json::from_str(&text).context("not a list of target groups in JSON")?
         }
+        Format::Yaml if text.trim().is_empty() => None,
+        Format::Yaml => from_yaml(&text)
+            .map_err(anyhow::Error::msg)
+            .context("not a list of target groups in YAML")?,
     };
     let mut targets = Vec::new();
     for group in groups.into_iter().flatten().flatten() {
-        let labels = group.labels.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        let labels: BTreeMap<String, String> = labels.filter(|(_, value)| !value.is_empty()).collect();
-        for address in group.targets.into_iter().flatten().filter(|address| !address.is_empty()) {
+        let labels = group
+            .labels
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)));
+        let labels: BTreeMap<String, String> =
+            labels.filter(|(_, value)| !value.is_empty()).collect();
+        for address in group
+            .targets
+            .into_iter()
+            .flatten()
+            .filter(|address| !address.is_empty())
+        {
             let mut labels = labels.clone();
             labels.insert("__address__".to_owned(), address);
             labels.insert(origin.0.to_owned(), origin.1.to_owned());
@@ -96,8 +112,10 @@ mod tests {
                 let show = |Target(mut labels): Target| {
                     let address = labels.remove("__address__").unwrap();
                     assert_eq!(labels.remove("from").as_deref(), Some("here"));
-                    let labels: Vec<_> =
-                        labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                    let labels: Vec<_> = labels
+                        .iter()
+                        .map(|(name, value)| format!("{name}={value}"))
+                        .collect();
                     format!("{address}{{{}}}", labels.join(","))
                 };
                 targets.into_iter().map(show).collect::<Vec<_>>().join(" ")
@@ -105,7 +123,11 @@ mod tests {
         };
         let list = String::from_utf8_lossy(list.as_ref());
         assert!(
-            if expected.is_empty() { shown.is_empty() } else { shown.contains(expected) },
+            if expected.is_empty() {
+                shown.is_empty()
+            } else {
+                shown.contains(expected)
+            },
             "{list}\n{shown}"
         );
     }
@@ -115,8 +137,14 @@ mod tests {
         let json = |list: &str, expected| check(Format::Json, list, expected);
         json("null", "");
         json("[null]", "");
-        json(r#"[{"targets": null, "labels": null}, {"targets": ["a:1"]}]"#, "a:1{}");
-        json(r#"[{"targets": ["a:1", null, ""], "labels": {"team": null, "x": "", "y": "1"}}]"#, "a:1{y=1}");
+        json(
+            r#"[{"targets": null, "labels": null}, {"targets": ["a:1"]}]"#,
+            "a:1{}",
+        );
+        json(
+            r#"[{"targets": ["a:1", null, ""], "labels": {"team": null, "x": "", "y": "1"}}]"#,
+            "a:1{y=1}",
+        );
         let yaml = |list: &str, expected| check(Format::Yaml, list, expected);
         yaml("", "");
         yaml("~", "");
@@ -129,20 +157,39 @@ mod tests {
 
     #[test]
     fn keys_have_any_letter_case_and_labels_keep_theirs() {
-        check(Format::Json, r#"[{"Targets": ["a:1"], "LABELS": {"Team": "A"}}]"#, "a:1{Team=A}");
-        check(Format::Yaml, "- Targets: ['a:1']\n  Labels: {Team: A}", "a:1{Team=A}");
-        check(Format::Json, r#"[{"targets": ["a:1"], "targets": ["b:1"]}]"#, "b:1{}");
+        check(
+            Format::Json,
+            r#"[{"Targets": ["a:1"], "LABELS": {"Team": "A"}}]"#,
+            "a:1{Team=A}",
+        );
+        check(
+            Format::Yaml,
+            "- Targets: ['a:1']\n  Labels: {Team: A}",
+            "a:1{Team=A}",
+        );
+        check(
+            Format::Json,
+            r#"[{"targets": ["a:1"], "targets": ["b:1"]}]"#,
+            "b:1{}",
+        );
     }
 
     #[test]
     fn a_list_may_have_a_byte_order_mark_and_be_utf_16() {
         let list = r#"[{"targets": ["ä:1"]}]"#;
-        let utf_16: Vec<u8> =
-            "\u{feff}".encode_utf16().chain(list.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+        let utf_16: Vec<u8> = "\u{feff}"
+            .encode_utf16()
+            .chain(list.encode_utf16())
+            .flat_map(u16::to_le_bytes)
+            .collect();
         for format in [Format::Json, Format::Yaml] {
             check(format, format!("\u{feff}{list}\r\n"), "ä:1{}");
             check(format, &utf_16, "ä:1{}");
-            check(format, b"[{\"targets\": [\"\xe4:1\"]}]", "neither UTF-8 nor UTF-16");
+            check(
+                format,
+                b"[{\"targets\": [\"\xe4:1\"]}]",
+                "neither UTF-8 nor UTF-16",
+            );
         }
     }
 
@@ -153,10 +200,30 @@ mod tests {
             "[{\n\"target\": []}]",
             "unknown field `target`, expected `targets` or `labels` at line 2",
         );
-        check(Format::Json, r#"[{"targets": "a:1"}]"#, "expected a sequence at line 1 column");
-        check(Format::Json, r#"[{"targets": [], "labels": {"a": 1}}]"#, "expected a string at line 1 column");
-        check(Format::Json, "[1]", "expected a group with \"targets\" and \"labels\"");
-        check(Format::Yaml, "- targets: ['a:1']\n  target: []", "unknown field `target`");
-        check(Format::Yaml, "- targets: ['a:1']\n  targets: []", "duplicate");
+        check(
+            Format::Json,
+            r#"[{"targets": "a:1"}]"#,
+            "expected a sequence at line 1 column",
+        );
+        check(
+            Format::Json,
+            r#"[{"targets": [], "labels": {"a": 1}}]"#,
+            "expected a string at line 1 column",
+        );
+        check(
+            Format::Json,
+            "[1]",
+            "expected a group with \"targets\" and \"labels\"",
+        );
+        check(
+            Format::Yaml,
+            "- targets: ['a:1']\n  target: []",
+            "unknown field `target`",
+        );
+        check(
+            Format::Yaml,
+            "- targets: ['a:1']\n  targets: []",
+            "duplicate",
+        );
     }
 }

@@ -28,7 +28,11 @@ impl Decode for Arguments {
         if refresh_interval.is_zero() {
             body.error_at("refresh_interval", "must be above zero");
         }
-        Arguments { url, refresh_interval, http: HttpClientOptions::read(body, true) }
+        Arguments {
+            url,
+            refresh_interval,
+            http: HttpClientOptions::read(body, true),
+        }
     }
 }
 
@@ -47,7 +51,10 @@ pub async fn look(clients: &KeptClient, arguments: &Arguments) -> Looked {
     let outcome = match answer {
         Ok(Ok(targets)) => Outcome::Targets(targets),
         Ok(Err(error)) => Outcome::Failed(format!("{error:#}")),
-        Err(_) => Outcome::Failed(format!("no complete answer within {:?}", arguments.refresh_interval)),
+        Err(_) => Outcome::Failed(format!(
+            "no complete answer within {:?}",
+            arguments.refresh_interval
+        )),
     };
     Looked::from([(arguments.url.to_string(), outcome)])
 }
@@ -68,20 +75,33 @@ async fn ask(client: &HttpClient, arguments: &Arguments) -> anyhow::Result<Vec<T
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = arguments.url.clone();
     let interval = HeaderValue::from_str(&arguments.refresh_interval.as_secs_f64().to_string())?;
-    request.headers_mut().insert("x-prometheus-refresh-interval-seconds", interval);
-    request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static("application/json"));
-    let response = client.send(request).await.context("cannot ask for targets")?;
+    request
+        .headers_mut()
+        .insert("x-prometheus-refresh-interval-seconds", interval);
+    request
+        .headers_mut()
+        .insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+    let response = client
+        .send(request)
+        .await
+        .context("cannot ask for targets")?;
     if response.status() != StatusCode::OK {
         bail!("the server answered with status {}", response.status());
     }
     let content_type = response.headers().get(header::CONTENT_TYPE);
-    let content_type =
-        content_type.and_then(|value| value.to_str().ok()).unwrap_or_default().to_ascii_lowercase();
+    let content_type = content_type
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
+        .to_ascii_lowercase();
     let (media_type, rest) = content_type.split_once(';').unwrap_or((&content_type, ""));
     let charset = rest.trim().trim_start_matches("charset=").trim_matches('"');
     if media_type.trim() != "application/json" || !matches!(charset, "" | "utf-8") {
         bail!("unsupported content type {content_type:?}");
     }
     let body = read(response, BYTES_MAX).await?;
-    groups::targets(&body, Format::Json, ("__meta_url", &arguments.url.to_string()))
+    groups::targets(
+        &body,
+        Format::Json,
+        ("__meta_url", &arguments.url.to_string()),
+    )
 }

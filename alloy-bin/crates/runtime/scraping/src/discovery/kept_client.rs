@@ -14,7 +14,10 @@ impl KeptClient {
         let mut client = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*client {
             Some((before, kept)) if before == options => kept.clone(),
-            _ => client.insert((options.clone(), HttpClient::new(options))).1.clone(),
+            _ => client
+                .insert((options.clone(), HttpClient::new(options)))
+                .1
+                .clone(),
         }
     }
 }

@@ -26,7 +26,10 @@ struct Contents {
 
 impl Listing {
     /// Starts to look for targets. `changed` is called after each look with a new result.
-    pub fn start<D: Discover>(arguments: D::Arguments, changed: impl Fn() + Send + 'static) -> Self {
+    pub fn start<D: Discover>(
+        arguments: D::Arguments,
+        changed: impl Fn() + Send + 'static,
+    ) -> Self {
         let shared = Arc::new((D::default(), Arc::new(arguments)));
         Listing::poll(changed, move || {
             let shared = shared.clone();
@@ -38,7 +41,10 @@ impl Listing {
     }
 
     /// Calls `look` repeatedly. Its result includes the time until the next call.
-    pub(super) fn poll<F>(changed: impl Fn() + Send + 'static, look: impl Fn() -> F + Send + 'static) -> Self
+    pub(super) fn poll<F>(
+        changed: impl Fn() + Send + 'static,
+        look: impl Fn() -> F + Send + 'static,
+    ) -> Self
     where
         F: Future<Output = (Looked, Duration)> + Send,
     {
@@ -57,13 +63,20 @@ impl Listing {
         alloy_component::spawn(alloy_component::essential(async move {
             stopped.run_until_cancelled(polling).await.unwrap_or(())
         }));
-        Listing { contents, _polling: stop.drop_guard() }
+        Listing {
+            contents,
+            _polling: stop.drop_guard(),
+        }
     }
 
     /// Returns the targets, or `None` until the first look has ended.
     pub fn targets(&self) -> Option<Vec<Target>> {
         let contents = lock(&self.contents);
-        let all = contents.places.values().flat_map(|(targets, _)| targets).cloned();
+        let all = contents
+            .places
+            .values()
+            .flat_map(|(targets, _)| targets)
+            .cloned();
         (contents.generation > 0).then(|| all.collect())
     }
 
@@ -93,7 +106,8 @@ impl Contents {
     fn handle(&mut self, looked: Looked) -> bool {
         let count = self.places.len();
         self.places.retain(|place, _| looked.contains_key(place));
-        let (mut is_other, mut has_news) = (self.generation == 0 || self.places.len() < count, false);
+        let (mut is_other, mut has_news) =
+            (self.generation == 0 || self.places.len() < count, false);
         for (place, outcome) in looked {
             let (targets, trouble) = self.places.entry(place).or_default();
             let (new, problem) = match outcome {
@@ -130,20 +144,49 @@ mod tests {
         let mut contents = Contents::default();
         let mut check =
             |outcomes: Vec<(&str, Outcome)>, is_news: bool, generation: u64, expected: &[&str]| {
-                let looked =
-                    outcomes.into_iter().map(|(place, outcome)| (place.to_owned(), outcome)).collect();
+                let looked = outcomes
+                    .into_iter()
+                    .map(|(place, outcome)| (place.to_owned(), outcome))
+                    .collect();
                 assert_eq!(contents.handle(looked), is_news);
                 let targets = contents.places.values().flat_map(|(targets, _)| targets);
-                let found: Vec<&str> = targets.filter_map(|target| target.get("__address__")).collect();
-                assert_eq!((contents.generation, found.as_slice()), (generation, expected));
+                let found: Vec<&str> = targets
+                    .filter_map(|target| target.get("__address__"))
+                    .collect();
+                assert_eq!(
+                    (contents.generation, found.as_slice()),
+                    (generation, expected)
+                );
             };
-        let found = |addresses: &[&str]| Outcome::Targets(addresses.iter().map(|one| target(one)).collect());
+        let found = |addresses: &[&str]| {
+            Outcome::Targets(addresses.iter().map(|one| target(one)).collect())
+        };
         let failed = || Outcome::Failed("x".to_owned());
         check(vec![("a", failed())], true, 1, &[]);
-        check(vec![("a", found(&["2", "1", "1"])), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
-        check(vec![("a", failed()), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
-        check(vec![("a", failed()), ("b", Outcome::Unchanged)], false, 2, &["1", "2", "3"]);
-        check(vec![("a", found(&["1", "2"])), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
+        check(
+            vec![("a", found(&["2", "1", "1"])), ("b", found(&["3"]))],
+            true,
+            2,
+            &["1", "2", "3"],
+        );
+        check(
+            vec![("a", failed()), ("b", found(&["3"]))],
+            true,
+            2,
+            &["1", "2", "3"],
+        );
+        check(
+            vec![("a", failed()), ("b", Outcome::Unchanged)],
+            false,
+            2,
+            &["1", "2", "3"],
+        );
+        check(
+            vec![("a", found(&["1", "2"])), ("b", found(&["3"]))],
+            true,
+            2,
+            &["1", "2", "3"],
+        );
         check(vec![("b", found(&["3"]))], true, 3, &["3"]);
     }
 }

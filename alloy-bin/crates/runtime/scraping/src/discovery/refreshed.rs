@@ -98,7 +98,12 @@ impl<D: Discover> Component for Refreshed<D> {
     type Arguments = D::Arguments;
 
     fn build(arguments: D::Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, exports, health, .. } = context;
+        let Context {
+            id,
+            exports,
+            health,
+            ..
+        } = context;
         exports.set("targets", Value::array([]));
         health.discovering();
         let metrics = DiscoveryMetrics {
@@ -181,7 +186,11 @@ impl<D: Discover> Refreshed<D> {
                     targets.dedup();
                     let targets = target_values(&targets, &before.targets);
                     if before.trouble.take().is_some() {
-                        tracing::info!(component_id = &*self.id, place, "targets can be read again");
+                        tracing::info!(
+                            component_id = &*self.id,
+                            place,
+                            "targets can be read again"
+                        );
                     }
                     if before.targets != targets {
                         before.targets = targets;
@@ -202,8 +211,9 @@ impl<D: Discover> Refreshed<D> {
                 }
             }
         }
-        let troubles =
-            known.iter().filter_map(|(place, known)| Some(format!("{place}: {}", known.trouble.as_ref()?)));
+        let troubles = known
+            .iter()
+            .filter_map(|(place, known)| Some(format!("{place}: {}", known.trouble.as_ref()?)));
         let troubles: Vec<String> = troubles.collect();
         if troubles.is_empty() {
             self.health.ok();
@@ -212,12 +222,17 @@ impl<D: Discover> Refreshed<D> {
         }
         if has_changed {
             // No target is found in two places, because each target has a label with its origin.
-            let targets: Vec<Value> = known.values().flat_map(|known| &known.targets).cloned().collect();
+            let targets: Vec<Value> = known
+                .values()
+                .flat_map(|known| &known.targets)
+                .cloned()
+                .collect();
             self.metrics.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
         }
         if known.values().all(|known| known.has_answered) {
-            self.health.discovered(D::interval(&self.arguments.borrow()));
+            self.health
+                .discovered(D::interval(&self.arguments.borrow()));
         }
     }
 }

@@ -16,7 +16,11 @@ impl Reading<'_> {
         self.batch_and_counts(page, &mut Counts::default())
     }
 
-    pub(crate) fn batch_and_counts(self, page: &[u8], counts: &mut Counts) -> Result<SampleBatch, PageError> {
+    pub(crate) fn batch_and_counts(
+        self,
+        page: &[u8],
+        counts: &mut Counts,
+    ) -> Result<SampleBatch, PageError> {
         let mut series = KnownSeries::default();
         let found = series
             .read(&mut Body::plain(page), self, counts)
@@ -38,20 +42,43 @@ struct Target {
 impl Target {
     fn new() -> Self {
         let (series, policy, batch) = Default::default();
-        Target { series, policy, format: TextFormat::Prometheus, changes: (0, 0), batch }
+        Target {
+            series,
+            policy,
+            format: TextFormat::Prometheus,
+            changes: (0, 0),
+            batch,
+        }
     }
 
     fn next_owner(&self) -> Self {
-        Target { series: KnownSeries::inherit(&self.series.hand_over(1000).unwrap()), ..Target::new() }
+        Target {
+            series: KnownSeries::inherit(&self.series.hand_over(1000).unwrap()),
+            ..Target::new()
+        }
     }
 
     fn follow(&mut self, page: Option<&str>) {
-        let (target, rules, mut counts) =
-            (&TargetLabels::new([]), &SeriesRules::default(), Counts::default());
+        let (target, rules, mut counts) = (
+            &TargetLabels::new([]),
+            &SeriesRules::default(),
+            Counts::default(),
+        );
         let (format, policy) = (Format::Text(self.format), self.policy);
-        let reading = Reading { target, format, policy, rules, own: &["up"], lane: 0, time_ms: 10 };
-        let found = page
-            .map(|page| self.series.read(&mut Body::plain(page.as_bytes()), reading, &mut counts).unwrap());
+        let reading = Reading {
+            target,
+            format,
+            policy,
+            rules,
+            own: &["up"],
+            lane: 0,
+            time_ms: 10,
+        };
+        let found = page.map(|page| {
+            self.series
+                .read(&mut Body::plain(page.as_bytes()), reading, &mut counts)
+                .unwrap()
+        });
         let followed = self.series.follow(found, reading);
         self.changes = (followed.added, counts.repeated);
         self.batch = followed.into_batch(&[-1.0], reading);
@@ -63,7 +90,11 @@ impl Target {
         let show = |sample: Sample<'_>| {
             let is_marker = sample.value.to_bits() == STALE_NAN.to_bits();
             assert!(!is_marker || sample.timestamp_ms == 10);
-            let value = if is_marker { "gone".to_owned() } else { sample.value.to_string() };
+            let value = if is_marker {
+                "gone".to_owned()
+            } else {
+                sample.value.to_string()
+            };
             format!("{} {value}", sample.labels.get("__name__").unwrap())
         };
         let mut all: Vec<String> = self.batch.iter().map(show).collect();
@@ -78,7 +109,12 @@ impl Target {
         expected: &str,
         changes: (usize, usize),
     ) {
-        assert_eq!((self.scrape(page).as_str(), self.changes), (expected, changes), "{:?}", page.into());
+        assert_eq!(
+            (self.scrape(page).as_str(), self.changes),
+            (expected, changes),
+            "{:?}",
+            page.into()
+        );
     }
 }
 
@@ -94,7 +130,11 @@ fn a_series_that_is_gone_gets_one_marker() {
     target.check(None, "b gone", (0, 0));
     target.check(None, "", (0, 0));
     target.check("a 2\n", "a 2", (1, 0));
-    assert_eq!(target.batch.groups().unwrap().len(), 1, "the agent's own series join those of the page");
+    assert_eq!(
+        target.batch.groups().unwrap().len(),
+        1,
+        "the agent's own series join those of the page"
+    );
 }
 
 #[test]
@@ -128,8 +168,13 @@ fn a_new_series_is_counted_whatever_its_time() {
 #[test]
 fn a_series_with_a_time_of_its_own_gets_a_marker_if_that_is_wanted() {
     for (tracks_timestamps, expected) in [(false, ""), (true, "a gone")] {
-        let mut target =
-            Target { policy: Policy { tracks_timestamps, ..Policy::default() }, ..Target::new() };
+        let mut target = Target {
+            policy: Policy {
+                tracks_timestamps,
+                ..Policy::default()
+            },
+            ..Target::new()
+        };
         target.scrape("a 1 7\n");
         assert_eq!(target.scrape(None), expected);
     }
@@ -142,23 +187,38 @@ fn the_next_owner_ends_what_was_on_the_last_page_of_the_one_before_and_nothing_e
     first.scrape("a 1\nb{x=\"1\"} 1\nc 1 77\n");
     let page = "b{x=\"1\"} 2\nd 1\n";
     first.next_owner().check(page, "a gone, b 2, d 1", (1, 0));
-    first.next_owner().next_owner().check(page, "a gone, b 2, d 1", (1, 0));
+    first
+        .next_owner()
+        .next_owner()
+        .check(page, "a gone, b 2, d 1", (1, 0));
     // Earlier versions send the page as it was scraped.
-    let scraped = [&[1, 1], alloy_formats::compress(b"a 5\nb{x=\"1\"} 1\n# EOF\n").as_slice()].concat();
-    Target { series: KnownSeries::inherit(&scraped), ..Target::new() }.check(
-        page,
-        "a gone, b 2, d 1",
-        (1, 0),
-    );
+    let scraped = [
+        &[1, 1],
+        alloy_formats::compress(b"a 5\nb{x=\"1\"} 1\n# EOF\n").as_slice(),
+    ]
+    .concat();
+    Target {
+        series: KnownSeries::inherit(&scraped),
+        ..Target::new()
+    }
+    .check(page, "a gone, b 2, d 1", (1, 0));
     for broken in [&scraped[..1], &[], &[9, 0, 1], &[0, 9, 1], &[0, 0, 1]] {
-        Target { series: KnownSeries::inherit(broken), ..Target::new() }.check(page, "b 2, d 1", (2, 0));
+        Target {
+            series: KnownSeries::inherit(broken),
+            ..Target::new()
+        }
+        .check(page, "b 2, d 1", (2, 0));
     }
 }
 
 #[test]
 fn a_long_page_is_handed_over_in_the_shorter_form() {
     let mut target = Target::new();
-    target.scrape(&*(0..500).map(|number| format!("metric_{number} 0\n")).collect::<String>());
+    target.scrape(
+        &*(0..500)
+            .map(|number| format!("metric_{number} 0\n"))
+            .collect::<String>(),
+    );
     let long = target.series.hand_over(1 << 20).unwrap();
     let short = target.series.hand_over(long.len() - 2).unwrap();
     assert!(short.len() < long.len() - 2);
@@ -168,7 +228,10 @@ fn a_long_page_is_handed_over_in_the_shorter_form() {
             .ok()
             .map(|()| (bytes, format))
     };
-    assert_eq!(handed_page::unpack(&short, unpack).unwrap(), handed_page::unpack(&long, unpack).unwrap());
+    assert_eq!(
+        handed_page::unpack(&short, unpack).unwrap(),
+        handed_page::unpack(&long, unpack).unwrap()
+    );
     assert_eq!(target.series.hand_over(100), None);
 }
 
@@ -180,7 +243,10 @@ fn targets_with_the_same_lines_share_them() {
         target.series.groups[0].lines.clone()
     };
     let first = lines("shared{a=\"1\"} 1\n");
-    assert!(Arc::ptr_eq(&first, &lines("# Any comment.\nshared{a=\"1\"} 25\n")));
+    assert!(Arc::ptr_eq(
+        &first,
+        &lines("# Any comment.\nshared{a=\"1\"} 25\n")
+    ));
     assert!(!Arc::ptr_eq(&first, &lines("shared{a=\"2\"} 1\n")));
     assert!(!Arc::ptr_eq(&first, &lines("shared{a=\"1\"} 1 5\n")));
 }
@@ -194,23 +260,53 @@ fn only_new_series_and_those_of_wasteful_groups_join_new_groups() {
         let changes = if turn < 100 { SERIES / 100 } else { 0 };
         (0..changes).for_each(|_| versions[random.index(SERIES)] = turn);
         let line = |(number, version)| format!("m{{n=\"{number}\",v=\"{version}\"}} 1\n");
-        target.follow(Some(&versions.iter().enumerate().map(line).collect::<String>()));
+        target.follow(Some(
+            &versions.iter().enumerate().map(line).collect::<String>(),
+        ));
         let groups = target.batch.groups().unwrap();
-        regrouped +=
-            groups.iter().filter(|group| known.insert(group.series)).map(KnownSamples::len).sum::<usize>();
-        assert!(groups.len() <= SMALL_GROUPS_MAX + 12 && !target.batch.was_read(), "{} groups", groups.len());
+        regrouped += groups
+            .iter()
+            .filter(|group| known.insert(group.series))
+            .map(KnownSamples::len)
+            .sum::<usize>();
+        assert!(
+            groups.len() <= SMALL_GROUPS_MAX + 12 && !target.batch.was_read(),
+            "{} groups",
+            groups.len()
+        );
     }
-    assert!(regrouped < 6 * SERIES, "{regrouped} series for the first page and 3,000 changes");
-    let small = target.series.groups.iter().filter(|group| group.len() - group.ended.len() < SMALL_LINES);
-    assert!(small.count() <= 1, "small groups are joined when nothing changes");
+    assert!(
+        regrouped < 6 * SERIES,
+        "{regrouped} series for the first page and 3,000 changes"
+    );
+    let small = target
+        .series
+        .groups
+        .iter()
+        .filter(|group| group.len() - group.ended.len() < SMALL_LINES);
+    assert!(
+        small.count() <= 1,
+        "small groups are joined when nothing changes"
+    );
 }
 
 #[test]
 fn an_exemplar_is_passed_on_once() {
-    let mut target = Target { format: TextFormat::OpenMetrics, ..Target::new() };
+    let mut target = Target {
+        format: TextFormat::OpenMetrics,
+        ..Target::new()
+    };
     let mut is_passed = |exemplar: Option<&str>| {
-        target.follow(exemplar.map(|exemplar| format!("a 1{exemplar}\n# EOF\n")).as_deref());
-        target.batch.iter().any(|sample| sample.extras.is_some_and(|extras| extras.exemplars.len() == 1))
+        target.follow(
+            exemplar
+                .map(|exemplar| format!("a 1{exemplar}\n# EOF\n"))
+                .as_deref(),
+        );
+        target.batch.iter().any(|sample| {
+            sample
+                .extras
+                .is_some_and(|extras| extras.exemplars.len() == 1)
+        })
     };
     for (exemplar, expected) in [
         (Some(" # {id=\"1\"} 1 5"), true),
@@ -230,27 +326,52 @@ fn an_exemplar_is_passed_on_once() {
 
 #[test]
 fn series_in_protobuf_are_recognized_one_by_one() {
-    let seeds = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../fuzz/seeds/exposition_protobuf");
-    let mut families: Vec<_> =
-        std::fs::read_dir(seeds).unwrap().map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+    let seeds = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../../fuzz/seeds/exposition_protobuf"
+    );
+    let mut families: Vec<_> = std::fs::read_dir(seeds)
+        .unwrap()
+        .map(|file| std::fs::read(file.unwrap().path()).unwrap())
+        .collect();
     families.sort();
-    let (target, rules, mut series) =
-        (&TargetLabels::new([]), &SeriesRules::default(), KnownSeries::default());
-    let policy = Policy { histograms: alloy_formats::Histograms::Both, ..Policy::default() };
-    let reading =
-        Reading { target, format: Format::Protobuf, policy, rules, own: &[], lane: 0, time_ms: i64::MAX };
+    let (target, rules, mut series) = (
+        &TargetLabels::new([]),
+        &SeriesRules::default(),
+        KnownSeries::default(),
+    );
+    let policy = Policy {
+        histograms: alloy_formats::Histograms::Both,
+        ..Policy::default()
+    };
+    let reading = Reading {
+        target,
+        format: Format::Protobuf,
+        policy,
+        rules,
+        own: &[],
+        lane: 0,
+        time_ms: i64::MAX,
+    };
     let samples = |batch: &SampleBatch| {
-        let values = batch.iter().filter(|one| one.value.to_bits() != STALE_NAN.to_bits());
-        let mut all: Vec<_> =
-            values.map(|one| format!("{} {} {:?}", one.labels, one.value, one.histogram())).collect();
+        let values = batch
+            .iter()
+            .filter(|one| one.value.to_bits() != STALE_NAN.to_bits());
+        let mut all: Vec<_> = values
+            .map(|one| format!("{} {} {:?}", one.labels, one.value, one.histogram()))
+            .collect();
         all.sort();
         all
     };
     let mut recognized = 0;
     // Each page keeps the families of one file, and gets those of another.
     for page in families.windows(2).map(<[_]>::concat) {
-        let Ok(expected) = reading.batch(&page) else { continue };
-        let found = series.read(&mut Body::plain(&page), reading, &mut Counts::default()).unwrap();
+        let Ok(expected) = reading.batch(&page) else {
+            continue;
+        };
+        let found = series
+            .read(&mut Body::plain(&page), reading, &mut Counts::default())
+            .unwrap();
         recognized += found.samples - found.new.lines.len();
         assert_eq!(
             samples(&series.follow(Some(found), reading).into_batch(&[], reading)),

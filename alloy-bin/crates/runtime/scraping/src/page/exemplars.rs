@@ -27,7 +27,12 @@ struct Shown {
 
 impl Exemplars {
     /// Notes the exemplars of a line. Removes those that are too long, that the page `before` had, or that are older than these.
-    pub(super) fn keep_new(&mut self, line: Line, exemplars: &mut Vec<Exemplar>, before: &Exemplars) {
+    pub(super) fn keep_new(
+        &mut self,
+        line: Line,
+        exemplars: &mut Vec<Exemplar>,
+        before: &Exemplars,
+    ) {
         for long in exemplars.extract_if(.., |exemplar| !is_short(exemplar)) {
             if !std::mem::replace(&mut self.has_long_one, true) {
                 discard(&TOO_LONG, 0, long.labels.as_ref());
@@ -40,7 +45,11 @@ impl Exemplars {
         let last_ms = before.and_then(|before| before.newest_ms);
         let shown = Shown {
             hash: exemplars.iter().fold(0, add_to_hash),
-            newest_ms: exemplars.iter().filter_map(|exemplar| exemplar.timestamp_ms).max().max(last_ms),
+            newest_ms: exemplars
+                .iter()
+                .filter_map(|exemplar| exemplar.timestamp_ms)
+                .max()
+                .max(last_ms),
         };
         self.shown.insert(line.id(), shown);
         // A native histogram shows several exemplars, of which only some are replaced.
@@ -48,14 +57,20 @@ impl Exemplars {
         let has_changed = before.is_none_or(|before| before.hash != shown.hash);
         exemplars.retain(|exemplar| {
             let time_ms = exemplar.timestamp_ms;
-            has_changed && (time_ms.is_none() || time_ms > last_ms || is_single && time_ms == last_ms)
+            has_changed
+                && (time_ms.is_none() || time_ms > last_ms || is_single && time_ms == last_ms)
         });
     }
 }
 
 fn add_to_hash(before: u64, exemplar: &Exemplar) -> u64 {
     let labels = hash(exemplar.labels.as_ref().packed());
-    let parts = [before, labels, exemplar.value.to_bits(), exemplar.timestamp_ms.unwrap_or(i64::MIN) as u64];
+    let parts = [
+        before,
+        labels,
+        exemplar.value.to_bits(),
+        exemplar.timestamp_ms.unwrap_or(i64::MIN) as u64,
+    ];
     hash(parts.map(u64::to_le_bytes).as_flattened())
 }
 

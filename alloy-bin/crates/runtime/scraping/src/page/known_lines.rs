@@ -37,10 +37,17 @@ impl FoundSamples {
     /// Returns the samples of a page without any line.
     pub(crate) fn none(group: &Group) -> Self {
         let mut states = vec![State::Missing; group.lines.all.len()];
-        let of_page =
-            group.ended.iter().map(|place| *place as usize).filter(|place| *place < group.lines.series);
+        let of_page = group
+            .ended
+            .iter()
+            .map(|place| *place as usize)
+            .filter(|place| *place < group.lines.series);
         of_page.for_each(|place| states[place] = State::Ended);
-        FoundSamples { states, points: vec![(0, 0.0); group.len()], extras: Vec::new() }
+        FoundSamples {
+            states,
+            points: vec![(0, 0.0); group.len()],
+            extras: Vec::new(),
+        }
     }
 }
 
@@ -62,12 +69,21 @@ impl<'a> KnownLines<'a> {
     pub(super) fn new(groups: &'a [Group], excluded: &'a HashSet<Position>) -> Self {
         let found = groups.iter().map(FoundSamples::none).collect();
         let next = groups.iter().map(|group| [0, group.lines.series]).collect();
-        KnownLines { groups, found, excluded, next, last: (0, 0), index: None }
+        KnownLines {
+            groups,
+            found,
+            excluded,
+            next,
+            last: (0, 0),
+            index: None,
+        }
     }
 
     /// Returns true if any line can be found.
     pub(super) fn has_lines(&self) -> bool {
-        self.groups.iter().any(|group| !group.is_retired && !group.lines.all.is_empty())
+        self.groups
+            .iter()
+            .any(|group| !group.is_retired && !group.lines.all.is_empty())
     }
 
     /// Returns the position of the line with this text.
@@ -101,23 +117,40 @@ impl<'a> KnownLines<'a> {
                 .iter()
                 .take_while(|state| **state == State::Ended)
                 .count();
-            self.next[number].map(|at| (number, at)).into_iter().find(|position| self.is_at(line, *position))
+            self.next[number]
+                .map(|at| (number, at))
+                .into_iter()
+                .find(|position| self.is_at(line, *position))
         })
     }
 
     #[inline(always)]
     fn is_at(&self, line: Line, position @ (number, at): Position) -> bool {
-        self.groups[number].lines.all.get(at).is_some_and(|known| known.id() == line.id())
+        self.groups[number]
+            .lines
+            .all
+            .get(at)
+            .is_some_and(|known| known.id() == line.id())
             && self.can_find(position)
     }
 
     fn look_up(&mut self, line: Line) -> Option<Position> {
         if self.index.is_none() {
-            let current = || self.groups.iter().enumerate().filter(|(_, group)| !group.is_retired);
+            let current = || {
+                self.groups
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, group)| !group.is_retired)
+            };
             let mut index = ByHash::default();
             index.reserve(current().map(|(_, group)| group.lines.all.len()).sum());
             for (number, group) in current() {
-                let lines = group.lines.all.iter().enumerate().filter(|(at, _)| self.can_find((number, *at)));
+                let lines = group
+                    .lines
+                    .all
+                    .iter()
+                    .enumerate()
+                    .filter(|(at, _)| self.can_find((number, *at)));
                 index.extend(lines.map(|(at, line)| (line.id(), (number as u32, at as u32))));
             }
             self.index = Some(index);

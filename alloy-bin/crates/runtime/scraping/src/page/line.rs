@@ -10,7 +10,9 @@ use alloy_formats::Series;
 /// The key of all hashes. Without it, nobody can choose series with equal hashes.
 static SECRET: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let random = RandomState::new();
-    (0..24u64).flat_map(|at| random.hash_one(at).to_le_bytes()).collect()
+    (0..24u64)
+        .flat_map(|at| random.hash_one(at).to_le_bytes())
+        .collect()
 });
 
 /// Returns a hash that differs from process to process.
@@ -114,5 +116,7 @@ fn is_word(byte: u8) -> bool {
 }
 
 fn starts_well(name: &str) -> bool {
-    name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+    name.bytes()
+        .next()
+        .is_some_and(|first| !first.is_ascii_digit())
 }

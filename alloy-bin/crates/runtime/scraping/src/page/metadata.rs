@@ -17,7 +17,11 @@ impl Statements {
             Statement::Help(help) => (1, hash(help.as_bytes())),
             Statement::Unit(unit) => (2, hash(unit.as_bytes())),
         };
-        self.0 = hash([self.0, hash(family.as_bytes()), kind, content].map(u64::to_le_bytes).as_flattened());
+        self.0 = hash(
+            [self.0, hash(family.as_bytes()), kind, content]
+                .map(u64::to_le_bytes)
+                .as_flattened(),
+        );
     }
 
     /// Returns the metadata of a page with these statements. `read` is called if no other page has them.
@@ -47,12 +51,19 @@ pub(super) struct MetadataReader(Vec<Metadata>);
 
 impl<'b> PageSink<'b> for MetadataReader {
     fn item(&mut self, item: Item<'_, 'b>) {
-        let Item::Metadata(family, statement) = item else { return };
+        let Item::Metadata(family, statement) = item else {
+            return;
+        };
         // All statements about one family follow each other on the page.
         if self.0.last().is_none_or(|last| last.family != family) {
-            self.0.push(Metadata { family: family.to_owned(), ..Metadata::default() });
+            self.0.push(Metadata {
+                family: family.to_owned(),
+                ..Metadata::default()
+            });
         }
-        let Some(last) = self.0.last_mut() else { return };
+        let Some(last) = self.0.last_mut() else {
+            return;
+        };
         match statement {
             Statement::Type(metric_type) => last.metric_type = metric_type,
             Statement::Help(help) => last.help = help.into_owned(),

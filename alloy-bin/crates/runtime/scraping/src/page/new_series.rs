@@ -42,8 +42,16 @@ impl NewSeries {
     /// Notes that the agent writes its own series, so a page cannot change them.
     pub(crate) fn reserve_own(&mut self, reading: Reading<'_>) {
         if self.seen.is_empty() {
-            let seen = Seen { first: None, gets_marker: true };
-            self.seen.extend(reading.fingerprints_of(reading.own).into_iter().map(|own| (own, seen)));
+            let seen = Seen {
+                first: None,
+                gets_marker: true,
+            };
+            self.seen.extend(
+                reading
+                    .fingerprints_of(reading.own)
+                    .into_iter()
+                    .map(|own| (own, seen)),
+            );
         }
     }
 
@@ -61,7 +69,10 @@ impl NewSeries {
         let is_new_time = time_ms != reading.time_ms && self.seen_at.insert((fingerprint, time_ms));
         match self.seen.entry(fingerprint) {
             Entry::Vacant(free) => {
-                free.insert(Seen { first: Some(self.lines.len() as u32), gets_marker });
+                free.insert(Seen {
+                    first: Some(self.lines.len() as u32),
+                    gets_marker,
+                });
             }
             Entry::Occupied(mut seen) => {
                 if let Some(first) = seen.get().first {

@@ -68,14 +68,19 @@ impl<'a> Reader<'a> {
     /// Counts a sample and returns its time. `None`: it is left out.
     #[inline]
     fn begin_sample(&mut self, own_ms: Option<i64>) -> Option<i64> {
-        if self.failed.as_ref().is_some_and(|error| !error.is_of_samples()) {
+        if self
+            .failed
+            .as_ref()
+            .is_some_and(|error| !error.is_of_samples())
+        {
             return None;
         }
         self.counts.scraped += 1;
         self.counts.relabeled += 1;
         let slot_ms = self.reading.time_ms;
-        let time_ms =
-            own_ms.filter(|_| self.reading.policy.timestamps == TimestampPolicy::Page).unwrap_or(slot_ms);
+        let time_ms = own_ms
+            .filter(|_| self.reading.policy.timestamps == TimestampPolicy::Page)
+            .unwrap_or(slot_ms);
         if time_ms.saturating_sub(slot_ms) > AHEAD_MS_MAX {
             self.counts.ahead += 1;
             return None;
@@ -84,23 +89,51 @@ impl<'a> Reader<'a> {
     }
 
     fn new_sample(&mut self, mut series: Series<'_, '_>, line: Line) -> Result<(), PageError> {
-        let Some(time_ms) = self.begin_sample(series.timestamp_ms) else { return Ok(()) };
-        let policy = &self.reading.policy;
-        if series.has_quoted_names && policy.names == NamePolicy::Legacy && !has_legacy_names(&series) {
-            return Err(PageError::Name { series: shown(series.text) });
-        }
-        let twice = |Twice(label)| PageError::LabelTwice { label, series: shown(series.text) };
-        self.labels.clear();
-        self.shapes.of(series.labels).map_err(twice)?.push(&series, &mut self.labels);
-        self.labels.push_value(0, 0.0);
-        let before = self.labels.iter().next().expect("one was pushed").labels;
-        let outcome = self.reading.rules.relabeler().map(|relabeler| relabeler.outcome(before));
-        let Some(labels) = outcome.as_ref().map_or(Some(before), |outcome| outcome.labels(before)) else {
-            self.counts.relabeled -= 1;
-            self.new.dropped.extend(self.failed.is_none().then_some(line));
+        let Some(time_ms) = self.begin_sample(series.timestamp_ms) else {
             return Ok(());
         };
-        let text = || if outcome.is_some() { shown(&labels.to_string()) } else { shown(series.text) };
+        let policy = &self.reading.policy;
+        if series.has_quoted_names
+            && policy.names == NamePolicy::Legacy
+            && !has_legacy_names(&series)
+        {
+            return Err(PageError::Name {
+                series: shown(series.text),
+            });
+        }
+        let twice = |Twice(label)| PageError::LabelTwice {
+            label,
+            series: shown(series.text),
+        };
+        self.labels.clear();
+        self.shapes
+            .of(series.labels)
+            .map_err(twice)?
+            .push(&series, &mut self.labels);
+        self.labels.push_value(0, 0.0);
+        let before = self.labels.iter().next().expect("one was pushed").labels;
+        let outcome = self
+            .reading
+            .rules
+            .relabeler()
+            .map(|relabeler| relabeler.outcome(before));
+        let Some(labels) = outcome
+            .as_ref()
+            .map_or(Some(before), |outcome| outcome.labels(before))
+        else {
+            self.counts.relabeled -= 1;
+            self.new
+                .dropped
+                .extend(self.failed.is_none().then_some(line));
+            return Ok(());
+        };
+        let text = || {
+            if outcome.is_some() {
+                shown(&labels.to_string())
+            } else {
+                shown(series.text)
+            }
+        };
         if outcome.is_some() && !labels.iter_bytes().any(|(name, _)| name == b"__name__") {
             return Err(PageError::Nameless { series: text() });
         }
@@ -108,32 +141,54 @@ impl<'a> Reader<'a> {
         if self.failed.is_some() {
             return Ok(());
         }
-        if !self.new.push(&series, (line, labels), time_ms, self.reading) {
+        if !self
+            .new
+            .push(&series, (line, labels), time_ms, self.reading)
+        {
             self.counts.repeated += 1;
             return Ok(());
         }
-        if let Some(extras) = series.extras.take().and_then(|extras| self.extras(line, *extras)) {
-            self.new.extras.push((self.new.lines.len() as u32 - 1, extras));
+        if let Some(extras) = series
+            .extras
+            .take()
+            .and_then(|extras| self.extras(line, *extras))
+        {
+            self.new
+                .extras
+                .push((self.new.lines.len() as u32 - 1, extras));
         }
         // This only limits the memory. The known series are added when it is clear that none of them is repeated.
         self.reading.check_samples(self.new.lines.len())
     }
 
     /// Checks the labels that a series has after relabeling.
-    fn check_labels(&self, labels: LabelsRef<'_>, series: impl Fn() -> String) -> Result<(), PageError> {
+    fn check_labels(
+        &self,
+        labels: LabelsRef<'_>,
+        series: impl Fn() -> String,
+    ) -> Result<(), PageError> {
         let policy = &self.reading.policy;
-        if [policy.label_limit, policy.label_name_length_limit, policy.label_value_length_limit] == [0; 3] {
+        if [
+            policy.label_limit,
+            policy.label_name_length_limit,
+            policy.label_value_length_limit,
+        ] == [0; 3]
+        {
             return Ok(());
         }
         let (mut count, mut longest_name, mut longest_value) = (0, 0, 0);
         for (name, value) in labels.iter_bytes() {
             count += 1;
-            (longest_name, longest_value) = (longest_name.max(name.len()), longest_value.max(value.len()));
+            (longest_name, longest_value) =
+                (longest_name.max(name.len()), longest_value.max(value.len()));
         }
         match policy.exceeded(count, longest_name, longest_value) {
-            Some((limit, found, allowed)) => {
-                Err(PageError::LabelLimit { limit, found, allowed, series: series() })
-            }
+            Some((limit, found, allowed)) => Err(PageError::LabelLimit {
+                limit,
+                found,
+                allowed,
+                series: series(),
+            }),
             None => Ok(()),
         }
     }
@@ -141,13 +196,18 @@ impl<'a> Reader<'a> {
     /// Returns the exemplars and the histogram that are passed on.
     fn extras(&mut self, line: Line, mut extras: Extras) -> Option<Extras> {
         let policy = &self.reading.policy;
-        let limit = if policy.bucket_limit == 0 { usize::MAX } else { policy.bucket_limit };
+        let limit = if policy.bucket_limit == 0 {
+            usize::MAX
+        } else {
+            policy.bucket_limit
+        };
         if let Some(histogram) = &mut extras.histogram
             && !histogram.coarsen(policy.schema_max, limit)
         {
             self.failed.get_or_insert(PageError::Buckets(limit));
         }
-        self.exemplars.keep_new(line, &mut extras.exemplars, self.exemplars_before);
+        self.exemplars
+            .keep_new(line, &mut extras.exemplars, self.exemplars_before);
         (extras.histogram.is_some() || !extras.exemplars.is_empty()).then_some(extras)
     }
 }
@@ -184,14 +244,25 @@ impl<'b> PageSink<'b> for Reader<'_> {
 
     fn recognize(&mut self, text: &[u8]) -> bool {
         self.asked = Line::new(text, self.context);
-        self.known.find(self.asked).map(|position| self.current = position).is_some()
+        self.known
+            .find(self.asked)
+            .map(|position| self.current = position)
+            .is_some()
     }
 
     fn point(&mut self, value: f64, timestamp_ms: Option<i64>, extras: Option<Box<Extras>>) {
-        let Some(time_ms) = self.begin_sample(timestamp_ms) else { return };
+        let Some(time_ms) = self.begin_sample(timestamp_ms) else {
+            return;
+        };
         let (number, at) = self.current;
-        let (lines, found) = (&self.known.groups[number].lines, &mut self.known.found[number]);
-        let (line, state) = (lines.all[at], std::mem::replace(&mut found.states[at], State::Found));
+        let (lines, found) = (
+            &self.known.groups[number].lines,
+            &mut self.known.found[number],
+        );
+        let (line, state) = (
+            lines.all[at],
+            std::mem::replace(&mut found.states[at], State::Found),
+        );
         if at >= lines.series {
             self.counts.relabeled -= 1;
         } else if state == State::Found || line.gets_marker() != self.reading.gets_marker(time_ms) {

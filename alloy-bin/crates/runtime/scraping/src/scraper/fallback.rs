@@ -37,7 +37,12 @@ pub(super) struct Failures {
 
 impl Failures {
     pub(super) fn new(key: u64, keeper: Keeper, url: Arc<str>) -> Self {
-        Failures { key, keeper, url, count: AtomicU32::new(0) }
+        Failures {
+            key,
+            keeper,
+            url,
+            count: AtomicU32::new(0),
+        }
     }
 
     /// Notes the result of a slot.
@@ -46,7 +51,9 @@ impl Failures {
             return self.count.store(0, Ordering::Relaxed);
         }
         let count = self.count.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-        let Some(attempt) = attempt(count) else { return };
+        let Some(attempt) = attempt(count) else {
+            return;
+        };
         if let Some(asked) = self.keeper.cannot(self.key, attempt) {
             tracing::info!(target = %self.url, asked, "another member is asked to scrape a target");
         }
@@ -74,7 +81,12 @@ pub(super) struct Fallback<'a> {
 
 impl<'a> Fallback<'a> {
     pub(super) fn new(scrape: &'a Scraper) -> Self {
-        Fallback { scrape, tries: JoinSet::new(), waiting: BTreeSet::new(), look_again: Instant::now() }
+        Fallback {
+            scrape,
+            tries: JoinSet::new(),
+            waiting: BTreeSet::new(),
+            look_again: Instant::now(),
+        }
     }
 
     /// Tries to scrape one target.
@@ -108,7 +120,11 @@ impl<'a> Fallback<'a> {
             && let Some(key) = self.waiting.pop_first()
         {
             // If `fallback` is off on this node, the node does not try the target.
-            let Some((spec, way)) = plan.targets.get(&key).filter(|_| plan.fallback.is_some()).cloned()
+            let Some((spec, way)) = plan
+                .targets
+                .get(&key)
+                .filter(|_| plan.fallback.is_some())
+                .cloned()
             else {
                 continue;
             };
@@ -134,9 +150,19 @@ mod tests {
 
     #[test]
     fn others_are_asked_after_three_failures_and_then_ever_more_rarely() {
-        let asked: Vec<(u32, usize)> =
-            (1..=200).filter_map(|failures| Some((failures, attempt(failures)?))).collect();
-        let expected = [(3, 0), (6, 1), (12, 2), (24, 3), (48, 4), (96, 5), (144, 6), (192, 7)];
+        let asked: Vec<(u32, usize)> = (1..=200)
+            .filter_map(|failures| Some((failures, attempt(failures)?)))
+            .collect();
+        let expected = [
+            (3, 0),
+            (6, 1),
+            (12, 2),
+            (24, 3),
+            (48, 4),
+            (96, 5),
+            (144, 6),
+            (192, 7),
+        ];
         assert_eq!(asked, expected);
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::pace::{INTERVAL_MIN, Pace};
 use crate::{
-    Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings, TimestampPolicy,
+    Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings,
+    TimestampPolicy,
 };
 use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::NativeHistogram;
@@ -41,14 +42,21 @@ impl Decode for Options {
         }
         alloy_config::ignore_with_warning(
             body,
-            &[("scrape_failure_log_file", "the agent's log and the targets' page have the errors")],
+            &[(
+                "scrape_failure_log_file",
+                "the agent's log and the targets' page have the errors",
+            )],
         );
         let wants_protobuf = body.optional("enable_protobuf_negotiation", false);
         let policy = policy(body, wants_protobuf);
         // If all names are accepted, the target does not have to escape them.
-        let default =
-            if policy.names == NamePolicy::Utf8 { Escaping::AllowUtf8 } else { Escaping::default() };
-        let EscapingName(escaping) = body.optional("metric_name_escaping_scheme", EscapingName(default));
+        let default = if policy.names == NamePolicy::Utf8 {
+            Escaping::AllowUtf8
+        } else {
+            Escaping::default()
+        };
+        let EscapingName(escaping) =
+            body.optional("metric_name_escaping_scheme", EscapingName(default));
         let interval = body.optional("scrape_interval", Duration::from_secs(60));
         let timeout = body.optional("scrape_timeout", Duration::from_secs(10));
         let body_size_limit = body.optional("body_size_limit", BODY_SIZE_LIMIT);
@@ -63,10 +71,21 @@ impl Decode for Options {
                 interval,
                 limits: Limits {
                     timeout,
-                    body_bytes: if body_size_limit.0 == 0 { usize::MAX } else { body_size_limit.0 as usize },
-                    compression: if compression { Compression::Gzip } else { Compression::Identity },
+                    body_bytes: if body_size_limit.0 == 0 {
+                        usize::MAX
+                    } else {
+                        body_size_limit.0 as usize
+                    },
+                    compression: if compression {
+                        Compression::Gzip
+                    } else {
+                        Compression::Identity
+                    },
                 },
-                accept: accept_header(&protocols(body, wants_protobuf, policy.histograms), escaping),
+                accept: accept_header(
+                    &protocols(body, wants_protobuf, policy.histograms),
+                    escaping,
+                ),
                 fallback: fallback(body),
                 policy,
                 rules: SeriesRules::default(),
@@ -98,8 +117,11 @@ impl Options {
     /// are not included.
     pub fn common(&self, job: &str, excluded_labels: &[String]) -> Common {
         let params = self.params.iter();
-        let params =
-            params.flat_map(|(name, values)| values.iter().map(move |value| (name.clone(), value.clone())));
+        let params = params.flat_map(|(name, values)| {
+            values
+                .iter()
+                .map(move |value| (name.clone(), value.clone()))
+        });
         Common {
             scheme: self.scheme.clone(),
             path: self.metrics_path.clone(),
@@ -111,7 +133,10 @@ impl Options {
 
     /// The pace of targets that have no pace of their own.
     pub fn pace(&self) -> Pace {
-        Pace { interval: self.settings.interval, timeout: self.settings.limits.timeout }
+        Pace {
+            interval: self.settings.interval,
+            timeout: self.settings.limits.timeout,
+        }
     }
 
     /// The settings for the targets with this pace. `targets` is the number of all targets: as in
@@ -120,21 +145,35 @@ impl Options {
         let limit = self.target_limit;
         let refusal = (limit > 0 && targets > limit)
             .then(|| format!("{targets} targets are more than {limit} (target_limit)"));
-        let limits = Limits { timeout: pace.timeout, ..self.settings.limits.clone() };
-        Settings { refusal, interval: pace.interval, limits, ..self.settings.clone() }
+        let limits = Limits {
+            timeout: pace.timeout,
+            ..self.settings.limits.clone()
+        };
+        Settings {
+            refusal,
+            interval: pace.interval,
+            limits,
+            ..self.settings.clone()
+        }
     }
 }
 
 /// Features of Alloy that this agent does not support; the configuration may only switch them off.
-const UNSUPPORTED_FLAGS: [&str; 3] =
-    ["convert_classic_histograms_to_nhcb", "enable_type_and_unit_labels", "start_timestamp_zero_ingestion"];
+const UNSUPPORTED_FLAGS: [&str; 3] = [
+    "convert_classic_histograms_to_nhcb",
+    "enable_type_and_unit_labels",
+    "start_timestamp_zero_ingestion",
+];
 
 /// Accepts only the default value of an argument.
 fn only<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str, default: &T) {
     let said = body.optional(name, default.clone());
     body.is_refused();
     if said != *default {
-        body.error_at(name, format!("{name} is known to Alloy but not supported here"));
+        body.error_at(
+            name,
+            format!("{name} is known to Alloy but not supported here"),
+        );
     }
 }
 
@@ -143,10 +182,16 @@ fn protocols(body: &mut Body<'_>, wants_protobuf: bool, histograms: Histograms) 
     let named: Option<Vec<String>> = body.optional("scrape_protocols", None);
     let Some(named) = named else {
         let with_protobuf = wants_protobuf || histograms != Histograms::Classic;
-        return if with_protobuf { Protocol::ALL.into() } else { Protocol::DEFAULT.into() };
+        return if with_protobuf {
+            Protocol::ALL.into()
+        } else {
+            Protocol::DEFAULT.into()
+        };
     };
-    let protocols: Vec<Protocol> =
-        named.iter().filter_map(|name| protocol(body, "scrape_protocols", name)).collect();
+    let protocols: Vec<Protocol> = named
+        .iter()
+        .filter_map(|name| protocol(body, "scrape_protocols", name))
+        .collect();
     if wants_protobuf {
         body.error_at(
             "enable_protobuf_negotiation",
@@ -163,14 +208,21 @@ fn protocols(body: &mut Body<'_>, wants_protobuf: bool, histograms: Histograms) 
 
 fn fallback(body: &mut Body<'_>) -> Option<Protocol> {
     let name = body.optional("scrape_fallback_protocol", "PrometheusText0.0.4".to_owned());
-    if name.is_empty() { None } else { protocol(body, "scrape_fallback_protocol", &name) }
+    if name.is_empty() {
+        None
+    } else {
+        protocol(body, "scrape_fallback_protocol", &name)
+    }
 }
 
 fn protocol(body: &mut Body<'_>, attribute: &str, name: &str) -> Option<Protocol> {
     let protocol = Protocol::from_name(name);
     if protocol.is_none() {
         let known = Protocol::ALL.map(Protocol::name).join(", ");
-        body.error_at(attribute, format!("{name:?} is not supported here; {known} are"));
+        body.error_at(
+            attribute,
+            format!("{name:?} is not supported here; {known} are"),
+        );
     }
     protocol
 }
@@ -181,13 +233,19 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
     let schemes = [("legacy", NamePolicy::Legacy), ("utf8", NamePolicy::Utf8)];
     let scheme: Value = body.optional("metric_name_validation_scheme", "legacy".into());
     let names = ConversionError::one_of(&scheme, &schemes).unwrap_or_else(|_| {
-        body.error_at("metric_name_validation_scheme", "must be \"legacy\" or \"utf8\"");
+        body.error_at(
+            "metric_name_validation_scheme",
+            "must be \"legacy\" or \"utf8\"",
+        );
         NamePolicy::Legacy
     });
     // If only protobuf is configured, it is unknown whether the endpoints accept native histograms,
     // so the classic histograms are kept as well.
     let native: Option<bool> = body.optional("scrape_native_histograms", None);
-    let classic = body.optional("scrape_classic_histograms", wants_protobuf && native.is_none());
+    let classic = body.optional(
+        "scrape_classic_histograms",
+        wants_protobuf && native.is_none(),
+    );
     let native = native.unwrap_or(wants_protobuf);
     Policy {
         histograms: match (native, classic) {
@@ -197,9 +255,19 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
         },
         metadata: body.optional("honor_metadata", false),
         bucket_limit: body.optional("native_histogram_bucket_limit", 0),
-        schema_max: NativeHistogram::schema_of(body.optional("native_histogram_min_bucket_factor", 0.0)),
-        labels: if honors_labels { LabelPolicy::Page } else { LabelPolicy::Target },
-        timestamps: if honors_timestamps { TimestampPolicy::Page } else { TimestampPolicy::Slot },
+        schema_max: NativeHistogram::schema_of(
+            body.optional("native_histogram_min_bucket_factor", 0.0),
+        ),
+        labels: if honors_labels {
+            LabelPolicy::Page
+        } else {
+            LabelPolicy::Target
+        },
+        timestamps: if honors_timestamps {
+            TimestampPolicy::Page
+        } else {
+            TimestampPolicy::Slot
+        },
         names,
         tracks_timestamps: body.optional("track_timestamps_staleness", false),
         sample_limit: body.optional("sample_limit", 0),
@@ -225,9 +293,16 @@ impl Decode for Clustering {
         let sharing = Sharing::decode(body);
         let falls_back = body.optional("fallback", false);
         if falls_back && sharing == Sharing::Alone {
-            body.error_at("fallback", "needs enabled = true: there is nobody to fall back on");
+            body.error_at(
+                "fallback",
+                "needs enabled = true: there is nobody to fall back on",
+            );
         }
-        Clustering { sharing, excluded_labels: body.optional("excluded_labels", Vec::new()), falls_back }
+        Clustering {
+            sharing,
+            excluded_labels: body.optional("excluded_labels", Vec::new()),
+            falls_back,
+        }
     }
 }
 

@@ -24,15 +24,18 @@ impl Pace {
         let own = |name: &str| {
             let text = target.get(name).filter(|text| !text.is_empty());
             let read = |text| {
-                duration(text)
-                    .ok_or_else(|| format!("invalid {name} {text:?}: it is no duration such as 1m30s"))
+                duration(text).ok_or_else(|| {
+                    format!("invalid {name} {text:?}: it is no duration such as 1m30s")
+                })
             };
             text.map(read).transpose()
         };
         let interval = own("__scrape_interval__")?.unwrap_or(default.interval);
         let timeout = own("__scrape_timeout__")?.unwrap_or_else(|| default.timeout.min(interval));
         if interval < INTERVAL_MIN {
-            return Err(format!("invalid __scrape_interval__ {interval:?}: it is at least 10ms"));
+            return Err(format!(
+                "invalid __scrape_interval__ {interval:?}: it is at least 10ms"
+            ));
         }
         if timeout.is_zero() || timeout > interval {
             let reason = format!("it is above zero and not longer than the interval, {interval:?}");
@@ -52,7 +55,11 @@ pub fn duration(text: &str) -> Option<Duration> {
             rest = behind;
         }
     }
-    let rest = if rest.is_empty() && !text.is_empty() { Duration::ZERO } else { parse_duration(rest)? };
+    let rest = if rest.is_empty() && !text.is_empty() {
+        Duration::ZERO
+    } else {
+        parse_duration(rest)?
+    };
     total.checked_add(rest)
 }
 
@@ -67,12 +74,23 @@ mod tests {
             timeout: Duration::from_secs(timeout),
         };
         let check = |interval: &str, timeout: &str, expected: Result<Pace, &str>| {
-            let labels = [("__scrape_interval__", interval), ("__scrape_timeout__", timeout)];
-            let target = Target(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+            let labels = [
+                ("__scrape_interval__", interval),
+                ("__scrape_timeout__", timeout),
+            ];
+            let target = Target(
+                labels
+                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                    .into(),
+            );
             match (Pace::of(&target, seconds(60, 10)), expected) {
                 (Err(error), Err(expected)) => assert!(error.starts_with(expected), "{error}"),
                 (found, expected) => {
-                    assert_eq!(found, expected.map_err(str::to_owned), "{interval} {timeout}")
+                    assert_eq!(
+                        found,
+                        expected.map_err(str::to_owned),
+                        "{interval} {timeout}"
+                    )
                 }
             }
         };
@@ -87,7 +105,11 @@ mod tests {
             Err("invalid __scrape_timeout__ 6s: it is above zero and not longer than the interval"),
         );
         check("", "0s", Err("invalid __scrape_timeout__ 0ns"));
-        check("0s", "", Err("invalid __scrape_interval__ 0ns: it is at least 10ms"));
+        check(
+            "0s",
+            "",
+            Err("invalid __scrape_interval__ 0ns: it is at least 10ms"),
+        );
         for text in ["often", "5", "-5s", "5 s"] {
             check(text, "", Err("invalid __scrape_interval__ \""));
             check("", text, Err("invalid __scrape_timeout__ \""));

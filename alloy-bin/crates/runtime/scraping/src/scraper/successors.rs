@@ -19,25 +19,43 @@ pub(super) struct Successors {
 
 impl Successors {
     /// Stops the running targets that the current plan replaces by new ones with the same labels.
-    pub(super) async fn follow(&mut self, scraper: &Scraper, targets: &mut HashMap<u64, RunningTarget>) {
+    pub(super) async fn follow(
+        &mut self,
+        scraper: &Scraper,
+        targets: &mut HashMap<u64, RunningTarget>,
+    ) {
         let plan = scraper.current();
         if self.plan.as_ptr() == Arc::as_ptr(&plan) {
             return;
         }
-        let added = plan.targets.iter().filter(|(key, _)| self.keys.binary_search(key).is_err());
-        let mut added: HashMap<u64, u64> = added.map(|(key, (spec, _))| (spec.labels.lane(), *key)).collect();
-        let removed = targets.iter().filter(|(key, _)| !plan.targets.contains_key(key));
-        let replaced: Vec<(u64, u64)> =
-            removed.filter_map(|(key, life)| Some((*key, added.remove(&life.spec.labels.lane())?))).collect();
-        (self.plan, self.keys) = (Arc::downgrade(&plan), plan.targets.keys().copied().collect());
+        let added = plan
+            .targets
+            .iter()
+            .filter(|(key, _)| self.keys.binary_search(key).is_err());
+        let mut added: HashMap<u64, u64> = added
+            .map(|(key, (spec, _))| (spec.labels.lane(), *key))
+            .collect();
+        let removed = targets
+            .iter()
+            .filter(|(key, _)| !plan.targets.contains_key(key));
+        let replaced: Vec<(u64, u64)> = removed
+            .filter_map(|(key, life)| Some((*key, added.remove(&life.spec.labels.lane())?)))
+            .collect();
+        (self.plan, self.keys) = (
+            Arc::downgrade(&plan),
+            plan.targets.keys().copied().collect(),
+        );
         self.keys.sort_unstable();
         self.waiting.retain(|key, _| plan.targets.contains_key(key));
         for (key, _) in &replaced {
             targets[key].stop.cancel();
         }
         for (key, successor) in replaced {
-            let Some(life) = targets.remove(&key) else { continue };
-            self.waiting.extend(ended(life.task.await).map(|ended| (successor, ended.for_successor())));
+            let Some(life) = targets.remove(&key) else {
+                continue;
+            };
+            self.waiting
+                .extend(ended(life.task.await).map(|ended| (successor, ended.for_successor())));
             scraper.forget_slot(key);
         }
     }

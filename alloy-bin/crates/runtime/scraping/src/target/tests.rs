@@ -55,7 +55,8 @@ impl Seen {
 #[async_trait]
 impl Consumer<SampleBatch> for Recorder {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        self.samples.send_modify(|samples| samples.extend(Seen::all(batch)));
+        self.samples
+            .send_modify(|samples| samples.extend(Seen::all(batch)));
         Ok(())
     }
 }
@@ -66,7 +67,10 @@ struct Full;
 #[async_trait]
 impl Consumer<SampleBatch> for Full {
     async fn consume(&self, _batch: &SampleBatch) -> Result<(), ConsumeError> {
-        Err(ConsumeError::Full { by: "test".to_owned(), reason: "full".to_owned() })
+        Err(ConsumeError::Full {
+            by: "test".to_owned(),
+            reason: "full".to_owned(),
+        })
     }
 }
 
@@ -87,7 +91,13 @@ struct Living {
 
 fn common(params: Vec<(String, String)>, job: &str) -> Common {
     let (scheme, path) = ("http".to_owned(), "/metrics".to_owned());
-    Common { scheme, path, params, job: job.to_owned(), excluded_labels: Vec::new() }
+    Common {
+        scheme,
+        path,
+        params,
+        job: job.to_owned(),
+        excluded_labels: Vec::new(),
+    }
 }
 
 impl World {
@@ -97,7 +107,11 @@ impl World {
         let settings = Settings {
             interval: INTERVAL,
             http: HttpClientOptions::default(),
-            limits: Limits { timeout: PATIENCE, body_bytes: 1 << 20, compression: Compression::Gzip },
+            limits: Limits {
+                timeout: PATIENCE,
+                body_bytes: 1 << 20,
+                compression: Compression::Gzip,
+            },
             accept: accept_header(&Protocol::DEFAULT, Escaping::default()),
             fallback: None,
             rules: SeriesRules::default(),
@@ -105,7 +119,13 @@ impl World {
             extra_metrics: false,
             refusal: None,
         };
-        World { targets, recorder: Arc::default(), figures: Arc::default(), spec, settings }
+        World {
+            targets,
+            recorder: Arc::default(),
+            figures: Arc::default(),
+            spec,
+            settings,
+        }
     }
 
     fn slots(&self) -> Slots {
@@ -117,7 +137,13 @@ impl World {
     }
 
     fn begin_with(&self, done_ms: Option<i64>, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
-        self.begin_after(Before { done_ms, series: Series::Unknown }, receiver)
+        self.begin_after(
+            Before {
+                done_ms,
+                series: Series::Unknown,
+            },
+            receiver,
+        )
     }
 
     fn begin_after(&self, before: Before, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
@@ -128,8 +154,18 @@ impl World {
             self.figures.clone(),
         );
         let settings = Arc::new(self.settings.clone());
-        let living = live(self.spec.clone(), settings, shared, before, |_, _| {}, stop.clone());
-        assert!(size_of_val(&living) <= 640, "tens of thousands of targets wait");
+        let living = live(
+            self.spec.clone(),
+            settings,
+            shared,
+            before,
+            |_, _| {},
+            stop.clone(),
+        );
+        assert!(
+            size_of_val(&living) <= 640,
+            "tens of thousands of targets wait"
+        );
         let task = tokio::spawn(living);
         Living { task, stop }
     }
@@ -137,27 +173,43 @@ impl World {
     /// Waits until there are `count` samples with this name, and returns them.
     async fn samples(&self, name: &str, count: usize) -> Vec<Seen> {
         let mut samples = self.recorder.samples.subscribe();
-        let reached = samples.wait_for(|all| all.iter().filter(|seen| seen.name == name).count() >= count);
-        let all = tokio::time::timeout(PATIENCE, reached).await.expect("they come in time").unwrap().clone();
+        let reached =
+            samples.wait_for(|all| all.iter().filter(|seen| seen.name == name).count() >= count);
+        let all = tokio::time::timeout(PATIENCE, reached)
+            .await
+            .expect("they come in time")
+            .unwrap()
+            .clone();
         all.into_iter().filter(|seen| seen.name == name).collect()
     }
 
     /// The timestamps of all samples with this name so far.
     fn times(&self, name: &str) -> Vec<i64> {
         let samples = self.recorder.samples.borrow();
-        samples.iter().filter(|seen| seen.name == name).map(|seen| seen.timestamp_ms).collect()
+        samples
+            .iter()
+            .filter(|seen| seen.name == name)
+            .map(|seen| seen.timestamp_ms)
+            .collect()
     }
 
     fn markers(&self) -> BTreeSet<String> {
         let samples = self.recorder.samples.borrow();
-        samples.iter().filter(|seen| seen.is_marker()).map(|seen| seen.labels.clone()).collect()
+        samples
+            .iter()
+            .filter(|seen| seen.is_marker())
+            .map(|seen| seen.labels.clone())
+            .collect()
     }
 }
 
 impl Living {
     async fn end(self) -> Ended {
         self.stop.cancel();
-        tokio::time::timeout(PATIENCE, self.task).await.expect("it ends in time").unwrap()
+        tokio::time::timeout(PATIENCE, self.task)
+            .await
+            .expect("it ends in time")
+            .unwrap()
     }
 }
 
@@ -175,18 +227,38 @@ async fn slots_are_taken_exactly_once_through_all_owners() {
         let living = world.begin(done_ms);
         world.samples("up", owner * 3).await;
         let ended = living.end().await;
-        let last_ms = world.times("up").last().map(|time_ms| world.slots().last(*time_ms));
+        let last_ms = world
+            .times("up")
+            .last()
+            .map(|time_ms| world.slots().last(*time_ms));
         assert_eq!(ended.last_slot_ms, last_ms, "what was taken is handed over");
         done_ms = ended.last_slot_ms;
     }
     let times = world.times("up");
-    let slots: Vec<i64> = times.iter().map(|time_ms| world.slots().last(*time_ms)).collect();
-    assert!(slots.is_sorted_by(|before, after| before < after), "no slot is taken twice: {times:?}");
+    let slots: Vec<i64> = times
+        .iter()
+        .map(|time_ms| world.slots().last(*time_ms))
+        .collect();
+    assert!(
+        slots.is_sorted_by(|before, after| before < after),
+        "no slot is taken twice: {times:?}"
+    );
     let passed = (slots[slots.len() - 1] - slots[0]) / INTERVAL.as_millis() as i64 + 1;
-    assert_eq!(passed as u64, times.len() as u64 + count(&world.figures.missed), "{times:?}");
+    assert_eq!(
+        passed as u64,
+        times.len() as u64 + count(&world.figures.missed),
+        "{times:?}"
+    );
     assert_eq!(times, world.times("scrape_duration_seconds"));
-    assert_eq!(count(&world.figures.scrapes) + count(&world.figures.failures), times.len() as u64);
-    assert_eq!(world.targets.scrapes(0).len(), times.len(), "nobody asks more often than that");
+    assert_eq!(
+        count(&world.figures.scrapes) + count(&world.figures.failures),
+        times.len() as u64
+    );
+    assert_eq!(
+        world.targets.scrapes(0).len(),
+        times.len(),
+        "nobody asks more often than that"
+    );
 }
 
 #[tokio::test]
@@ -195,12 +267,21 @@ async fn an_owner_that_comes_late_catches_up_one_slot_and_counts_the_rest() {
     let (interval_ms, began_ms) = (INTERVAL.as_millis() as i64, now_ms());
     let done_ms = world.slots().last(began_ms) - 10 * interval_ms;
     let living = world.begin(Some(done_ms));
-    let first_ms = world.slots().last(world.samples("up", 1).await[0].timestamp_ms);
+    let first_ms = world
+        .slots()
+        .last(world.samples("up", 1).await[0].timestamp_ms);
     living.end().await;
-    assert!(first_ms <= now_ms() && first_ms > began_ms - interval_ms, "the latest slot is taken at once");
+    assert!(
+        first_ms <= now_ms() && first_ms > began_ms - interval_ms,
+        "the latest slot is taken at once"
+    );
     assert!(count(&world.figures.caught_up) >= 1);
     let skipped = (first_ms - done_ms) / interval_ms - 1;
-    assert!(skipped >= 9 && count(&world.figures.missed) >= skipped as u64, "{skipped}, {:?}", world.figures);
+    assert!(
+        skipped >= 9 && count(&world.figures.missed) >= skipped as u64,
+        "{skipped}, {:?}",
+        world.figures
+    );
 }
 
 #[tokio::test]
@@ -209,13 +290,28 @@ async fn a_life_that_stops_ends_no_series_and_its_farewell_ends_all() {
     let living = world.begin(None);
     world.samples("up", 2).await;
     let mut ended = living.end().await;
-    assert_eq!(world.markers(), BTreeSet::new(), "the next owner goes on with the series");
+    assert_eq!(
+        world.markers(),
+        BTreeSet::new(),
+        "the next owner goes on with the series"
+    );
 
     let farewell = Seen::all(&ended.farewell());
     assert!(farewell.iter().all(Seen::is_marker), "{farewell:?}");
-    let had: BTreeSet<String> =
-        world.recorder.samples.borrow().iter().map(|seen| seen.labels.clone()).collect();
-    assert_eq!(farewell.iter().map(|seen| seen.labels.clone()).collect::<BTreeSet<_>>(), had);
+    let had: BTreeSet<String> = world
+        .recorder
+        .samples
+        .borrow()
+        .iter()
+        .map(|seen| seen.labels.clone())
+        .collect();
+    assert_eq!(
+        farewell
+            .iter()
+            .map(|seen| seen.labels.clone())
+            .collect::<BTreeSet<_>>(),
+        had
+    );
     assert_eq!(had.len(), 3 + 5, "the page's and the agent's own");
 }
 
@@ -231,7 +327,10 @@ async fn a_farewell_is_behind_the_last_sample_and_never_in_a_slot() {
     let next_ms = world.slots().after(last_ms);
     for marker in Seen::all(&ended.farewell()) {
         let time_ms = marker.timestamp_ms;
-        assert!(last_ms < time_ms && time_ms < next_ms, "{last_ms} < {time_ms} < {next_ms}");
+        assert!(
+            last_ms < time_ms && time_ms < next_ms,
+            "{last_ms} < {time_ms} < {next_ms}"
+        );
     }
 }
 
@@ -262,11 +361,22 @@ async fn a_target_that_fails_is_down_in_its_slots_and_its_series_end() {
         let down = up.iter().filter(|seen| seen.value == 0.0).count();
         assert!(down >= 2, "{behaviour:?}: {up:?}");
         let slots = up.iter().map(|seen| world.slots().last(seen.timestamp_ms));
-        assert!(slots.is_sorted_by(|before, after| before < after), "{behaviour:?}: {up:?}");
+        assert!(
+            slots.is_sorted_by(|before, after| before < after),
+            "{behaviour:?}: {up:?}"
+        );
         living.end().await;
         let markers = world.markers();
-        assert_eq!(markers.len(), 3, "{behaviour:?}: each series of the page ends once: {markers:?}");
-        assert!(count(&world.figures.failures) >= 2, "{behaviour:?}: {:?}", world.figures);
+        assert_eq!(
+            markers.len(),
+            3,
+            "{behaviour:?}: each series of the page ends once: {markers:?}"
+        );
+        assert!(
+            count(&world.figures.failures) >= 2,
+            "{behaviour:?}: {:?}",
+            world.figures
+        );
     }
 }
 
@@ -274,7 +384,11 @@ impl World {
     /// All series that have had a value.
     fn series(&self) -> BTreeSet<String> {
         let samples = self.recorder.samples.borrow();
-        samples.iter().filter(|seen| !seen.is_marker()).map(|seen| seen.labels.clone()).collect()
+        samples
+            .iter()
+            .filter(|seen| !seen.is_marker())
+            .map(|seen| seen.labels.clone())
+            .collect()
     }
 
     /// Runs the target with the current settings, and then with changed ones until their first slots are done.
@@ -290,7 +404,13 @@ impl World {
         let living = self.begin_after(ended.into_before(), self.recorder.clone());
         self.samples("scrape_duration_seconds", 3).await;
         living.end().await;
-        let markers = self.recorder.samples.borrow().iter().filter(|seen| seen.is_marker()).count();
+        let markers = self
+            .recorder
+            .samples
+            .borrow()
+            .iter()
+            .filter(|seen| seen.is_marker())
+            .count();
         assert_eq!(markers, self.markers().len(), "one marker is enough");
         [before, self.series(), self.markers()]
     }
@@ -299,11 +419,21 @@ impl World {
 #[tokio::test]
 async fn series_that_go_on_through_a_change_of_settings_get_no_marker_and_the_others_one() {
     let [before, after, marked] = World::new().await.change(|_| {}).await;
-    assert_eq!((before.len(), after, marked), (8, before, BTreeSet::new()), "nothing has changed");
+    assert_eq!(
+        (before.len(), after, marked),
+        (8, before, BTreeSet::new()),
+        "nothing has changed"
+    );
 
     let mut world = World::new().await;
-    let [before, after, marked] = world.change(|world| world.targets.behave(0, Behaviour::Status(500))).await;
-    assert_eq!((marked.len(), &marked | &after), (3, before), "the page's series, seen by the life before");
+    let [before, after, marked] = world
+        .change(|world| world.targets.behave(0, Behaviour::Status(500)))
+        .await;
+    assert_eq!(
+        (marked.len(), &marked | &after),
+        (3, before),
+        "the page's series, seen by the life before"
+    );
 
     let mut world = World::new().await;
     let renamed = |world: &mut World| {
@@ -312,17 +442,34 @@ async fn series_that_go_on_through_a_change_of_settings_get_no_marker_and_the_ot
         world.spec = Arc::new(spec);
     };
     let [before, after, marked] = world.change(renamed).await;
-    assert!(after.iter().all(|series| series.contains("job=\"other\"")), "{after:?}");
-    assert_eq!((marked, after.len()), (before, 8), "all have another name now");
+    assert!(
+        after.iter().all(|series| series.contains("job=\"other\"")),
+        "{after:?}"
+    );
+    assert_eq!(
+        (marked, after.len()),
+        (before, 8),
+        "all have another name now"
+    );
 
     let mut world = World::new().await;
     world.settings.extra_metrics = true;
-    let [before, after, marked] = world.change(|world| world.settings.extra_metrics = false).await;
-    assert_eq!((marked.len(), &marked | &after), (3, before), "what is not said any more");
+    let [before, after, marked] = world
+        .change(|world| world.settings.extra_metrics = false)
+        .await;
+    assert_eq!(
+        (marked.len(), &marked | &after),
+        (3, before),
+        "what is not said any more"
+    );
 
     let mut world = World::new().await;
     let [before, after, marked] = world.change(|world| world.settings.interval *= 2).await;
-    assert_eq!((after, marked), (before, BTreeSet::new()), "only the pace is another");
+    assert_eq!(
+        (after, marked),
+        (before, BTreeSet::new()),
+        "only the pace is another"
+    );
 }
 
 #[tokio::test]
@@ -336,7 +483,10 @@ async fn a_life_that_takes_no_slot_hands_on_what_it_was_given() {
     let settings = world.settings.clone();
     world.settings.interval = Duration::from_secs(86_400);
     world.settings.extra_metrics = true;
-    let stopped = world.begin_after(before, world.recorder.clone()).end().await;
+    let stopped = world
+        .begin_after(before, world.recorder.clone())
+        .end()
+        .await;
     world.settings = settings;
     world.targets.behave(0, Behaviour::Status(500));
     let third = world.begin_after(stopped.into_before(), world.recorder.clone());
@@ -349,8 +499,15 @@ async fn a_life_that_takes_no_slot_hands_on_what_it_was_given() {
     .expect("they end in time");
     let mut ended = third.end().await;
     assert_eq!(world.markers().len(), 3, "the first life's page");
-    let own: BTreeSet<String> = Seen::all(&ended.farewell()).into_iter().map(|seen| seen.labels).collect();
-    assert_eq!(&own | &world.markers(), had, "nothing that was never written is ended");
+    let own: BTreeSet<String> = Seen::all(&ended.farewell())
+        .into_iter()
+        .map(|seen| seen.labels)
+        .collect();
+    assert_eq!(
+        &own | &world.markers(),
+        had,
+        "nothing that was never written is ended"
+    );
 }
 
 /// The memory budget is empty, so each page has only its free memory. The healthy pages and two of the hanging ones
@@ -365,53 +522,96 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
     (0..HANGING).for_each(|index| targets.behave(index, Behaviour::Stall(8 << 10)));
     (0..2).for_each(|index| targets.behave(index, Behaviour::Stall(64 << 10)));
     let interval = Duration::from_secs(3);
-    let limits = Limits { timeout: interval, ..World::new().await.settings.limits };
-    let settings = Settings { interval, limits, ..World::new().await.settings };
+    let limits = Limits {
+        timeout: interval,
+        ..World::new().await.settings.limits
+    };
+    let settings = Settings {
+        interval,
+        limits,
+        ..World::new().await.settings
+    };
     let fetcher = Fetcher::within(HttpClient::new(&settings.http), Budget::new(0));
     let settings = Arc::new(settings);
-    let (hanging, healthy) = (Arc::<ScrapeMetrics>::default(), Arc::<ScrapeMetrics>::default());
+    let (hanging, healthy) = (
+        Arc::<ScrapeMetrics>::default(),
+        Arc::<ScrapeMetrics>::default(),
+    );
     let recorder = Arc::<Recorder>::default();
     let stop = CancellationToken::new();
     let lives: Vec<_> = (0..HANGING + HEALTHY)
         .map(|index| {
             let spec = Spec::new(&targets.target(index), &common(Vec::new(), "test")).unwrap();
             let is_healthy = index >= HANGING;
-            let receivers: Vec<Arc<dyn Consumer<SampleBatch>>> =
-                if is_healthy { vec![recorder.clone()] } else { Vec::new() };
+            let receivers: Vec<Arc<dyn Consumer<SampleBatch>>> = if is_healthy {
+                vec![recorder.clone()]
+            } else {
+                Vec::new()
+            };
             let figures = if is_healthy { &healthy } else { &hanging };
             let shared = (fetcher.clone(), Fanout::new(receivers), figures.clone());
             let (spec, settings) = (Arc::new(spec), settings.clone());
-            tokio::spawn(live(spec, settings, shared, Before::default(), |_, _| {}, stop.clone()))
+            tokio::spawn(live(
+                spec,
+                settings,
+                shared,
+                Before::default(),
+                |_, _| {},
+                stop.clone(),
+            ))
         })
         .collect();
     let mut samples = recorder.samples.subscribe();
     let slots_taken = |all: &Vec<Seen>| all.iter().filter(|seen| seen.name == "up").count();
     let reached = samples.wait_for(|all| slots_taken(all) >= HEALTHY * SLOTS);
-    tokio::time::timeout(PATIENCE, reached).await.expect("in time").unwrap();
+    tokio::time::timeout(PATIENCE, reached)
+        .await
+        .expect("in time")
+        .unwrap();
     stop.cancel();
     for life in lives {
         life.await.unwrap();
     }
-    assert_eq!((count(&healthy.failures), count(&healthy.missed)), (0, 0), "{healthy:?}");
+    assert_eq!(
+        (count(&healthy.failures), count(&healthy.missed)),
+        (0, 0),
+        "{healthy:?}"
+    );
     assert!(count(&healthy.scrapes) >= (HEALTHY * SLOTS) as u64);
-    assert!(count(&hanging.failures) >= HANGING as u64 && count(&hanging.scrapes) == 0, "{hanging:?}");
+    assert!(
+        count(&hanging.failures) >= HANGING as u64 && count(&hanging.scrapes) == 0,
+        "{hanging:?}"
+    );
 }
 
 #[test]
 fn the_lane_stays_while_the_series_or_the_key_do() {
     let lane = |address: &str, label: (&str, &str), job: &str| {
         let pairs = [("__address__", address), ("instance", "pod"), label];
-        let target =
-            alloy_component::Target(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-        let common = Common { excluded_labels: vec!["zone".to_owned()], ..common(Vec::new(), job) };
+        let target = alloy_component::Target(
+            pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        );
+        let common = Common {
+            excluded_labels: vec!["zone".to_owned()],
+            ..common(Vec::new(), job)
+        };
         Spec::new(&target, &common).unwrap().labels.lane()
     };
     let first = lane("a:1", ("zone", "x"), "j");
     assert_eq!(
-        [lane("b:1", ("zone", "x"), "j"), lane("a:1", ("zone", "y"), "j"), lane("a:1", ("zone", "x"), "k")],
+        [
+            lane("b:1", ("zone", "x"), "j"),
+            lane("a:1", ("zone", "y"), "j"),
+            lane("a:1", ("zone", "x"), "k")
+        ],
         [first; 3]
     );
-    assert_ne!(lane("a:1", ("job", "x"), "j"), lane("a:1", ("job", "y"), "j"));
+    assert_ne!(
+        lane("a:1", ("job", "x"), "j"),
+        lane("a:1", ("job", "y"), "j")
+    );
     assert_ne!(lane("a:1", ("pod", "x"), "j"), first);
 }
 
@@ -427,8 +627,15 @@ async fn samples_that_nobody_takes_are_counted() {
     .await
     .expect("two pages are refused in time");
     let ended = living.end().await;
-    assert!(ended.last_slot_ms.is_some(), "the slot is past, taken or not");
-    assert_eq!(count(&world.figures.refused_samples) % 8, 0, "three of the page and five of the agent's own");
+    assert!(
+        ended.last_slot_ms.is_some(),
+        "the slot is past, taken or not"
+    );
+    assert_eq!(
+        count(&world.figures.refused_samples) % 8,
+        0,
+        "three of the page and five of the agent's own"
+    );
 }
 
 #[tokio::test]
@@ -439,16 +646,26 @@ async fn what_is_said_of_a_scrape_can_be_more() {
     let living = world.begin(None);
     let value = async |name: &str| world.samples(name, 1).await[0].value;
     assert_eq!(value("scrape_sample_limit").await, 7.0);
-    assert_eq!(value("scrape_timeout_seconds").await, PATIENCE.as_secs_f64());
+    assert_eq!(
+        value("scrape_timeout_seconds").await,
+        PATIENCE.as_secs_f64()
+    );
     assert!(value("scrape_body_size_bytes").await > 100.0);
     let farewell = Seen::all(&living.end().await.farewell());
-    assert!(farewell.iter().any(|seen| seen.name == "scrape_body_size_bytes" && seen.is_marker()));
+    assert!(
+        farewell
+            .iter()
+            .any(|seen| seen.name == "scrape_body_size_bytes" && seen.is_marker())
+    );
 
     let mut world = World::new().await;
     world.settings.extra_metrics = true;
     world.settings.limits.body_bytes = 10;
     let living = world.begin(None);
-    assert_eq!(world.samples("scrape_body_size_bytes", 1).await[0].value, -1.0);
+    assert_eq!(
+        world.samples("scrape_body_size_bytes", 1).await[0].value,
+        -1.0
+    );
     living.end().await;
 }
 

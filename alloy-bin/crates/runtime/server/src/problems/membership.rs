@@ -14,17 +14,30 @@ const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_hours(1);
 
 /// Returns the problems that follow from this member's view of the cluster.
 pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
-    let mut problems: Vec<Problem> = ownership.standing().and_then(of_standing).into_iter().collect();
+    let mut problems: Vec<Problem> = ownership
+        .standing()
+        .and_then(of_standing)
+        .into_iter()
+        .collect();
     if let Some(reason) = ownership.withdrawn() {
         let advice = "Correct this, and start the agent again.";
-        problems.push(Problem::new(Error, "This agent has stopped working", reason, advice));
+        problems.push(Problem::new(
+            Error,
+            "This agent has stopped working",
+            reason,
+            advice,
+        ));
     }
     let peers = ownership.peers();
     for (member, since) in members_down(&ownership.changes(), Timestamp::now()) {
         if !peers.iter().any(|peer| peer.name == member) {
-            let advice =
-                "The other members have its targets. Start it again unless it was removed on purpose.";
-            problems.push(Problem::new(Error, "Member down", format!("{member}, since {since:.0}"), advice));
+            let advice = "The other members have its targets. Start it again unless it was removed on purpose.";
+            problems.push(Problem::new(
+                Error,
+                "Member down",
+                format!("{member}, since {since:.0}"),
+                advice,
+            ));
         }
     }
     for fault in ownership.problems() {
@@ -36,17 +49,34 @@ pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
     }
     for fault in ownership.key_faults() {
         let (severity, title, advice) = describe(fault.kind);
-        let KeyFault { component, owner, count, examples, .. } = fault;
+        let KeyFault {
+            component,
+            owner,
+            count,
+            examples,
+            ..
+        } = fault;
         let more = if count > examples.len() { ", ..." } else { "" };
-        let detail = format!("{component}: {count} of member {owner}: {}{more}", examples.join(", "));
+        let detail = format!(
+            "{component}: {count} of member {owner}: {}{more}",
+            examples.join(", ")
+        );
         problems.push(Problem::new(severity, title, detail, advice).on(page_of(&component)));
     }
-    let drift: Vec<&str> =
-        peers.iter().filter(|peer| peer.configuration_differs).map(|peer| peer.name.as_str()).collect();
+    let drift: Vec<&str> = peers
+        .iter()
+        .filter(|peer| peer.configuration_differs)
+        .map(|peer| peer.name.as_str())
+        .collect();
     if !drift.is_empty() {
         let advice = "Give all members the same configuration and reload them.";
         let detail = format!("another one runs on {}", drift.join(", "));
-        problems.push(Problem::new(Warning, "Configurations differ", detail, advice));
+        problems.push(Problem::new(
+            Warning,
+            "Configurations differ",
+            detail,
+            advice,
+        ));
     }
     problems
 }
@@ -56,13 +86,18 @@ fn of_standing(standing: Standing) -> Option<Problem> {
         Standing::NoCluster(components) => Problem::new(
             Notice,
             "Clustering without a cluster",
-            format!("{}: this agent does all the work itself", components.join(", ")),
+            format!(
+                "{}: this agent does all the work itself",
+                components.join(", ")
+            ),
             "To share the work, start the agents with --cluster.enabled and --cluster.join-addresses.",
         ),
         Standing::TooFew(members, wanted) => Problem::new(
             Error,
             "Cluster too small",
-            format!("shared targets and files are not collected: {members} of {wanted} members are there"),
+            format!(
+                "shared targets and files are not collected: {members} of {wanted} members are there"
+            ),
             "Start more members, or lower --cluster.wait-for-size.",
         ),
         Standing::CannotJoin(tried) => Problem::new(
@@ -84,24 +119,37 @@ fn of_standing(standing: Standing) -> Option<Problem> {
 fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
     let (mut problems, undiscovered) = (Vec::new(), ownership.awaited_discovery());
     if !undiscovered.is_empty() {
-        let advice = "Check this discovery. The member takes its share of the targets when it has answered.";
-        problems.push(Problem::new(Error, "Waiting for discovery", undiscovered.join(", "), advice));
+        let advice =
+            "Check this discovery. The member takes its share of the targets when it has answered.";
+        problems.push(Problem::new(
+            Error,
+            "Waiting for discovery",
+            undiscovered.join(", "),
+            advice,
+        ));
     }
     for (component, members) in ownership.awaited_members() {
-        let advice =
-            "Start these members. Without them, the component continues within a minute of its start.";
-        let detail = format!("{component} waits for the saved positions of {}", members.join(", "));
+        let advice = "Start these members. Without them, the component continues within a minute of its start.";
+        let detail = format!(
+            "{component} waits for the saved positions of {}",
+            members.join(", ")
+        );
         problems.push(Problem::new(Warning, "Waiting for members", detail, advice));
     }
     for (component, count) in ownership.unclaimed() {
         let advice = "This member collects them meanwhile. Compare the discovery and the configuration of the members.";
-        let problem =
-            Problem::new(Warning, "Targets not taken over", format!("{component}: {count}"), advice);
+        let problem = Problem::new(
+            Warning,
+            "Targets not taken over",
+            format!("{component}: {count}"),
+            advice,
+        );
         problems.push(problem.on(page_of(&component)));
     }
     for component in ownership.components_without_targets() {
         let advice = "Check its discovery and the rules before it, unless the targets come later.";
-        problems.push(Problem::new(Notice, "No targets", &*component, advice).on(page_of(&component)));
+        problems
+            .push(Problem::new(Notice, "No targets", &*component, advice).on(page_of(&component)));
     }
     problems
 }

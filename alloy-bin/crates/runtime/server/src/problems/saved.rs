@@ -39,9 +39,14 @@ impl SavedLosses {
         match std::fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?)) {
             Ok(losses) => *lock(&EARLIER) = losses,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(path = %path.display(), %error, "earlier losses are not listed"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "earlier losses are not listed")
+            }
         }
-        SavedLosses { path, saved: Mutex::default() }
+        SavedLosses {
+            path,
+            saved: Mutex::default(),
+        }
     }
 
     /// Saves new losses regularly, forever.
@@ -64,9 +69,15 @@ impl SavedLosses {
         if now == *lock(&self.saved) {
             return;
         }
-        let all: Vec<Loss> = now.iter().cloned().chain(still_listed()).take(PROBLEMS_MAX).collect();
+        let all: Vec<Loss> = now
+            .iter()
+            .cloned()
+            .chain(still_listed())
+            .take(PROBLEMS_MAX)
+            .collect();
         let path = self.path.clone();
-        let write = move || storage::replace(&path, |file| file.write_all(&serde_json::to_vec(&all)?));
+        let write =
+            move || storage::replace(&path, |file| file.write_all(&serde_json::to_vec(&all)?));
         match alloy_system::finished(alloy_system::spawn_blocking(write).await) {
             Ok(()) => *lock(&self.saved) = now,
             // The usual cause is a full disk, which is listed already. The next call tries again.
@@ -82,8 +93,16 @@ pub(super) fn earlier() -> impl Iterator<Item = Problem> {
 
 fn still_listed() -> Vec<Loss> {
     let aged = |loss: &Loss| {
-        let severity = Severity::of_loss(now_s().saturating_sub(loss.last_s))?.name().to_owned();
-        Some(Loss { last_s: loss.last_s, problem: Problem { severity, ..loss.problem.clone() } })
+        let severity = Severity::of_loss(now_s().saturating_sub(loss.last_s))?
+            .name()
+            .to_owned();
+        Some(Loss {
+            last_s: loss.last_s,
+            problem: Problem {
+                severity,
+                ..loss.problem.clone()
+            },
+        })
     };
     lock(&EARLIER).iter().filter_map(aged).collect()
 }

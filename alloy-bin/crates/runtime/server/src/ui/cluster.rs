@@ -17,15 +17,36 @@ const CHANGES_MAX: usize = 50;
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let peers = state.ownership.peers();
     let distribution = state.ownership.distribution();
-    let (keys, shares) = distribution.as_ref().map(|now| (now.keys, &now.members[..])).unwrap_or_default();
-    let of = |name: &str| shares.iter().find(|share| share.name == name).map_or(0, |share| share.before);
+    let (keys, shares) = distribution
+        .as_ref()
+        .map(|now| (now.keys, &now.members[..]))
+        .unwrap_or_default();
+    let of = |name: &str| {
+        shares
+            .iter()
+            .find(|share| share.name == name)
+            .map_or(0, |share| share.before)
+    };
     let active: Vec<_> = peers.iter().filter(|peer| peer.phase == "active").collect();
-    let drift = peers.iter().filter(|peer| peer.configuration_differs).count();
+    let drift = peers
+        .iter()
+        .filter(|peer| peer.configuration_differs)
+        .count();
     let unhealthy = state.components.unhealthy().len();
-    let all = active.iter().map(|peer| peer.weight).sum::<f64>().max(f64::MIN_POSITIVE);
+    let all = active
+        .iter()
+        .map(|peer| peer.weight)
+        .sum::<f64>()
+        .max(f64::MIN_POSITIVE);
     let bars: Vec<_> = active
         .iter()
-        .map(|peer| (peer.name.clone(), of(&peer.name), keys as f64 * peer.weight / all))
+        .map(|peer| {
+            (
+                peer.name.clone(),
+                of(&peer.name),
+                keys as f64 * peer.weight / all,
+            )
+        })
         .collect();
     let loads = state.ownership.member_loads();
     let load_of = |name: &str| loads.iter().find(|load| load.name.as_str() == name);

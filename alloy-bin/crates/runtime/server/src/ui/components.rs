@@ -54,10 +54,18 @@ pub(super) async fn details(
     Query(which): Query<Which>,
 ) -> Response {
     let Some(details) = state.components.details(&id) else {
-        return nothing(&state, "/components", "There is no such component. A reload may have removed it.");
+        return nothing(
+            &state,
+            "/components",
+            "There is no such component. A reload may have removed it.",
+        );
     };
     let component = &details.component;
-    let account = state.components.accounts().into_iter().find(|account| **account.id() == *id);
+    let account = state
+        .components
+        .accounts()
+        .into_iter()
+        .find(|account| **account.id() == *id);
     let body = html! {
         (problems::of_accounts(&account))
         dl {
@@ -99,8 +107,14 @@ fn lines(arguments: &[Value], depth: usize) -> String {
         let name = argument["name"].as_str().unwrap_or_default();
         match argument["body"].as_array() {
             Some(body) => {
-                let label = argument["label"].as_str().map(|label| format!(" {label:?}")).unwrap_or_default();
-                format!("{indent}{name}{label} {{\n{}{indent}}}\n", lines(body, depth + 1))
+                let label = argument["label"]
+                    .as_str()
+                    .map(|label| format!(" {label:?}"))
+                    .unwrap_or_default();
+                format!(
+                    "{indent}{name}{label} {{\n{}{indent}}}\n",
+                    lines(body, depth + 1)
+                )
             }
             None => format!("{indent}{name} = {}\n", value(&argument["value"])),
         }
@@ -121,10 +135,16 @@ fn value(shown: &Value) -> String {
             format!("[{}]", elements.join(", "))
         }
         "object" => {
-            let fields = inner.as_array().map_or(&[] as &[Value], Vec::as_slice).iter();
-            let fields = fields.map(|field| format!("{} = {}", field["key"], value(&field["value"])));
+            let fields = inner
+                .as_array()
+                .map_or(&[] as &[Value], Vec::as_slice)
+                .iter();
+            let fields =
+                fields.map(|field| format!("{} = {}", field["key"], value(&field["value"])));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
-        _ => inner.as_str().map_or_else(|| inner.to_string(), str::to_owned),
+        _ => inner
+            .as_str()
+            .map_or_else(|| inner.to_string(), str::to_owned),
     }
 }

@@ -10,10 +10,16 @@ const NAME: usize = 130;
 
 /// Draws a bar for each name with its number of `what`, and a mark for the number in an even distribution.
 pub(super) fn bars(what: &str, rows: &[(String, usize, f64)]) -> Markup {
-    let most = rows.iter().map(|(_, keys, even)| (*keys as f64).max(*even)).fold(1.0, f64::max);
+    let most = rows
+        .iter()
+        .map(|(_, keys, even)| (*keys as f64).max(*even))
+        .fold(1.0, f64::max);
     let rail = WIDTH - NAME - 70;
     let x = |figure: f64| NAME + (figure / most * rail as f64) as usize;
-    let description: Vec<String> = rows.iter().map(|(name, keys, _)| format!("{name} {keys}")).collect();
+    let description: Vec<String> = rows
+        .iter()
+        .map(|(name, keys, _)| format!("{name} {keys}"))
+        .collect();
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (rows.len() * ROW) } width=(WIDTH) role="img"
             aria-label={ (what) " of each active member: " (description.join(", ")) } {
@@ -41,7 +47,11 @@ pub(super) fn line(points: &[f64], description: &str) -> Markup {
     let most = points.iter().copied().fold(1.0, f64::max);
     let step = LENGTH / (points.len().max(2) - 1) as f64;
     let place = |(index, value): (usize, &f64)| {
-        format!("{:.1},{:.1}", index as f64 * step, HEIGHT - 2.0 - value / most * (HEIGHT - 4.0))
+        format!(
+            "{:.1},{:.1}",
+            index as f64 * step,
+            HEIGHT - 2.0 - value / most * (HEIGHT - 4.0)
+        )
     };
     let points: Vec<String> = points.iter().enumerate().map(place).collect();
     html! {

@@ -17,21 +17,46 @@ type Edge = (String, String);
 
 /// Draws the components in columns, so that data flows from left to right.
 pub(super) fn graph(components: &[Component], accounts: &[Account]) -> Markup {
-    let accounts: BTreeMap<&str, &Account> =
-        accounts.iter().map(|account| (&**account.id(), account)).collect();
-    let takers: BTreeSet<String> =
-        components.iter().filter(|component| component.takes_data).map(Component::id).collect();
+    let accounts: BTreeMap<&str, &Account> = accounts
+        .iter()
+        .map(|account| (&**account.id(), account))
+        .collect();
+    let takers: BTreeSet<String> = components
+        .iter()
+        .filter(|component| component.takes_data)
+        .map(Component::id)
+        .collect();
     let mut edges = Vec::new();
     for component in components {
         for other in &component.references_to {
             let (this, other) = (component.id(), other.clone());
-            edges.push(if takers.contains(&other) { (this, other) } else { (other, this) });
+            edges.push(if takers.contains(&other) {
+                (this, other)
+            } else {
+                (other, this)
+            });
         }
     }
-    let cells = cells(&components.iter().map(Component::id).collect::<Vec<_>>(), &edges);
-    let place = |id: &str| cells.get(id).map(|(column, row)| (column * STEP.0, row * STEP.1));
-    let width = cells.values().map(|(column, _)| column * STEP.0 + BOX.0).max().unwrap_or(0) + 2;
-    let height = cells.values().map(|(_, row)| (row + 1) * STEP.1).max().unwrap_or(0);
+    let cells = cells(
+        &components.iter().map(Component::id).collect::<Vec<_>>(),
+        &edges,
+    );
+    let place = |id: &str| {
+        cells
+            .get(id)
+            .map(|(column, row)| (column * STEP.0, row * STEP.1))
+    };
+    let width = cells
+        .values()
+        .map(|(column, _)| column * STEP.0 + BOX.0)
+        .max()
+        .unwrap_or(0)
+        + 2;
+    let height = cells
+        .values()
+        .map(|(_, row)| (row + 1) * STEP.1)
+        .max()
+        .unwrap_or(0);
     html! {
         div .scroll tabindex="0" role="region" aria-label="Graph of the components" {
             svg .graph viewBox={ "-1 -1 " (width) " " (height + 2) } width=(width) height=(height) role="group"
@@ -56,7 +81,11 @@ fn edge(from: (usize, usize), to: (usize, usize), rate: Option<f64>) -> Markup {
     let (x1, y1, x2, y2) = (from.0 + BOX.0, from.1 + BOX.1 / 2, to.0, to.1 + BOX.1 / 2);
     let bend = (STEP.0 - BOX.0) / 2;
     // The label stays in the first gap between two columns, where no component hides it.
-    let y = if x2 <= x1 + 2 * bend { (y1 + y2) / 2 } else { y1 + 18 };
+    let y = if x2 <= x1 + 2 * bend {
+        (y1 + y2) / 2
+    } else {
+        y1 + 18
+    };
     html! {
         path .edge d={ "M" (x1) " " (y1) " C" (x1 + bend) " " (y1) " " (x2.saturating_sub(bend)) " " (y2) " " (x2) " " (y2) } {}
         @if let Some(rate) = rate { text .rate x=(x1 + bend) y=(y - 4) { (per_second(rate)) } }
@@ -65,9 +94,15 @@ fn edge(from: (usize, usize), to: (usize, usize), rate: Option<f64>) -> Markup {
 
 fn node(component: &Component, account: Option<&Account>, (x, y): (usize, usize)) -> Markup {
     let problems = account.map(Account::problems).unwrap_or_default();
-    let losses = || problems.iter().filter(|problem| problem.fate == Some(Fate::Lost));
-    let worst =
-        problems.iter().filter(|problem| problem.severity < Severity::Notice).min_by_key(|one| one.severity);
+    let losses = || {
+        problems
+            .iter()
+            .filter(|problem| problem.fate == Some(Fate::Lost))
+    };
+    let worst = problems
+        .iter()
+        .filter(|problem| problem.severity < Severity::Notice)
+        .min_by_key(|one| one.severity);
     let fault = match losses().map(|loss| loss.items).sum::<u64>() {
         0 if losses().next().is_some() => Some("data lost".to_owned()),
         0 if component.trouble.is_some() => Some("unhealthy".to_owned()),
@@ -90,8 +125,10 @@ fn node(component: &Component, account: Option<&Account>, (x, y): (usize, usize)
 /// Returns the column and the row of each component. Each pipeline has its own rows, so that two never cross.
 fn cells(ids: &[String], edges: &[Edge]) -> BTreeMap<String, (usize, usize)> {
     let index: BTreeMap<&String, usize> = ids.iter().zip(0..).collect();
-    let edges: Vec<(usize, usize)> =
-        edges.iter().filter_map(|(from, to)| Some((*index.get(from)?, *index.get(to)?))).collect();
+    let edges: Vec<(usize, usize)> = edges
+        .iter()
+        .filter_map(|(from, to)| Some((*index.get(from)?, *index.get(to)?)))
+        .collect();
     // A pipeline is known by the first of its components.
     let (mut columns, mut pipelines) = (vec![0; ids.len()], (0..ids.len()).collect::<Vec<_>>());
     // The longest path has at most as many steps as there are components.
@@ -136,14 +173,20 @@ mod tests {
     #[test]
     fn pipelines_do_not_cross() {
         let ids = ["write", "loki", "file", "scrape"].map(String::from);
-        let edges =
-            [("file", "loki"), ("scrape", "write")].map(|(from, to)| (from.to_owned(), to.to_owned()));
+        let edges = [("file", "loki"), ("scrape", "write")]
+            .map(|(from, to)| (from.to_owned(), to.to_owned()));
         let cells = cells(&ids, &edges);
-        assert_eq!(["scrape", "write", "file", "loki"].map(|id| cells[id]), [(0, 0), (1, 0), (0, 1), (1, 1)]);
+        assert_eq!(
+            ["scrape", "write", "file", "loki"].map(|id| cells[id]),
+            [(0, 0), (1, 0), (0, 1), (1, 1)]
+        );
     }
 
     #[test]
     fn rates_are_short() {
-        assert_eq!([0.0, 0.02, 35.2, 1500.0].map(per_second), ["0/s", "0.02/s", "35/s", "1.5k/s"]);
+        assert_eq!(
+            [0.0, 0.02, 35.2, 1500.0].map(per_second),
+            ["0/s", "0.02/s", "35/s", "1.5k/s"]
+        );
     }
 }

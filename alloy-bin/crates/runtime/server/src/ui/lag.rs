@@ -37,7 +37,10 @@ impl LagHistory {
     }
 
     pub(super) fn of(&self, labels: &str) -> Vec<f64> {
-        self.lock().get(labels).map(|points| points.iter().copied().collect()).unwrap_or_default()
+        self.lock()
+            .get(labels)
+            .map(|points| points.iter().copied().collect())
+            .unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, VecDeque<f64>>> {

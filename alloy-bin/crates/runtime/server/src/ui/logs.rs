@@ -14,7 +14,8 @@ use alloy_system::Flow;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let figures = state.figures();
-    let column = |name: &str| -> BTreeMap<String, f64> { figures.series(name).into_iter().collect() };
+    let column =
+        |name: &str| -> BTreeMap<String, f64> { figures.series(name).into_iter().collect() };
     let [records, seconds, disk, limit, dropped, damaged] = [
         "alloy_wal_lag_records",
         "alloy_wal_lag_seconds",
@@ -24,14 +25,29 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         "alloy_wal_damaged_records_total",
     ]
     .map(column);
-    let of = |column: &BTreeMap<String, f64>, labels: &str| column.get(labels).copied().unwrap_or_default();
-    let (refusals, unowned) = (column("alloy_endpoint_refuses"), column("alloy_wal_unowned_records"));
+    let of = |column: &BTreeMap<String, f64>, labels: &str| {
+        column.get(labels).copied().unwrap_or_default()
+    };
+    let (refusals, unowned) = (
+        column("alloy_endpoint_refuses"),
+        column("alloy_wal_unowned_records"),
+    );
     let refused = column("alloy_wal_refused_items_total");
-    let rejected: Vec<_> = REJECTED.iter().flat_map(|name| figures.series(name)).collect();
+    let rejected: Vec<_> = REJECTED
+        .iter()
+        .flat_map(|name| figures.series(name))
+        .collect();
     let logs = figures.series("alloy_wal_lag_bytes");
-    let problems = state.components.unhealthy().into_iter().chain(state.components.delayed());
+    let problems = state
+        .components
+        .unhealthy()
+        .into_iter()
+        .chain(state.components.delayed());
     let problems: Vec<_> = problems
-        .filter(|(id, _)| logs.iter().any(|(labels, _)| labels.contains(&format!("component_id={id:?}"))))
+        .filter(|(id, _)| {
+            logs.iter()
+                .any(|(labels, _)| labels.contains(&format!("component_id={id:?}")))
+        })
         .collect();
     let mut sinks = state.components.accounts();
     sinks.retain(|account| matches!(account.flow(), Flow::Stores | Flow::FiltersAndStores));
@@ -98,7 +114,8 @@ fn count(figure: f64, unit: &str) -> Markup {
 fn reasons<'a>(rejected: &'a [(String, f64)], labels: &str) -> Vec<(&'a str, f64)> {
     let start = format!("{},reason=\"", labels.trim_end_matches('}'));
     let reason = |(labels, items): &'a (String, f64)| {
-        Some((labels.strip_prefix(&start)?.strip_suffix("\"}")?, *items)).filter(|(_, items)| *items > 0.0)
+        Some((labels.strip_prefix(&start)?.strip_suffix("\"}")?, *items))
+            .filter(|(_, items)| *items > 0.0)
     };
     rejected.iter().filter_map(reason).collect()
 }
@@ -112,15 +129,24 @@ fn refusal(refusals: &BTreeMap<String, f64>, labels: &str) -> Option<&'static st
     ];
     let open = labels.trim_end_matches('}');
     let is_so = |reason: &str| {
-        refusals.get(&format!("{open},reason=\"{reason}\"}}")).is_some_and(|value| *value > 0.0)
+        refusals
+            .get(&format!("{open},reason=\"{reason}\"}}"))
+            .is_some_and(|value| *value > 0.0)
     };
-    REASONS.iter().find(|(reason, _)| is_so(reason)).map(|(_, words)| *words)
+    REASONS
+        .iter()
+        .find(|(reason, _)| is_so(reason))
+        .map(|(_, words)| *words)
 }
 
 /// Formats `{a="b",c="d"}` as `b, d`.
 fn label_values(labels: &str) -> String {
-    let values: Vec<&str> =
-        labels.split('"').skip(1).step_by(2).filter(|value| !matches!(*value, "" | "/")).collect();
+    let values: Vec<&str> = labels
+        .split('"')
+        .skip(1)
+        .step_by(2)
+        .filter(|value| !matches!(*value, "" | "/"))
+        .collect();
     values.join(", ")
 }
 
@@ -134,7 +160,10 @@ mod tests {
             (r#"{url="a",reason="credentials"}"#.to_owned(), 0.0),
             (r#"{url="a",reason="url"}"#.to_owned(), 1.0),
         ]);
-        assert_eq!(refusal(&refusals, r#"{url="a"}"#), Some("takes no data at this URL"));
+        assert_eq!(
+            refusal(&refusals, r#"{url="a"}"#),
+            Some("takes no data at this URL")
+        );
         assert_eq!(refusal(&refusals, r#"{url="b"}"#), None);
     }
 

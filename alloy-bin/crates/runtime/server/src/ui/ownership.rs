@@ -34,18 +34,35 @@ pub(super) struct Which {
 impl Which {
     fn filter(&self) -> Filter {
         let given = |text: &String| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
-        let (component, owner, search) = (given(&self.component), given(&self.owner), given(&self.search));
-        Filter { component, owner, search, key: None }
+        let (component, owner, search) = (
+            given(&self.component),
+            given(&self.owner),
+            given(&self.search),
+        );
+        Filter {
+            component,
+            owner,
+            search,
+            key: None,
+        }
     }
 
     fn link(&self, offset: usize) -> String {
-        let Which { component, owner, search, .. } = self;
+        let Which {
+            component,
+            owner,
+            search,
+            ..
+        } = self;
         let [component, owner, search] = [component, owner, search].map(|text| escape(text));
         format!("/ownership?component={component}&owner={owner}&search={search}&offset={offset}")
     }
 }
 
-pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Query<Which>) -> Response {
+pub(super) async fn page(
+    Extract(state): Extract<Arc<State>>,
+    Query(which): Query<Which>,
+) -> Response {
     let list = state.ownership.list(&which.filter());
     let total = list.len();
     let rows: Vec<_> = list.into_iter().skip(which.offset).take(ROWS).collect();
@@ -101,7 +118,9 @@ fn row(KeyFacts { owned, fact }: &KeyFacts) -> Markup {
 
 fn health(here: &str, fact: Option<&Fact>) -> Markup {
     match fact {
-        Some(Fact { error: Some(error), .. }) => {
+        Some(Fact {
+            error: Some(error), ..
+        }) => {
             html! { (state_word("down", "bad")) br; span .faint { (error) } }
         }
         Some(_) => state_word("up", "good"),
@@ -110,8 +129,14 @@ fn health(here: &str, fact: Option<&Fact>) -> Markup {
     }
 }
 
-pub(super) async fn explained(Extract(state): Extract<Arc<State>>, Path(key): Path<String>) -> Response {
-    let filter = Filter { key: Some(key.clone()), ..Filter::default() };
+pub(super) async fn explained(
+    Extract(state): Extract<Arc<State>>,
+    Path(key): Path<String>,
+) -> Response {
+    let filter = Filter {
+        key: Some(key.clone()),
+        ..Filter::default()
+    };
     let explanations = state.ownership.explain_with_costs(&filter).await;
     if explanations.is_empty() {
         return nothing(
@@ -120,8 +145,15 @@ pub(super) async fn explained(Extract(state): Extract<Arc<State>>, Path(key): Pa
             "No component of this agent knows that key. It may be gone since.",
         );
     }
-    let known =
-        state.ownership.know(explanations.iter().map(|explained| explained.owned.clone()).collect()).await;
+    let known = state
+        .ownership
+        .know(
+            explanations
+                .iter()
+                .map(|explained| explained.owned.clone())
+                .collect(),
+        )
+        .await;
     let body = html! {
         @for (explained, KeyFacts { owned, fact }) in explanations.iter().zip(&known) {
             h2 { (owned.name) }

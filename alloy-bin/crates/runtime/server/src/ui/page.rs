@@ -36,11 +36,20 @@ pub(crate) fn routes() -> Router<Arc<State>> {
         .route("/logs", get(logs::page))
         // The addresses of Alloy's pages.
         .route("/graph", get(async || Redirect::permanent("/components")))
-        .route("/graph/{*module}", get(async || Redirect::permanent("/components")))
-        .route("/remotecfg", get(async || Redirect::permanent("/components")))
+        .route(
+            "/graph/{*module}",
+            get(async || Redirect::permanent("/components")),
+        )
+        .route(
+            "/remotecfg",
+            get(async || Redirect::permanent("/components")),
+        )
         .route("/remotecfg/component/{*id}", get(components::details))
         .route("/clustering", get(async || Redirect::permanent("/")))
-        .route("/ui/style.css", get(async || asset("text/css; charset=utf-8", include_str!("style.css"))))
+        .route(
+            "/ui/style.css",
+            get(async || asset("text/css; charset=utf-8", include_str!("style.css"))),
+        )
         .route(
             "/ui/script.js",
             get(async || asset("text/javascript; charset=utf-8", include_str!("script.js"))),
@@ -48,7 +57,14 @@ pub(crate) fn routes() -> Router<Arc<State>> {
 }
 
 fn asset(kind: &'static str, text: &'static str) -> Response {
-    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "max-age=300")], text).into_response()
+    (
+        [
+            (header::CONTENT_TYPE, kind),
+            (header::CACHE_CONTROL, "max-age=300"),
+        ],
+        text,
+    )
+        .into_response()
 }
 
 /// Renders a page; `path` is its entry in the menu.
@@ -99,7 +115,11 @@ pub(super) fn framed(state: &State, path: &str, title: &str, body: &Markup) -> R
 /// Renders a page with status 404 for something that does not exist.
 pub(super) fn nothing(state: &State, path: &str, what: &str) -> Response {
     let body = html! { p { (what) } };
-    (StatusCode::NOT_FOUND, framed(state, path, "There is no such thing", &body)).into_response()
+    (
+        StatusCode::NOT_FOUND,
+        framed(state, path, "There is no such thing", &body),
+    )
+        .into_response()
 }
 
 /// Renders a number with its name.
@@ -125,7 +145,10 @@ pub(super) fn duration(seconds: u64) -> String {
 /// Formats the time since a moment, which is given in milliseconds since the Unix epoch.
 pub(super) fn ago(moment_ms: i64) -> String {
     let now_ms = jiff::Timestamp::now().as_millisecond();
-    format!("{} ago", duration((now_ms - moment_ms).max(0) as u64 / 1000))
+    format!(
+        "{} ago",
+        duration((now_ms - moment_ms).max(0) as u64 / 1000)
+    )
 }
 
 /// Formats a size: `17 B`, `1.5 MiB`.
@@ -133,7 +156,11 @@ pub(super) fn bytes(bytes: f64) -> String {
     let mut size = bytes;
     for unit in ["B", "KiB", "MiB", "GiB"] {
         if size < 1024.0 {
-            return if unit == "B" { format!("{size:.0} B") } else { format!("{size:.1} {unit}") };
+            return if unit == "B" {
+                format!("{size:.0} B")
+            } else {
+                format!("{size:.1} {unit}")
+            };
         }
         size /= 1024.0;
     }
@@ -147,9 +174,17 @@ mod tests {
     #[test]
     fn figures_are_short() {
         assert_eq!(
-            [duration(119), duration(120), duration(7200), duration(200_000)],
+            [
+                duration(119),
+                duration(120),
+                duration(7200),
+                duration(200_000)
+            ],
             ["119 s", "2 min", "2 h", "2 d"]
         );
-        assert_eq!([bytes(1023.0), bytes(1536.0), bytes(5e12)], ["1023 B", "1.5 KiB", "4.5 TiB"]);
+        assert_eq!(
+            [bytes(1023.0), bytes(1536.0), bytes(5e12)],
+            ["1023 B", "1.5 KiB", "4.5 TiB"]
+        );
     }
 }

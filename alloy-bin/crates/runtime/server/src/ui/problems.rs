@@ -7,7 +7,12 @@ use super::page::state_word;
 use alloy_system::{Account, Balance, Fate, Flow};
 
 /// Renders the problems of all members.
-pub(super) fn of_cluster(Findings { members: asked, problems }: &Findings) -> Markup {
+pub(super) fn of_cluster(
+    Findings {
+        members: asked,
+        problems,
+    }: &Findings,
+) -> Markup {
     let names = |members: &[String]| match members.len() {
         _ if *asked == 1 => String::new(),
         count if count == *asked => "on all members".to_owned(),
@@ -33,7 +38,16 @@ pub(super) fn of_accounts<'a>(accounts: impl IntoIterator<Item = &'a Account>) -
     }
 }
 
-fn entry(Problem { severity, title, detail, advice, page }: &Problem, members: &str) -> Markup {
+fn entry(
+    Problem {
+        severity,
+        title,
+        detail,
+        advice,
+        page,
+    }: &Problem,
+    members: &str,
+) -> Markup {
     let class = match severity.as_str() {
         "notice" => "faint",
         "warning" => "warn",
@@ -52,10 +66,21 @@ fn entry(Problem { severity, title, detail, advice, page }: &Problem, members: &
 
 /// Renders the items of a component since its start. Renders nothing for a component that has none.
 pub(super) fn balance(account: &Account) -> Markup {
-    let Balance { received, added, sent, delivered, waiting, filtered, lost, .. } = account.balance();
+    let Balance {
+        received,
+        added,
+        sent,
+        delivered,
+        waiting,
+        filtered,
+        lost,
+        ..
+    } = account.balance();
     let discarded = account.discarded();
     let reasons = |fate| {
-        let counted = discarded.iter().filter(|one| one.reason.fate == fate && one.items > 0);
+        let counted = discarded
+            .iter()
+            .filter(|one| one.reason.fate == fate && one.items > 0);
         html! { @for one in counted { span .faint { " (" (one.reason.name) ": " (one.items) ")" } } }
     };
     html! {

@@ -15,13 +15,21 @@ const ROWS: usize = 100;
 /// Renders the targets of the component that match the search, the dropped ones first. Renders
 /// nothing for a component that does not relabel targets.
 pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
-    let Some((targets, rules)) = state.components.relabeled(id) else { return Markup::default() };
+    let Some((targets, rules)) = state.components.relabeled(id) else {
+        return Markup::default();
+    };
     let words = words_of(search);
     let mut rows: Vec<(Labels, Explained)> = targets
         .iter()
         .map(|target| target.target().0)
         .filter(|labels| {
-            matches(&words, "", labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+            matches(
+                &words,
+                "",
+                labels
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.as_str())),
+            )
         })
         .map(|labels| {
             let explained = rules.explain(&labels);
@@ -29,7 +37,10 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
         })
         .collect();
     rows.sort_by_key(|(_, explained)| explained.result.is_some());
-    let dropped = rows.iter().filter(|(_, explained)| explained.result.is_none()).count();
+    let dropped = rows
+        .iter()
+        .filter(|(_, explained)| explained.result.is_none())
+        .count();
     html! {
         h2 { "Relabeled targets" }
         form method="get" role="search" {
@@ -58,7 +69,9 @@ pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
         }
         if let Some((targets, rules)) = state.components.relabeled(&id) {
             let mut inputs = targets.iter().map(|target| target.target().0);
-            let Some(input) = inputs.find(|input| gives(&rules, input, &labels)) else { continue };
+            let Some(input) = inputs.find(|input| gives(&rules, input, &labels)) else {
+                continue;
+            };
             stages.push((id, rules.explain(&input)));
             labels = input;
             earlier.clear();
@@ -78,17 +91,25 @@ pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
 
 /// True if the rules turn `input` into `output`.
 fn gives(rules: &Rules, input: &Labels, output: &Labels) -> bool {
-    let mut labels = LabelSet::new(input.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut labels = LabelSet::new(
+        input
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     if !rules.apply(&mut labels) {
         return false;
     }
     let pairs = labels.into_pairs();
     pairs.len() == output.len()
-        && pairs.iter().all(|(name, value)| output.get(&**name).is_some_and(|one| **one == **value))
+        && pairs
+            .iter()
+            .all(|(name, value)| output.get(&**name).is_some_and(|one| **one == **value))
 }
 
 fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
-    let name = labels.get("__address__").map_or("(no address)", String::as_str);
+    let name = labels
+        .get("__address__")
+        .map_or("(no address)", String::as_str);
     html! {
         details {
             summary {
@@ -107,7 +128,14 @@ fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
     }
 }
 
-fn effect(Step { rule, changes, drops, .. }: &Step) -> Markup {
+fn effect(
+    Step {
+        rule,
+        changes,
+        drops,
+        ..
+    }: &Step,
+) -> Markup {
     html! {
         span .mono .faint { (rule) }
         @for (name, before, after) in changes {
@@ -118,5 +146,9 @@ fn effect(Step { rule, changes, drops, .. }: &Step) -> Markup {
 }
 
 fn pairs(labels: &Labels) -> String {
-    labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect::<Vec<_>>().join(" ")
+    labels
+        .iter()
+        .map(|(name, value)| format!("{name}={value:?}"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -13,11 +13,21 @@ use super::drawing::path_of;
 use super::page::{framed, nothing};
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>, Path(id): Path<String>) -> Response {
-    if !state.components.list().iter().any(|component| component.id() == id) {
-        return nothing(&state, "/components", "There is no such component. A reload may have removed it.");
+    if !state
+        .components
+        .list()
+        .iter()
+        .any(|component| component.id() == id)
+    {
+        return nothing(
+            &state,
+            "/components",
+            "There is no such component. A reload may have removed it.",
+        );
     }
     let source = format!("/api/v0/web/debug/{}", path_of(&id));
-    let to = |id: &str, page: &str, word: &str| html! { a href={ (page) (path_of(id)) } { (word) } };
+    let to =
+        |id: &str, page: &str, word: &str| html! { a href={ (page) (path_of(id)) } { (word) } };
     let body = html! {
         p {
             "The data that " (to(&id, "/component/", &id)) " receives. If it relabels the data, the new labels follow "

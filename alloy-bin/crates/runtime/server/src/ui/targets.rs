@@ -30,11 +30,18 @@ pub(super) struct Which {
 
 impl Which {
     fn link(&self, offset: usize) -> String {
-        format!("/targets?search={}&health={}&offset={offset}", escape(&self.search), escape(&self.health))
+        format!(
+            "/targets?search={}&health={}&offset={offset}",
+            escape(&self.search),
+            escape(&self.health)
+        )
     }
 }
 
-pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Query<Which>) -> Response {
+pub(super) async fn page(
+    Extract(state): Extract<Arc<State>>,
+    Query(which): Query<Which>,
+) -> Response {
     let mut targets = list(&state, &which.search).await;
     let counts = Counts::of(&targets);
     if !which.health.is_empty() {
@@ -79,7 +86,13 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Quer
     framed(&state, "/targets", "Targets", &body)
 }
 
-fn row(Target { known: KeyFacts { owned, fact }, labels, health }: &Target) -> Markup {
+fn row(
+    Target {
+        known: KeyFacts { owned, fact },
+        labels,
+        health,
+    }: &Target,
+) -> Markup {
     let fact = fact.as_ref();
     html! {
         tr {
@@ -127,6 +140,9 @@ mod tests {
 
     #[test]
     fn durations_are_short() {
-        assert_eq!([5, 1500, 180_000].map(milliseconds), ["5 ms", "1.5 s", "3 min"]);
+        assert_eq!(
+            [5, 1500, 180_000].map(milliseconds),
+            ["5 ms", "1.5 s", "3 min"]
+        );
     }
 }

@@ -12,8 +12,12 @@ pub fn limit_bytes() -> u64 {
 pub(super) fn limit_below(root: &Path) -> u64 {
     let read = |path: &Path| read_to_string(root.join(path)).unwrap_or_default();
     let machine = read("proc/meminfo".as_ref());
-    let machine = machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
-    let mut lowest = machine.and_then(|kib| kib.parse::<u64>().ok()).map_or(u64::MAX, |kib| kib << 10);
+    let machine = machine
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
+    let mut lowest = machine
+        .and_then(|kib| kib.parse::<u64>().ok())
+        .map_or(u64::MAX, |kib| kib << 10);
     for line in read("proc/self/cgroup".as_ref()).lines() {
         let (folder, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
             [_, "", group] => ("sys/fs/cgroup", "memory.max", group),

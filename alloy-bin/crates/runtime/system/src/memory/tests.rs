@@ -15,7 +15,11 @@ fn large_reservations_leave_room_for_small_ones() {
     assert_eq!(large.resize(100), Ok(()));
     assert_eq!((medium.add(60), budget.used_bytes()), (Ok(()), 210));
     drop(medium);
-    assert_eq!(large.resize(700), Ok(()), "the largest fits beside a small one");
+    assert_eq!(
+        large.resize(700),
+        Ok(()),
+        "the largest fits beside a small one"
+    );
     drop((large, small));
     assert_eq!(budget.used_bytes(), 0);
 }
@@ -32,9 +36,15 @@ async fn decoding_waits_for_memory_and_then_gives_up() {
         tokio::time::sleep(PATIENCE / 2).await;
         drop(other);
     };
-    assert_eq!(tokio::join!(own.decode(|own| own.add(200)), ending).0, Ok(()));
+    assert_eq!(
+        tokio::join!(own.decode(|own| own.add(200)), ending).0,
+        Ok(())
+    );
     assert_eq!(budget.used_bytes(), 200);
-    assert_eq!(own.decode(|own| own.add(600)).await, Err(Shortage::TooLarge(700)));
+    assert_eq!(
+        own.decode(|own| own.add(600)).await,
+        Err(Shortage::TooLarge(700))
+    );
 }
 
 #[test]
@@ -43,7 +53,10 @@ fn a_decoder_with_a_limit_gets_more_until_it_is_enough() {
         let mut reservation = Budget::new(800).reservation();
         reservation.add_enough(10, |bytes| (bytes >= need).then_some(bytes))
     };
-    assert_eq!([1, 11, 641, 701].map(check), [Ok(10), Ok(40), Ok(700), Err(Shortage::TooLarge(700))]);
+    assert_eq!(
+        [1, 11, 641, 701].map(check),
+        [Ok(10), Ok(40), Ok(700), Err(Shortage::TooLarge(700))]
+    );
 }
 
 /// As many requests as the runtime has threads are at work, and each ends only after another task has run.
@@ -57,11 +70,14 @@ async fn work_does_not_delay_other_tasks() {
             let wait_for_another_task = move || {
                 let (done, waiting) = std::sync::mpsc::channel();
                 begun.send(done).unwrap();
-                waiting.recv_timeout(Duration::from_secs(30)).expect("the other task runs");
+                waiting
+                    .recv_timeout(Duration::from_secs(30))
+                    .expect("the other task runs");
             };
             tokio::spawn(async move {
-                let decode =
-                    |reservation: &mut Reservation| reservation.add(bytes).map(|()| wait_for_another_task());
+                let decode = |reservation: &mut Reservation| {
+                    reservation.add(bytes).map(|()| wait_for_another_task())
+                };
                 reservation.decode(decode).await.unwrap();
                 let work = async {
                     tokio::task::yield_now().await;
@@ -86,19 +102,34 @@ async fn work_does_not_delay_other_tasks() {
 fn the_limit_is_the_lowest_of_the_groups_and_the_machine() {
     let check = |group: &str, files: &[(&str, &str)]| {
         let root = tempfile::tempdir().unwrap();
-        let common = [("proc/meminfo", "MemTotal:     8 kB\n"), ("proc/self/cgroup", group)];
+        let common = [
+            ("proc/meminfo", "MemTotal:     8 kB\n"),
+            ("proc/self/cgroup", group),
+        ];
         for (path, text) in common.iter().chain(files) {
             std::fs::create_dir_all(root.path().join(path).parent().unwrap()).unwrap();
             std::fs::write(root.path().join(path), text).unwrap();
         }
         limit::limit_below(root.path())
     };
-    assert_eq!(check("0::/\n", &[("sys/fs/cgroup/memory.max", "max\n")]), 8192);
-    assert_eq!(check("0::/\n", &[("sys/fs/cgroup/memory.max", "512\n")]), 512);
-    let nested = [("sys/fs/cgroup/a/memory.max", "300\n"), ("sys/fs/cgroup/a/b/memory.max", "max\n")];
+    assert_eq!(
+        check("0::/\n", &[("sys/fs/cgroup/memory.max", "max\n")]),
+        8192
+    );
+    assert_eq!(
+        check("0::/\n", &[("sys/fs/cgroup/memory.max", "512\n")]),
+        512
+    );
+    let nested = [
+        ("sys/fs/cgroup/a/memory.max", "300\n"),
+        ("sys/fs/cgroup/a/b/memory.max", "max\n"),
+    ];
     assert_eq!(check("0::/a/b\n", &nested), 300);
     assert_eq!(
-        check("4:memory:/docker/1\n0::/\n", &[("sys/fs/cgroup/memory/memory.limit_in_bytes", "700\n")]),
+        check(
+            "4:memory:/docker/1\n0::/\n",
+            &[("sys/fs/cgroup/memory/memory.limit_in_bytes", "700\n")]
+        ),
         700
     );
 }

@@ -73,7 +73,10 @@ impl Default for FileWatch {
     /// A quarter of a second, and one second for idle files, so that ten thousand of them cost
     /// little.
     fn default() -> Self {
-        FileWatch { poll_min: Duration::from_millis(250), poll_max: Duration::from_secs(1) }
+        FileWatch {
+            poll_min: Duration::from_millis(250),
+            poll_max: Duration::from_secs(1),
+        }
     }
 }
 
@@ -99,11 +102,23 @@ impl Arguments {
     pub(super) fn pool_options(&self) -> PoolOptions {
         let FileWatch { poll_min, poll_max } = self.file_watch;
         let (format, initial_delay) = match self.decompression {
-            Some(Decompression { format, initial_delay }) => (Some(format), initial_delay),
+            Some(Decompression {
+                format,
+                initial_delay,
+            }) => (Some(format), initial_delay),
             None => (None, Duration::ZERO),
         };
-        let reading = Reading { limits: self.limits, encoding: self.encoding, format };
-        PoolOptions { poll_min, poll_max, initial_delay, reading }
+        let reading = Reading {
+            limits: self.limits,
+            encoding: self.encoding,
+            format,
+        };
+        PoolOptions {
+            poll_min,
+            poll_max,
+            initial_delay,
+            reading,
+        }
     }
 }
 
@@ -112,7 +127,10 @@ impl Decode for Arguments {
         let legacy: String = body.optional("legacy_positions_file", String::new());
         let name: String = body.optional("encoding", String::new());
         let encoding = Encoding::by_name(&name).unwrap_or_else(|| {
-            body.error_at("encoding", format!("there is no encoding {name:?}; UTF-32 is not supported"));
+            body.error_at(
+                "encoding",
+                format!("there is no encoding {name:?}; UTF-32 is not supported"),
+            );
             Encoding::default()
         });
         Arguments {
@@ -123,7 +141,9 @@ impl Decode for Arguments {
                 .optional("on_positions_file_error", OnPositionsFileError::default()),
             legacy_positions_file: (!legacy.is_empty()).then(|| legacy.into()),
             encoding,
-            decompression: body.block("decompression").and_then(|IfEnabled(block)| block),
+            decompression: body
+                .block("decompression")
+                .and_then(|IfEnabled(block)| block),
             file_match: body.block("file_match").and_then(|IfEnabled(block)| block),
             file_watch: body.block("file_watch").unwrap_or_default(),
             sharing: body.block("clustering").unwrap_or_default(),
@@ -152,7 +172,10 @@ impl Decode for IfEnabled<Decompression> {
                 return IfEnabled(None);
             }
         };
-        IfEnabled(is_enabled.then_some(Decompression { format, initial_delay }))
+        IfEnabled(is_enabled.then_some(Decompression {
+            format,
+            initial_delay,
+        }))
     }
 }
 
@@ -164,14 +187,20 @@ impl Decode for IfEnabled<FileMatch> {
             body.error_at("sync_period", "must be longer than nothing");
         }
         let ignore_older_than = body.optional("ignore_older_than", Duration::ZERO);
-        IfEnabled(is_enabled.then_some(FileMatch { sync_period, ignore_older_than }))
+        IfEnabled(is_enabled.then_some(FileMatch {
+            sync_period,
+            ignore_older_than,
+        }))
     }
 }
 
 impl FromValue for OnPositionsFileError {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         let choices = [
-            ("restart_from_beginning", OnPositionsFileError::RestartFromBeginning),
+            (
+                "restart_from_beginning",
+                OnPositionsFileError::RestartFromBeginning,
+            ),
             ("restart_from_end", OnPositionsFileError::RestartFromEnd),
             ("skip", OnPositionsFileError::Skip),
         ];
@@ -188,7 +217,10 @@ impl Decode for FileWatch {
             body.error_at("min_poll_frequency", "must be longer than nothing");
         }
         if poll_max < poll_min {
-            body.error_at("max_poll_frequency", "must not be shorter than min_poll_frequency");
+            body.error_at(
+                "max_poll_frequency",
+                "must not be shorter than min_poll_frequency",
+            );
         }
         FileWatch { poll_min, poll_max }
     }

@@ -36,7 +36,11 @@ impl Driver {
     /// Gives targets without a position that of a former target of their path. Called at the start.
     pub(super) fn take_over_positions(&mut self) {
         let mut former: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
-        for (key, bookmark) in self.bookmarks.iter().filter(|(key, _)| !self.targets.contains_key(key)) {
+        for (key, bookmark) in self
+            .bookmarks
+            .iter()
+            .filter(|(key, _)| !self.targets.contains_key(key))
+        {
             former.entry(bookmark.path.clone()).or_default().push(key);
         }
         if former.is_empty() {
@@ -48,7 +52,14 @@ impl Driver {
                 && let Some(position) = self.bookmarks.find(*key, &target.path)
             {
                 let path = target.path.clone();
-                self.bookmarks.set(*key, Bookmark { path, position, followed_s: now_s() });
+                self.bookmarks.set(
+                    *key,
+                    Bookmark {
+                        path,
+                        position,
+                        followed_s: now_s(),
+                    },
+                );
                 // Otherwise the file would be read again from there when these labels come back.
                 keys.iter().for_each(|key| self.bookmarks.forget(*key));
                 self.left.extend(keys);
@@ -62,8 +73,17 @@ impl Driver {
             return;
         }
         self.relabelled.files.retain(|_, file| !file.old.is_empty());
-        for (key, path) in self.followed.iter().filter(|(key, _)| !self.targets.contains_key(key)) {
-            self.relabelled.files.entry(path.clone()).or_default().old.insert(*key);
+        for (key, path) in self
+            .followed
+            .iter()
+            .filter(|(key, _)| !self.targets.contains_key(key))
+        {
+            self.relabelled
+                .files
+                .entry(path.clone())
+                .or_default()
+                .old
+                .insert(*key);
         }
     }
 
@@ -77,15 +97,25 @@ impl Driver {
                 if let Some(file) = file {
                     if file.old.iter().any(|old| *old != key) {
                         file.new.push(key);
-                        self.relabelled.waiting.insert(key, Turn::Start { key, state, origin });
+                        self.relabelled
+                            .waiting
+                            .insert(key, Turn::Start { key, state, origin });
                         return None;
                     }
-                    let (stopped, position) = (std::mem::take(&mut file.stopped), file.position.take());
+                    let (stopped, position) =
+                        (std::mem::take(&mut file.stopped), file.position.take());
                     if position.is_some() {
                         // Otherwise the file would be read again from there when these labels come back.
-                        stopped.iter().filter(|old| **old != key).for_each(|old| self.bookmarks.forget(*old));
+                        stopped
+                            .iter()
+                            .filter(|old| **old != key)
+                            .for_each(|old| self.bookmarks.forget(*old));
                     }
-                    return Some(Turn::Start { key, state: newest(state, origin, position), origin });
+                    return Some(Turn::Start {
+                        key,
+                        state: newest(state, origin, position),
+                        origin,
+                    });
                 }
                 Some(Turn::Start { key, state, origin })
             }
@@ -103,18 +133,34 @@ impl Driver {
 
 impl Relabelled {
     /// Handles the end of a reader. Returns the turns that no longer wait.
-    pub(super) fn handle_stopped(&mut self, key: u64, path: &str, position: Option<Position>) -> Vec<Turn> {
-        let Some(file) = self.files.get_mut(path).filter(|file| file.old.contains(&key)) else {
+    pub(super) fn handle_stopped(
+        &mut self,
+        key: u64,
+        path: &str,
+        position: Option<Position>,
+    ) -> Vec<Turn> {
+        let Some(file) = self
+            .files
+            .get_mut(path)
+            .filter(|file| file.old.contains(&key))
+        else {
             return Vec::new();
         };
         file.old.remove(&key);
         file.stopped.push(key);
         let last_ns = |position: &Position| position.last_ns;
-        file.position = file.position.into_iter().chain(position).max_by_key(last_ns);
+        file.position = file
+            .position
+            .into_iter()
+            .chain(position)
+            .max_by_key(last_ns);
         if !file.old.is_empty() {
             return Vec::new();
         }
-        std::mem::take(&mut file.new).iter().filter_map(|key| self.waiting.remove(key)).collect()
+        std::mem::take(&mut file.new)
+            .iter()
+            .filter_map(|key| self.waiting.remove(key))
+            .collect()
     }
 }
 
@@ -125,11 +171,16 @@ impl Relabelled {
 /// another node have to be read again, although lines that came after them are then repeated.
 fn newest(own: Option<Bytes>, origin: Origin, old: Option<Position>) -> Option<Bytes> {
     let Inherited { custody, batches } = own.as_ref().map(Inherited::decode).unwrap_or_default();
-    let positions = custody.iter().chain(&batches).filter_map(|position| Position::decode(position));
+    let positions = custody
+        .iter()
+        .chain(&batches)
+        .filter_map(|position| Position::decode(position));
     let own_ns = positions.map(|position| position.last_ns).max();
     let is_superseded = batches.is_empty() || origin == Origin::Fresh;
     match old {
-        Some(old) if is_superseded && own_ns.is_none_or(|own_ns| own_ns < old.last_ns) => Some(old.encode()),
+        Some(old) if is_superseded && own_ns.is_none_or(|own_ns| own_ns < old.last_ns) => {
+            Some(old.encode())
+        }
         _ => own,
     }
 }

@@ -18,7 +18,10 @@ impl Driver {
         if self.save.is_some() {
             return;
         }
-        if let Some(snapshot) = self.bookmarks.poll_save_following(self.followed.keys().copied(), now_s()) {
+        if let Some(snapshot) = self
+            .bookmarks
+            .poll_save_following(self.followed.keys().copied(), now_s())
+        {
             self.saving.append(&mut self.left);
             let (fanout, folder) = (self.fanout.clone(), self.base.storage.clone());
             self.save = Some(alloy_system::spawn(async move {
@@ -37,7 +40,9 @@ impl Driver {
                 self.save_error = None;
                 let (followed, left) = (&self.followed, &self.left);
                 let is_saved = |key: &u64| !followed.contains_key(key) && !left.contains(key);
-                let saved = std::mem::take(&mut self.saving).into_iter().filter(is_saved);
+                let saved = std::mem::take(&mut self.saving)
+                    .into_iter()
+                    .filter(is_saved);
                 if let Some(journal) = &self.journal {
                     journal.release(saved);
                 }
@@ -55,12 +60,16 @@ impl Driver {
     }
 
     pub(super) fn tell_health(&self) {
-        let Base { health, metrics, .. } = &self.base;
+        let Base {
+            health, metrics, ..
+        } = &self.base;
         let waiting = metrics.files_waiting.load(Relaxed);
         match &self.save_error {
             Some(error) => health.unhealthy(format!("cannot save positions: {error}")),
             None if waiting > 0 => {
-                health.unhealthy(format!("{waiting} files are not read on, the receivers have no room"));
+                health.unhealthy(format!(
+                    "{waiting} files are not read on, the receivers have no room"
+                ));
             }
             None => health.ok(),
         }
@@ -79,7 +88,10 @@ impl Driver {
                 self.handle_saved(result);
             }
         };
-        if tokio::time::timeout(LAST_SAVE_MAX, last_save).await.is_err() {
+        if tokio::time::timeout(LAST_SAVE_MAX, last_save)
+            .await
+            .is_err()
+        {
             // The save would wait for the receivers forever, and could overwrite the positions of
             // the component's next instance.
             if let Some(save) = self.save.take() {

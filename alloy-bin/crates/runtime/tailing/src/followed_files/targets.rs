@@ -51,11 +51,20 @@ pub(super) async fn sources(
         let labels = Labels::new(target.public_labels().chain([("filename", path)]));
         let key = target.key();
         let path = || shared_path.unwrap_or_else(|| path.into());
-        found.entry(labels).and_modify(|other| other.0 = key.min(other.0)).or_insert_with(|| (key, path()));
+        found
+            .entry(labels)
+            .and_modify(|other| other.0 = key.min(other.0))
+            .or_insert_with(|| (key, path()));
     }
     let named = |(labels, (key, text)): (Labels, (u64, Arc<str>))| {
         let path = text_to_path(&text).into();
-        (key, Named { source: Source { path, labels }, path: text })
+        (
+            key,
+            Named {
+                source: Source { path, labels },
+                path: text,
+            },
+        )
     };
     Some(found.into_iter().map(named).collect())
 }
@@ -102,8 +111,16 @@ async fn targets<'a>(
 ///
 /// # Errors
 /// Fails if the positions cannot be read: without them all files would be sent again.
-pub(super) fn legacy(id: &str, arguments: &Arguments, storage: &Path) -> anyhow::Result<LegacyPositions> {
-    let Some(path) = arguments.legacy_positions_file.as_deref().filter(|_| !Bookmarks::exist(storage)) else {
+pub(super) fn legacy(
+    id: &str,
+    arguments: &Arguments,
+    storage: &Path,
+) -> anyhow::Result<LegacyPositions> {
+    let Some(path) = arguments
+        .legacy_positions_file
+        .as_deref()
+        .filter(|_| !Bookmarks::exist(storage))
+    else {
         return Ok(LegacyPositions::new());
     };
     match legacy_positions(path) {

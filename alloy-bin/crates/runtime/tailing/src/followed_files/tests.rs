@@ -58,7 +58,10 @@ impl Consumer<LogBatch> for Receiver {
         if self.is_full.load(Relaxed) {
             self.refusals.store(true, Relaxed);
             self.changed.notify_waiters();
-            return Err(ConsumeError::Full { by: "test".to_owned(), reason: "told so".to_owned() });
+            return Err(ConsumeError::Full {
+                by: "test".to_owned(),
+                reason: "told so".to_owned(),
+            });
         }
         let death = self.death();
         if death == Some(Death::BeforeTaken) {
@@ -68,10 +71,17 @@ impl Consumer<LogBatch> for Receiver {
             let mut taken = self.taken.lock().unwrap();
             let path = stream.labels.get("filename").unwrap().to_owned();
             let first_ns = stream.entries[0].timestamp_ns;
-            self.batches.lock().unwrap().push((path, first_ns, stream.entries.len()));
+            self.batches
+                .lock()
+                .unwrap()
+                .push((path, first_ns, stream.entries.len()));
             for entry in &stream.entries {
                 let line = String::from_utf8(entry.line.to_vec()).unwrap();
-                taken.push((stream.labels.get("filename").unwrap().to_owned(), entry.timestamp_ns, line));
+                taken.push((
+                    stream.labels.get("filename").unwrap().to_owned(),
+                    entry.timestamp_ns,
+                    line,
+                ));
             }
         }
         if death == Some(Death::AfterTaken) {
@@ -124,18 +134,28 @@ impl Receiver {
     }
 
     async fn wait_for(&self, lines: usize) {
-        self.wait(|receiver| receiver.taken.lock().unwrap().len() >= lines).await;
+        self.wait(|receiver| receiver.taken.lock().unwrap().len() >= lines)
+            .await;
     }
 
     fn lines(&self) -> Vec<String> {
-        self.taken.lock().unwrap().iter().map(|(_, _, line)| line.clone()).collect()
+        self.taken
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|(_, _, line)| line.clone())
+            .collect()
     }
 
     fn assert_times_grow(&self) {
         let taken = self.taken.lock().unwrap();
         let paths: BTreeSet<&str> = taken.iter().map(|(path, _, _)| path.as_str()).collect();
         for path in paths {
-            let times: Vec<i64> = taken.iter().filter(|entry| entry.0 == path).map(|entry| entry.1).collect();
+            let times: Vec<i64> = taken
+                .iter()
+                .filter(|entry| entry.0 == path)
+                .map(|entry| entry.1)
+                .collect();
             assert!(times.is_sorted_by(|a, b| a < b), "{path}: {times:?}");
         }
     }
@@ -158,7 +178,10 @@ struct Running {
 impl Running {
     async fn stop(self) {
         self.stop.cancel();
-        tokio::time::timeout(PATIENCE, self.task).await.expect("it stops").unwrap();
+        tokio::time::timeout(PATIENCE, self.task)
+            .await
+            .expect("it stops")
+            .unwrap();
     }
 
     /// Kills the component like `kill -9`: nothing is finished, and nothing is saved.
@@ -174,7 +197,10 @@ impl World {
         let receiver = Arc::new(Receiver::default());
         let base = base(&folder, "one");
         let arguments = watch::Sender::new(Arc::new(Arguments {
-            targets: files.iter().map(|name| target(&folder, name).into()).collect(),
+            targets: files
+                .iter()
+                .map(|name| target(&folder, name).into())
+                .collect(),
             forward_to: vec![receiver.clone()],
             tail_from_end: false,
             on_positions_file_error: OnPositionsFileError::default(),
@@ -187,7 +213,12 @@ impl World {
             limits: Limits::default(),
             new_files: NewFiles::default(),
         }));
-        World { folder, receiver, base, arguments }
+        World {
+            folder,
+            receiver,
+            base,
+            arguments,
+        }
     }
 
     fn run(&self) -> Running {
@@ -202,13 +233,20 @@ impl World {
     fn run_from(&self, base: Base, state: Bytes, origin: Origin) -> Running {
         let (table, key) = (Table::default(), target(&self.folder, "app.log").key());
         table.0.keys.lock().unwrap().insert(key);
-        table.give(Turn::Start { key, state: Some(state), origin });
+        table.give(Turn::Start {
+            key,
+            state: Some(state),
+            origin,
+        });
         self.run_with(base, table)
     }
 
     /// Returns the settings for the time after a power loss, or for another machine.
     fn another_boot(&self) -> Base {
-        Base { boot: Boot::new("another"), ..self.base.clone() }
+        Base {
+            boot: Boot::new("another"),
+            ..self.base.clone()
+        }
     }
 
     fn run_with(&self, base: Base, table: Table) -> Running {
@@ -220,7 +258,11 @@ impl World {
 
     fn append(&self, name: &str, text: &str) {
         let path = self.folder.path().join(name);
-        let mut file = fs::File::options().append(true).create(true).open(path).unwrap();
+        let mut file = fs::File::options()
+            .append(true)
+            .create(true)
+            .open(path)
+            .unwrap();
         file.write_all(text.as_bytes()).unwrap();
     }
 
@@ -229,11 +271,15 @@ impl World {
     }
 
     fn change(&self, change: impl FnOnce(&mut Arguments)) {
-        self.arguments.send_modify(|arguments| change(Arc::make_mut(arguments)));
+        self.arguments
+            .send_modify(|arguments| change(Arc::make_mut(arguments)));
     }
 
     fn assert_lines(&self, expected: impl IntoIterator<Item = u32>) {
-        let expected: Vec<String> = expected.into_iter().map(|number| number.to_string()).collect();
+        let expected: Vec<String> = expected
+            .into_iter()
+            .map(|number| number.to_string())
+            .collect();
         assert_eq!(self.receiver.lines(), expected);
         self.receiver.assert_times_grow();
     }
@@ -241,15 +287,35 @@ impl World {
 
 fn base(folder: &TempDir, node: &str) -> Base {
     let storage = folder.path().join("storage").join(node);
-    let (boot, legacy, health, metrics) =
-        (Boot::current(), Arc::default(), Health::default(), Arc::default());
-    Base { id: "loki.source.file.test".into(), storage, boot, legacy, health, metrics }
+    let (boot, legacy, health, metrics) = (
+        Boot::current(),
+        Arc::default(),
+        Health::default(),
+        Arc::default(),
+    );
+    Base {
+        id: "loki.source.file.test".into(),
+        storage,
+        boot,
+        legacy,
+        health,
+        metrics,
+    }
 }
 
 fn target(folder: &TempDir, name: &str) -> Target {
     let path = folder.path().join(name).display().to_string();
-    let labels = [("__path__", path.as_str()), ("job", "test"), ("__meta_x", "y")];
-    Target(labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+    let labels = [
+        ("__path__", path.as_str()),
+        ("job", "test"),
+        ("__meta_x", "y"),
+    ];
+    Target(
+        labels
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect(),
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +347,10 @@ async fn a_receiver_without_room_stops_reading_and_loses_nothing() {
     let lines: String = (0..200_000).map(|number| format!("{number}\n")).collect();
     world.append("app.log", &lines);
     let running = world.run();
-    world.receiver.wait(|receiver| receiver.refusals.load(Relaxed)).await;
+    world
+        .receiver
+        .wait(|receiver| receiver.refusals.load(Relaxed))
+        .await;
     assert_eq!(world.base.metrics.files()[0].1.read_lines.load(Relaxed), 0);
     assert_eq!(world.base.metrics.files_waiting.load(Relaxed), 1);
     world.receiver.is_full.store(false, Relaxed);
@@ -299,7 +368,10 @@ async fn a_stop_while_the_receiver_refuses_keeps_the_batch_for_the_next_start() 
     world.receiver.wait_for(1).await;
     world.receiver.is_full.store(true, Relaxed);
     world.append("app.log", "2\n");
-    world.receiver.wait(|receiver| receiver.refusals.load(Relaxed)).await;
+    world
+        .receiver
+        .wait(|receiver| receiver.refusals.load(Relaxed))
+        .await;
     first.stop().await;
     world.receiver.is_full.store(false, Relaxed);
     let second = world.run();
@@ -336,7 +408,10 @@ async fn a_target_that_goes_is_read_to_its_end() {
     world.append("app.log", "2\n3");
     fs::remove_file(world.folder.path().join("app.log")).unwrap();
     world.change(|arguments| arguments.targets.clear());
-    running.table.wait_for_stopped(target(&world.folder, "app.log").key()).await;
+    running
+        .table
+        .wait_for_stopped(target(&world.folder, "app.log").key())
+        .await;
     running.stop().await;
     world.assert_lines(1..=3);
     assert_eq!(world.base.metrics.files_active.load(Relaxed), 0);
@@ -360,12 +435,19 @@ async fn bad_files_hurt_nobody_else() {
 #[tokio::test(start_paused = true)]
 async fn lost_bookmarks_begin_where_the_user_says() {
     use OnPositionsFileError::*;
-    for (policy, expected) in [(RestartFromBeginning, &["1", "2"][..]), (RestartFromEnd, &["2"]), (Skip, &[])]
-    {
+    for (policy, expected) in [
+        (RestartFromBeginning, &["1", "2"][..]),
+        (RestartFromEnd, &["2"]),
+        (Skip, &[]),
+    ] {
         let world = World::new(&["app.log"]);
         world.change(|arguments| arguments.on_positions_file_error = policy);
         fs::create_dir_all(&world.base.storage).unwrap();
-        fs::write(world.base.storage.join("bookmarks.json"), "{\"version\": 1, broken").unwrap();
+        fs::write(
+            world.base.storage.join("bookmarks.json"),
+            "{\"version\": 1, broken",
+        )
+        .unwrap();
         world.append("app.log", "1\n");
         let running = world.run();
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -383,7 +465,10 @@ async fn other_receivers_get_what_the_old_ones_refused() {
     world.receiver.is_full.store(true, Relaxed);
     world.append("app.log", "1\n");
     let running = world.run();
-    world.receiver.wait(|receiver| receiver.refusals.load(Relaxed)).await;
+    world
+        .receiver
+        .wait(|receiver| receiver.refusals.load(Relaxed))
+        .await;
     let other = Arc::new(Receiver::default());
     let receiver: LogsReceiver = other.clone();
     world.change(|arguments| arguments.forward_to = vec![receiver]);

@@ -25,9 +25,16 @@ impl Driver {
             return;
         }
         let source = |key| Some((key, self.targets.get(&key)?.source.clone()));
-        let files: Vec<(u64, Source)> = std::mem::take(waiting).into_iter().filter_map(source).collect();
-        let readable = files.into_iter().filter(|(_, source)| source.try_read().is_ok());
-        *task = Some(alloy_system::spawn_blocking(move || readable.map(|(key, _)| key).collect()));
+        let files: Vec<(u64, Source)> = std::mem::take(waiting)
+            .into_iter()
+            .filter_map(source)
+            .collect();
+        let readable = files
+            .into_iter()
+            .filter(|(_, source)| source.try_read().is_ok());
+        *task = Some(alloy_system::spawn_blocking(move || {
+            readable.map(|(key, _)| key).collect()
+        }));
     }
 
     pub(super) fn handle_tried(&mut self, readable: Vec<u64>, turns: &impl Turns) {

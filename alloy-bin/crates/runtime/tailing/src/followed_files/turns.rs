@@ -32,7 +32,12 @@ impl Turns for LogShard {
     }
 
     fn set_files(&self, files: &BTreeMap<u64, Named>) {
-        LogShard::set_files(self, files.iter().map(|(key, file)| (*key, &file.path, &file.source.labels)));
+        LogShard::set_files(
+            self,
+            files
+                .iter()
+                .map(|(key, file)| (*key, &file.path, &file.source.labels)),
+        );
     }
 
     fn next(&mut self) -> impl Future<Output = Turn> + Send {
@@ -49,7 +54,8 @@ impl Turns for LogShard {
 
     fn progress(&self, key: u64, position: Position, sequence: u64) {
         let offered = position.intent.map(|intent| (sequence, intent.base_ns));
-        self.shard().note_custody(key, position.encode(), position.last_ns, offered);
+        self.shard()
+            .note_custody(key, position.encode(), position.last_ns, offered);
     }
 
     fn stopped(&self, key: u64, state: Option<Bytes>) {
@@ -84,7 +90,9 @@ fn own_positions(bookmarks: &Bookmarks) -> OwnPositions {
         own.add(noted.key, &noted.position.encode(), noted.position.last_ns);
     }
     for (key, bookmark) in bookmarks.iter() {
-        let position = bookmarks.find(key, &bookmark.path).unwrap_or(bookmark.position);
+        let position = bookmarks
+            .find(key, &bookmark.path)
+            .unwrap_or(bookmark.position);
         own.add_file(key, &bookmark.path, &position.encode(), position.last_ns);
     }
     own

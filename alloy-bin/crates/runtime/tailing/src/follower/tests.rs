@@ -12,7 +12,9 @@ fn follow(input: &[u8], sizes: &[usize], limits: Limits) -> Vec<String> {
     let mut size = 0;
     let mut sizes = sizes.iter().cycle();
     while size < input.len() {
-        size = input.len().min(size + sizes.next().copied().unwrap_or(1).max(1));
+        size = input
+            .len()
+            .min(size + sizes.next().copied().unwrap_or(1).max(1));
         assert_eq!(follower.handle_size(size as u64), Growth::Continues);
         drain(&mut follower, &input[..size], &mut lines);
     }
@@ -39,7 +41,12 @@ fn drain(follower: &mut Follower, input: &[u8], lines: &mut Vec<String>) {
 
 fn accept(follower: &mut Follower, chunk: Chunk, head: &[u8], lines: &mut Vec<String>) {
     assert_eq!(follower.position().offset, chunk.from);
-    lines.extend(chunk.lines.iter().map(|line| String::from_utf8(line.to_vec()).expect("UTF-8")));
+    lines.extend(
+        chunk
+            .lines
+            .iter()
+            .map(|line| String::from_utf8(line.to_vec()).expect("UTF-8")),
+    );
     follower.handle_accepted(&chunk, head);
     assert!(follower.position().is_sound());
 }
@@ -48,7 +55,11 @@ fn accept(follower: &mut Follower, chunk: Chunk, head: &[u8], lines: &mut Vec<St
 fn lines_are_split_as_people_see_them() {
     let check = |input: &[u8], expected: &[&str]| {
         for size in [1, 2, 3, 7, 1000] {
-            assert_eq!(follow(input, &[size], Limits::new(8, 16)), expected, "in pieces of {size}");
+            assert_eq!(
+                follow(input, &[size], Limits::new(8, 16)),
+                expected,
+                "in pieces of {size}"
+            );
         }
     };
     check(b"", &[]);
@@ -70,7 +81,10 @@ fn a_partial_line_waits_and_is_not_read_again_before_the_file_grows() {
     let mut follower = Follower::new(Limits::default(), Encoding::Marked, Position::default());
     follower.handle_size(3);
     assert_eq!(follower.poll_read(), Some(0..3));
-    assert_eq!(follower.handle_read(&Bytes::from_static(b"abc"), Ending::Open, 5), None);
+    assert_eq!(
+        follower.handle_read(&Bytes::from_static(b"abc"), Ending::Open, 5),
+        None
+    );
     follower.handle_size(3);
     assert_eq!(follower.poll_read(), None);
     follower.handle_size(5);
@@ -79,17 +93,28 @@ fn a_partial_line_waits_and_is_not_read_again_before_the_file_grows() {
 
 #[test]
 fn a_chunk_comes_again_with_the_same_timestamps_until_it_is_accepted() {
-    let mut follower =
-        Follower::new(Limits::default(), Encoding::Marked, Position { last_ns: 99, ..Position::default() });
+    let mut follower = Follower::new(
+        Limits::default(),
+        Encoding::Marked,
+        Position {
+            last_ns: 99,
+            ..Position::default()
+        },
+    );
     follower.handle_size(4);
     let bytes = Bytes::from_static(b"a\nb\n");
-    let first = follower.handle_read(&bytes, Ending::Open, 7).expect("two lines");
+    let first = follower
+        .handle_read(&bytes, Ending::Open, 7)
+        .expect("two lines");
     assert_eq!(first.base_ns, 100);
     // Another node reads the file later, when it is longer, and gets the same batch.
     let mut other = Follower::new(Limits::default(), Encoding::Marked, follower.position());
     other.handle_size(6);
     assert_eq!(other.poll_read(), Some(0..4));
-    assert_eq!(other.handle_read(&bytes, Ending::Open, 500), Some(first.clone()));
+    assert_eq!(
+        other.handle_read(&bytes, Ending::Open, 500),
+        Some(first.clone())
+    );
     other.handle_accepted(&first, b"a\nb\nc\n");
     assert_eq!(other.poll_read(), Some(4..6));
     assert_eq!(other.position().last_ns, 101);
@@ -99,7 +124,10 @@ fn a_chunk_comes_again_with_the_same_timestamps_until_it_is_accepted() {
 #[test]
 fn a_shorter_or_rewritten_file_is_read_from_its_beginning() {
     let position = Position {
-        identity: Identity { device: 1, inode: 2 },
+        identity: Identity {
+            device: 1,
+            inode: 2,
+        },
         fingerprint: Fingerprint::of(b"old\n"),
         preceding: None,
         offset: 4,
@@ -116,13 +144,23 @@ fn a_shorter_or_rewritten_file_is_read_from_its_beginning() {
     let mut rewritten = Follower::new(Limits::default(), Encoding::Marked, position);
     assert_eq!(rewritten.handle_size(9), Growth::Continues);
     assert_eq!(rewritten.handle_head(b"new\nlines"), Growth::Truncated);
-    assert_eq!(rewritten.position(), Position { fingerprint: Fingerprint::of(b"new\nlines"), ..beginning });
+    assert_eq!(
+        rewritten.position(),
+        Position {
+            fingerprint: Fingerprint::of(b"new\nlines"),
+            ..beginning
+        }
+    );
     assert_eq!(rewritten.poll_read(), Some(0..9));
 }
 
 #[test]
 fn an_intent_that_no_longer_fits_the_file_is_forgotten() {
-    let position = Position { offset: 4, intent: Some(Intent { to: 8, base_ns: 1 }), ..Position::default() };
+    let position = Position {
+        offset: 4,
+        intent: Some(Intent { to: 8, base_ns: 1 }),
+        ..Position::default()
+    };
     let mut follower = Follower::new(Limits::default(), Encoding::Marked, position);
     follower.handle_size(6);
     assert_eq!(follower.poll_read(), Some(4..6));

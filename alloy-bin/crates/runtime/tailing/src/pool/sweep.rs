@@ -23,13 +23,17 @@ pub(super) struct Look {
 impl Pool {
     pub(super) fn start_sweep(&mut self) {
         let now = Instant::now();
-        let PoolOptions { poll_min, poll_max, .. } = self.shared.options;
+        let PoolOptions {
+            poll_min, poll_max, ..
+        } = self.shared.options;
         self.sweep_at = now + poll_min;
         let later = self.due.split_off(&(now, u64::MAX));
         let setter = self.watches.as_ref().map(Watches::setter);
         let mut due = Vec::new();
         for (_, key) in std::mem::replace(&mut self.due, later) {
-            let Some(file) = self.files.get(&key) else { continue };
+            let Some(file) = self.files.get(&key) else {
+                continue;
+            };
             if let Some(tail) = file.tail.as_ref().filter(|_| !file.is_ready) {
                 let is_idle = file.wait >= poll_max && file.watch.is_none();
                 due.push((key, tail.shared_path(), setter.clone().filter(|_| is_idle)));
@@ -41,9 +45,15 @@ impl Pool {
         let look = move |(key, path, setter): (u64, Arc<Path>, Option<Setter>)| {
             // IMPORTANT: the watch is set before the look, so that later changes are reported.
             let watch = setter.and_then(|setter| setter.set(&path));
-            Look { key, seen: disk::look(&path), watch }
+            Look {
+                key,
+                seen: disk::look(&path),
+                watch,
+            }
         };
-        self.sweep = Some(alloy_system::spawn_blocking(move || due.into_iter().map(look).collect()));
+        self.sweep = Some(alloy_system::spawn_blocking(move || {
+            due.into_iter().map(look).collect()
+        }));
     }
 
     pub(super) fn handle_sweep(&mut self, looks: Looks) {
@@ -72,7 +82,11 @@ impl Pool {
             file.error.clear();
             file.watch = file.watch.or(watch.filter(|_| is_watched));
             file.wait = (file.wait * 2).min(poll_max);
-            let wait = if file.watch.is_some() { WATCHED_POLL.max(poll_max) } else { file.wait };
+            let wait = if file.watch.is_some() {
+                WATCHED_POLL.max(poll_max)
+            } else {
+                file.wait
+            };
             self.look_at(key, now + wait);
             self.close_if_quiet(key, now, poll_max);
         }

@@ -52,12 +52,16 @@ impl Tail {
 
     /// Returns true if there is something to read after the open file.
     pub(super) fn is_superseded(&mut self) -> io::Result<bool> {
-        let Some(open) = self.state.open() else { return Ok(false) };
+        let Some(open) = self.state.open() else {
+            return Ok(false);
+        };
         if !self.pending.waiting.is_empty() {
             return Ok(true);
         }
         let position = open.follower.position();
-        let Ok(seen) = disk::look(&self.claims.path) else { return Ok(false) };
+        let Ok(seen) = disk::look(&self.claims.path) else {
+            return Ok(false);
+        };
         // A search could take an older file for an open one that is empty or very short.
         let is_search_useless = self.pending.empty == Some(seen) || open.previous_end().is_some();
         if seen.identity == position.identity || seen.size > 0 || is_search_useless {
@@ -76,7 +80,9 @@ impl Tail {
 
     /// Finishes the open file, which was read to its end and has been replaced at its path.
     pub(super) fn finish_file(&mut self) -> io::Result<()> {
-        let Some(open) = self.state.open() else { return Ok(()) };
+        let Some(open) = self.state.open() else {
+            return Ok(());
+        };
         let position = open.position();
         self.metrics.rotations.fetch_add(1, Relaxed);
         tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
@@ -94,7 +100,10 @@ impl Tail {
 
     /// Returns a search for the file of that position.
     pub(super) fn search<'a>(&'a self, position: &'a Position) -> Search<'a> {
-        let open = self.state.open().filter(|open| open.follower.position() == *position);
+        let open = self
+            .state
+            .open()
+            .filter(|open| open.follower.position() == *position);
         Search {
             path: &self.claims.path,
             format: self.reading.format,
@@ -107,31 +116,56 @@ impl Tail {
     pub(super) fn wait_for(&mut self, newer: VecDeque<Opened>, last_ns: i64) {
         for opened in newer {
             let beginning = Position::beginning(opened.seen.identity, last_ns);
-            self.pending.waiting.push_back((opened, Begin::At(beginning)));
+            self.pending
+                .waiting
+                .push_back((opened, Begin::At(beginning)));
         }
         // A new empty file does not end the file before it, because the program may not have opened
         // the new one yet.
         let is_first = self.state.is_closed() && self.pending.waiting.len() == 1;
-        if !is_first && self.pending.waiting.back().is_some_and(|(last, _)| last.seen.size == 0) {
+        if !is_first
+            && self
+                .pending
+                .waiting
+                .back()
+                .is_some_and(|(last, _)| last.seen.size == 0)
+        {
             self.pending.waiting.pop_back();
         }
     }
 
     /// Opens a file for reading. Returns `None` if another tail reads it, or if it no longer has the position.
     fn start(&mut self, opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
-        let Opened { path, mut content, seen, head } = opened;
+        let Opened {
+            path,
+            mut content,
+            seen,
+            head,
+        } = opened;
         if *path == *self.claims.path {
             let chain = rotated::chain(&path);
-            self.led_to = chain.into_iter().skip(1).last().map(PathBuf::into_boxed_path);
+            self.led_to = chain
+                .into_iter()
+                .skip(1)
+                .last()
+                .map(PathBuf::into_boxed_path);
         }
         let reading = *self.reading;
         let at = |offset: u64| {
-            let covered = usize::try_from(offset).map_or(head.len(), |offset| head.len().min(offset));
+            let covered =
+                usize::try_from(offset).map_or(head.len(), |offset| head.len().min(offset));
             let fingerprint = Fingerprint::of(&head[..covered]);
-            Position { fingerprint, offset, ..Position::beginning(seen.identity, 0) }
+            Position {
+                fingerprint,
+                offset,
+                ..Position::beginning(seen.identity, 0)
+            }
         };
         let own = match begin {
-            Begin::At(position) => Position { identity: seen.identity, ..position },
+            Begin::At(position) => Position {
+                identity: seen.identity,
+                ..position
+            },
             Begin::Byte(offset) if offset <= content.size(&seen) => at(offset),
             Begin::Beginning | Begin::Byte(_) => at(0),
             Begin::End => {
@@ -152,7 +186,11 @@ impl Tail {
                     && other.offset <= content.size(&seen)
                     && other.fingerprint.matches(&head) =>
             {
-                Position { identity: seen.identity, last_ns: own.last_ns.max(other.last_ns), ..other }
+                Position {
+                    identity: seen.identity,
+                    last_ns: own.last_ns.max(other.last_ns),
+                    ..other
+                }
             }
             Claim::ReadTo(_) | Claim::Granted => own,
         };

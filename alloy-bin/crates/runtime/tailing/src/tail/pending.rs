@@ -22,8 +22,12 @@ pub(super) struct Parts {
     pub(super) are_nuls_said: bool,
 }
 
-static NONE: Parts =
-    Parts { waiting: VecDeque::new(), empty: None, repeats: VecDeque::new(), are_nuls_said: false };
+static NONE: Parts = Parts {
+    waiting: VecDeque::new(),
+    empty: None,
+    repeats: VecDeque::new(),
+    are_nuls_said: false,
+};
 
 /// The parts. The box is allocated with the first change.
 #[derive(Debug, Default)]
@@ -32,7 +36,12 @@ pub(super) struct Pending(Option<Box<Parts>>);
 impl Pending {
     /// Frees the box if it has nothing.
     pub(super) fn shrink(&mut self) {
-        let Parts { waiting, empty, repeats, are_nuls_said } = &**self;
+        let Parts {
+            waiting,
+            empty,
+            repeats,
+            are_nuls_said,
+        } = &**self;
         if waiting.is_empty() && repeats.is_empty() && empty.is_none() && !are_nuls_said {
             self.0 = None;
         }

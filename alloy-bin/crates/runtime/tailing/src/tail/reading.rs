@@ -23,9 +23,12 @@ impl Tail {
         now_ns: i64,
         ask: Option<(Instant, Ask<'_>)>,
     ) -> io::Result<Option<Chunk>> {
-        let Some(seen) = self.compare()? else { return Ok(None) };
+        let Some(seen) = self.compare()? else {
+            return Ok(None);
+        };
         let unended = self.state.open().and_then(|open| open.unended).zip(ask);
-        let has_waited = unended.is_some_and(|((size, until), (now, _))| size == seen.size && now >= until);
+        let has_waited =
+            unended.is_some_and(|((size, until), (now, _))| size == seen.size && now >= until);
         let ending = if has_waited { Ending::Final } else { ending };
         self.read_seen(seen, ending, now_ns, ask)
     }
@@ -39,7 +42,9 @@ impl Tail {
         now_ns: i64,
         ask: Option<(Instant, Ask<'_>)>,
     ) -> io::Result<Option<Chunk>> {
-        let Some(open) = self.state.open_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else {
+            return Ok(None);
+        };
         loop {
             let range = match ending {
                 Ending::Open => open.follower.poll_read(),
@@ -73,7 +78,14 @@ impl Tail {
             let Some(chunk) = chunk else { return Ok(None) };
             let has_room = open.follower.has_room_behind(&bytes);
             let unfinished = ask.filter(|_| !is_repeated).and_then(|(now, ask)| {
-                Some((now, if has_room { ask(&chunk)? } else { unfinished_in_full_block(&chunk, ask)? }))
+                Some((
+                    now,
+                    if has_room {
+                        ask(&chunk)?
+                    } else {
+                        unfinished_in_full_block(&chunk, ask)?
+                    },
+                ))
             });
             let Some((now, unfinished)) = unfinished else {
                 open.put_off = None;
@@ -104,7 +116,9 @@ impl Tail {
     /// Compares the open file with the part that was read. Returns `None` if the file was
     /// truncated; the tail then has to search for the next file.
     pub(super) fn compare(&mut self) -> io::Result<Option<Seen>> {
-        let Some(open) = self.state.open_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else {
+            return Ok(None);
+        };
         let (before, position) = (open.follower.position(), open.position());
         let seen = open.content.look()?;
         self.file_metrics.file_bytes.store(seen.size, Relaxed);
@@ -119,12 +133,16 @@ impl Tail {
         if is_changed && self.return_to_skipped_files()? {
             return Ok(None);
         }
-        let Some(open) = self.state.open_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else {
+            return Ok(None);
+        };
         let mut growth = Growth::Continues;
         if open.compared != Some(seen) {
             growth = open.follower.handle_head(&open.head);
         }
-        if growth == Growth::Continues && open.content.size(&seen) < before.offset && !open.content.is_torn()
+        if growth == Growth::Continues
+            && open.content.size(&seen) < before.offset
+            && !open.content.is_torn()
         {
             growth = Growth::Truncated;
         } else if growth == Growth::Continues && open.content.size(&seen) >= before.offset {
@@ -150,10 +168,17 @@ impl Tail {
     /// Leaves the open file if others have appeared between it and the file before it. A file that was empty or very
     /// short may have been written, copied and truncated since the last look, even several times.
     fn return_to_skipped_files(&mut self) -> io::Result<bool> {
-        let Some(open) = self.state.open() else { return Ok(false) };
-        let Some(last) = open.previous_end() else { return Ok(false) };
+        let Some(open) = self.state.open() else {
+            return Ok(false);
+        };
+        let Some(last) = open.previous_end() else {
+            return Ok(false);
+        };
         let (own, located) = (open.follower.position(), self.search(&last).locate()?);
-        let is_next = located.newer.front().is_none_or(|next| next.seen.identity == own.identity);
+        let is_next = located
+            .newer
+            .front()
+            .is_none_or(|next| next.seen.identity == own.identity);
         // If the file before it is gone, the next file may still be the same one.
         if is_next || located.file.is_none() {
             return Ok(false);
@@ -167,18 +192,29 @@ impl Tail {
     /// Returns the last lines before the current batch, or `None` if none were delivered or the
     /// file is compressed. Some receivers compare lines with earlier ones.
     pub(crate) fn read_earlier(&mut self) -> io::Result<Option<Chunk>> {
-        let Some(open) = self.state.open_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else {
+            return Ok(None);
+        };
         let position = open.follower.position();
-        if position.last_ns == 0 || position.offset == 0 || !matches!(open.content, Content::Plain(_)) {
+        if position.last_ns == 0
+            || position.offset == 0
+            || !matches!(open.content, Content::Plain(_))
+        {
             return Ok(None);
         }
         let from = position.offset.saturating_sub(EARLIER_BYTES);
         let bytes = open.content.read(from..position.offset)?;
-        let (text, line_bytes_max) =
-            (self.reading.encoding.of_file(&open.head), self.reading.limits.line_bytes_max());
+        let (text, line_bytes_max) = (
+            self.reading.encoding.of_file(&open.head),
+            self.reading.limits.line_bytes_max(),
+        );
         let (mut at, mut lines) = (0, Vec::new());
         while let Some(found) = text.next_line(&bytes[at..], line_bytes_max, Ending::Final) {
-            let begin = if from == 0 && at == 0 { text.mark_bytes(&bytes) } else { at };
+            let begin = if from == 0 && at == 0 {
+                text.mark_bytes(&bytes)
+            } else {
+                at
+            };
             let end = at + found.text;
             lines.push(text.to_utf8(bytes.slice(begin.min(end)..end)));
             at += found.taken;
@@ -188,7 +224,13 @@ impl Tail {
             lines.drain(..1.min(lines.len()));
         }
         let base_ns = position.last_ns.saturating_sub(lines.len() as i64);
-        Ok(Some(Chunk { from, to: position.offset, base_ns, lines, cut: 0 }))
+        Ok(Some(Chunk {
+            from,
+            to: position.offset,
+            base_ns,
+            lines,
+            cut: 0,
+        }))
     }
 }
 
@@ -207,11 +249,16 @@ impl Open {
     fn handle_change(&mut self, seen: &Seen) -> io::Result<Growth> {
         let offset = self.follower.position().offset;
         if self.follower.has_preceding()
-            && self.follower.handle_preceding(&self.content.read_before(offset)?) == Growth::Truncated
+            && self
+                .follower
+                .handle_preceding(&self.content.read_before(offset)?)
+                == Growth::Truncated
         {
             return Ok(Growth::Truncated);
         }
-        let is_as_long = self.compared.is_some_and(|compared| compared.size == seen.size);
+        let is_as_long = self
+            .compared
+            .is_some_and(|compared| compared.size == seen.size);
         if is_as_long || self.follower.has_nuls() && !self.has_nuls_at(offset)? {
             self.follower.handle_overwritten();
         }
@@ -228,7 +275,11 @@ impl Open {
     /// NUL bytes before the batch, so they are skipped here first.
     pub(super) fn passes_nuls_to(&mut self, offset: u64) -> bool {
         let position = self.follower.position();
-        if position.offset < offset && self.has_nuls_at(position.offset).is_ok_and(|has_nuls| has_nuls) {
+        if position.offset < offset
+            && self
+                .has_nuls_at(position.offset)
+                .is_ok_and(|has_nuls| has_nuls)
+        {
             self.follower.pass_nuls(offset);
         }
         self.follower.position().offset == offset

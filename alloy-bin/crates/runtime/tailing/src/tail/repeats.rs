@@ -17,15 +17,22 @@ impl Tail {
     /// Prepares the next batch that has to be repeated unchanged, once the one before it is
     /// accepted.
     pub(super) fn begin_repeat(&mut self) {
-        let Some(next) = self.pending.repeats.front().copied() else { return };
-        let Some(open) = self.state.open_mut() else { return };
+        let Some(next) = self.pending.repeats.front().copied() else {
+            return;
+        };
+        let Some(open) = self.state.open_mut() else {
+            return;
+        };
         let position = open.follower.position();
         if position.intent.is_some() {
             return;
         }
-        let Some(intent) = next.intent else { return self.pending.repeats.clear() };
+        let Some(intent) = next.intent else {
+            return self.pending.repeats.clear();
+        };
         // A file that was truncated, or replaced by one with the same inode, begins again.
-        let is_next_file = position.identity.inode != next.identity.inode || next.offset < position.offset;
+        let is_next_file =
+            position.identity.inode != next.identity.inode || next.offset < position.offset;
         if is_next_file && self.accepted > 0 {
             // The previous owner had finished this file.
             self.pending.repeats.pop_front();
@@ -43,25 +50,35 @@ impl Tail {
     /// repeated. The previous owner sends those from its log. If it has read this file too, the repeats go on with its
     /// batches of this file.
     pub(super) fn skip_gone_repeats(&mut self) -> io::Result<()> {
-        let Some(open) = self.state.open_mut() else { return Ok(()) };
+        let Some(open) = self.state.open_mut() else {
+            return Ok(());
+        };
         let position = open.follower.position();
         if self.pending.repeats.is_empty() || position.offset > 0 || position.intent.is_some() {
             return Ok(());
         }
         let begins_this_file = |batch: &Position| {
-            let is_same =
-                batch.identity.inode == position.identity.inode && batch.fingerprint.matches(&open.head);
+            let is_same = batch.identity.inode == position.identity.inode
+                && batch.fingerprint.matches(&open.head);
             batch.offset == 0 && batch.intent.is_some() && is_same
         };
         if let Some(at) = self.pending.repeats.iter().rposition(begins_this_file) {
             self.pending.repeats.drain(..at);
-            if let Some(intent) = self.pending.repeats.pop_front().and_then(|batch| batch.intent) {
+            if let Some(intent) = self
+                .pending
+                .repeats
+                .pop_front()
+                .and_then(|batch| batch.intent)
+            {
                 open.follower.handle_intent(intent);
             }
             return Ok(());
         }
         // Only so many batches are announced, and the previous owner may have read further.
-        match std::mem::take(&mut self.pending.repeats).pop_back().filter(|last| last.intent.is_none()) {
+        match std::mem::take(&mut self.pending.repeats)
+            .pop_back()
+            .filter(|last| last.intent.is_none())
+        {
             Some(end) => {
                 self.continue_at(end);
                 self.open_next()

@@ -56,9 +56,16 @@ impl World {
     }
 
     fn another(&self, name: &str, begin: Begin) -> Tail {
-        let reading = Reading { limits: self.limits, ..Reading::default() };
+        let reading = Reading {
+            limits: self.limits,
+            ..Reading::default()
+        };
         let (path, metrics) = (Arc::from(self.path(name)), self.metrics.clone());
-        let claims = Claims::new(self.ledger.clone(), &Labels::new([("filename", name)]), &path);
+        let claims = Claims::new(
+            self.ledger.clone(),
+            &Labels::new([("filename", name)]),
+            &path,
+        );
         Tail::new(begin, reading, self.now, claims, metrics)
     }
 
@@ -67,7 +74,11 @@ impl World {
     }
 
     fn append(&self, name: &str, text: &str) {
-        let mut file = fs::File::options().append(true).create(true).open(self.path(name)).unwrap();
+        let mut file = fs::File::options()
+            .append(true)
+            .create(true)
+            .open(self.path(name))
+            .unwrap();
         file.write_all(text.as_bytes()).unwrap();
     }
 
@@ -105,8 +116,14 @@ impl World {
 
     /// Changes the time of a file as if it had been written `ago_s` seconds before the test.
     fn date(&self, name: &str, ago_s: u64) {
-        let time = fs::metadata(&self.folder).unwrap().created().unwrap() - Duration::from_secs(ago_s);
-        fs::File::options().append(true).open(self.path(name)).unwrap().set_modified(time).unwrap();
+        let time =
+            fs::metadata(&self.folder).unwrap().created().unwrap() - Duration::from_secs(ago_s);
+        fs::File::options()
+            .append(true)
+            .open(self.path(name))
+            .unwrap()
+            .set_modified(time)
+            .unwrap();
     }
 
     /// Reads everything that is available without moving the clock.
@@ -116,7 +133,12 @@ impl World {
             match self.tail().step(now, 1_000, None) {
                 Ok(Step::Batch(chunk)) => {
                     self.tail().handle_accepted(&chunk);
-                    lines.extend(chunk.lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap()));
+                    lines.extend(
+                        chunk
+                            .lines
+                            .iter()
+                            .map(|line| String::from_utf8(line.to_vec()).unwrap()),
+                    );
                 }
                 Ok(Step::Idle) => return lines,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return lines,
@@ -144,7 +166,11 @@ fn a_rotated_file_is_read_to_its_end_first() {
     world.append("app.log", "3\n");
     world.rename("app.log", "app.log.1");
     world.append("app.log", "5\n");
-    assert_eq!(world.lines_now(), ["3"], "the program may not have opened the new file yet");
+    assert_eq!(
+        world.lines_now(),
+        ["3"],
+        "the program may not have opened the new file yet"
+    );
     world.append("app.log.1", "4\nno end");
     assert_eq!(world.lines(), ["4", "no end", "5"]);
     assert_eq!(world.metrics.rotations.load(Relaxed), 1);
@@ -201,20 +227,28 @@ fn the_end_is_where_the_first_incomplete_line_begins() {
 
 #[test]
 fn the_end_of_a_file_in_utf_16_is_found() {
-    for (text, to_bytes) in
-        [("old\r\n", u16::to_le_bytes as fn(u16) -> [u8; 2]), ("\u{a0a}\nno end", u16::to_be_bytes)]
-    {
+    for (text, to_bytes) in [
+        ("old\r\n", u16::to_le_bytes as fn(u16) -> [u8; 2]),
+        ("\u{a0a}\nno end", u16::to_be_bytes),
+    ] {
         let mut world = World::new(Begin::End);
         let path = world.path("app.log");
         let append = |text: &str| {
             let bytes: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
-            let mut file = fs::File::options().append(true).create(true).open(&path).unwrap();
+            let mut file = fs::File::options()
+                .append(true)
+                .create(true)
+                .open(&path)
+                .unwrap();
             file.write_all(&bytes).unwrap();
         };
         append("\u{feff}");
         append(text);
         let now = world.now;
-        assert!(matches!(world.tail.as_mut().unwrap().step(now, 1, None), Ok(Step::Idle)));
+        assert!(matches!(
+            world.tail.as_mut().unwrap().step(now, 1, None),
+            Ok(Step::Idle)
+        ));
         append(" yet\r\n");
         let begin = if text.ends_with('\n') { "" } else { "no end" };
         assert_eq!(world.lines(), [format!("{begin} yet")]);
@@ -320,12 +354,18 @@ fn what_was_rotated_while_nobody_looked_is_found() {
 fn a_batch_that_was_under_way_is_repeated_exactly_by_the_next() {
     let mut world = World::with("1\n2\n");
     let now = world.now;
-    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, None) else { panic!("two lines") };
+    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, None) else {
+        panic!("two lines")
+    };
     world.restart(|world| world.append("app.log", "3\n"));
-    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, None) else { panic!("two lines") };
+    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, None) else {
+        panic!("two lines")
+    };
     assert_eq!(first, second);
     world.tail().handle_accepted(&second);
-    let Ok(Step::Batch(third)) = world.tail().step(now, 9_000, None) else { panic!("one line") };
+    let Ok(Step::Batch(third)) = world.tail().step(now, 9_000, None) else {
+        panic!("one line")
+    };
     assert_eq!((third.lines.len(), third.base_ns), (1, 9_000));
 }
 
@@ -351,7 +391,10 @@ fn quiet_files_are_closed_and_found_again() {
     world.tail().close_if_quiet(now, CLOSE_AFTER);
     assert!(world.tail().state.is_closed());
     let seen = disk::look(&world.path("app.log")).unwrap();
-    assert!(world.tail().is_caught_up(&seen), "an idle closed file costs no more than a look");
+    assert!(
+        world.tail().is_caught_up(&seen),
+        "an idle closed file costs no more than a look"
+    );
     world.append("app.log", "2\n");
     world.rename("app.log", "app.log.1");
     world.append("app.log", "3\n");
@@ -420,8 +463,16 @@ fn a_file_with_two_names_is_read_under_both() {
 /// Returns the lines at the end of the chunk that continue in the next line: those that end with
 /// `+`.
 fn goes_on(chunk: &Chunk) -> Option<Unfinished> {
-    let open = chunk.lines.iter().rev().take_while(|line| line.ends_with(b"+")).count();
-    (open > 0).then_some(Unfinished { from: chunk.lines.len() - open, wait: Duration::from_secs(3) })
+    let open = chunk
+        .lines
+        .iter()
+        .rev()
+        .take_while(|line| line.ends_with(b"+"))
+        .count();
+    (open > 0).then_some(Unfinished {
+        from: chunk.lines.len() - open,
+        wait: Duration::from_secs(3),
+    })
 }
 
 impl World {
@@ -433,7 +484,11 @@ impl World {
             Step::Idle => Vec::new(),
             Step::Batch(chunk) => {
                 self.tail().handle_accepted(&chunk);
-                chunk.lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap()).collect()
+                chunk
+                    .lines
+                    .iter()
+                    .map(|line| String::from_utf8(line.to_vec()).unwrap())
+                    .collect()
             }
         }
     }
@@ -479,7 +534,10 @@ fn unfinished_lines_at_the_end_of_a_full_block_begin_the_next_one() {
 fn a_last_line_without_its_end_can_have_a_limited_wait() {
     let mut world = World::with("1\n2");
     let limits = Limits::new(64, 64).with_line_end_wait(Duration::from_secs(2));
-    world.tail().reading = Arc::new(Reading { limits, ..Reading::default() });
+    world.tail().reading = Arc::new(Reading {
+        limits,
+        ..Reading::default()
+    });
     assert_eq!([world.joined(), world.joined()].concat(), ["1"]);
     world.now += Duration::from_secs(2);
     world.append("app.log", "3");
@@ -507,8 +565,12 @@ fn a_batch_that_was_under_way_is_repeated_with_its_unfinished_lines() {
     assert!(world.joined().is_empty());
     world.now += Duration::from_secs(3);
     let now = world.now;
-    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, Some(&goes_on)) else { panic!("one line") };
+    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, Some(&goes_on)) else {
+        panic!("one line")
+    };
     world.restart(|world| world.append("app.log", "2\n"));
-    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, Some(&goes_on)) else { panic!("one line") };
+    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, Some(&goes_on)) else {
+        panic!("one line")
+    };
     assert_eq!(first, second);
 }

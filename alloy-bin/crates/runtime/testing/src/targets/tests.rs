@@ -17,11 +17,16 @@ async fn get(targets: &Targets, index: usize) -> Option<Response<Incoming>> {
 /// to its content type.
 async fn scrape(targets: &Targets, index: usize) -> Option<f64> {
     let response = get(targets, index).await?;
-    let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
+    let content_type = response.headers()[header::CONTENT_TYPE]
+        .to_str()
+        .unwrap()
+        .to_owned();
     let format = Format::from_content_type(Some(&content_type), None).unwrap();
     let body = response.into_body().collect().await.unwrap().to_bytes();
     let mut counter = None;
-    let Format::Text(format) = format else { panic!("targets write text") };
+    let Format::Text(format) = format else {
+        panic!("targets write text")
+    };
     let mut take = |item: Item<'_, '_>| match item {
         Item::Series(series) if series.name == "test_scrapes_total" => counter = Some(series.value),
         _ => {}
@@ -54,12 +59,30 @@ async fn faults_follow_the_script() {
     assert!(next(Behaviour::HangUp).await.is_none());
     let mut endless = next(Behaviour::Endless).await.unwrap().into_body();
     for _ in 0..100 {
-        assert!(endless.frame().await.unwrap().unwrap().data_ref().is_some_and(|data| !data.is_empty()));
+        assert!(
+            endless
+                .frame()
+                .await
+                .unwrap()
+                .unwrap()
+                .data_ref()
+                .is_some_and(|data| !data.is_empty())
+        );
     }
-    let zipped = next(Behaviour::Gzip).await.unwrap().into_body().collect().await.unwrap().to_bytes();
+    let zipped = next(Behaviour::Gzip)
+        .await
+        .unwrap()
+        .into_body()
+        .collect()
+        .await
+        .unwrap()
+        .to_bytes();
     let mut page = String::new();
     io::Read::read_to_string(&mut flate2::read::GzDecoder::new(&zipped[..]), &mut page).unwrap();
-    assert!(page.contains("test_scrapes_total{target=\"0\"} 4\n"), "{page}");
+    assert!(
+        page.contains("test_scrapes_total{target=\"0\"} 4\n"),
+        "{page}"
+    );
 
     targets.behave(0, Behaviour::Garbage);
     assert_eq!(scrape(&targets, 0).await, None);
@@ -76,5 +99,8 @@ async fn targets_are_told_apart_by_their_labels() {
     let targets = Targets::start(2, 0).await.unwrap();
     assert_ne!(targets.target(0).key(), targets.target(1).key());
     let configuration = targets.to_configuration();
-    assert!(configuration.contains(r#""__metrics_path__" = "/t/1/metrics", "instance" = "target-1", },"#));
+    assert!(
+        configuration
+            .contains(r#""__metrics_path__" = "/t/1/metrics", "instance" = "target-1", },"#)
+    );
 }

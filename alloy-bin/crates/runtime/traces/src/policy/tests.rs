@@ -13,14 +13,17 @@ use alloy_ottl::{Context, ErrorMode};
 
 /// Returns a message with spans of trace 1, each with these fields in JSON.
 pub(crate) fn spans(all: &[&str]) -> OtlpBatch {
-    let all: Vec<String> =
-        all.iter().map(|fields| format!(r#"{{"traceId":"{:032x}",{fields}}}"#, 1)).collect();
+    let all: Vec<String> = all
+        .iter()
+        .map(|fields| format!(r#"{{"traceId":"{:032x}",{fields}}}"#, 1))
+        .collect();
     let resource = r#"{"attributes":[{"key":"zone","value":{"stringValue":"a"}},{"key":"empty","value":{"stringValue":""}}]}"#;
     let text = format!(
         r#"{{"resourceSpans":[{{"resource":{resource},"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
         all.join(",")
     );
-    otlp_from_json(Signal::Traces, text.as_bytes(), 1 << 20).unwrap_or_else(|error| panic!("{error}: {text}"))
+    otlp_from_json(Signal::Traces, text.as_bytes(), 1 << 20)
+        .unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 fn attribute(key: &str, value: &str) -> String {
@@ -54,31 +57,60 @@ fn a_latency_is_the_time_between_the_first_start_and_the_last_end() {
 #[test]
 fn attributes_of_resources_and_spans_count() {
     let rule = |key: &str, wanted: Wanted, is_inverted| {
-        Rule::Attribute(Attribute { key: key.to_owned(), wanted, is_inverted })
+        Rule::Attribute(Attribute {
+            key: key.to_owned(),
+            wanted,
+            is_inverted,
+        })
     };
-    let texts = |texts: &[&str]| Wanted::Texts(texts.iter().map(|text| (*text).to_owned()).collect());
+    let texts =
+        |texts: &[&str]| Wanted::Texts(texts.iter().map(|text| (*text).to_owned()).collect());
     let pattern = |pattern: &str| Wanted::Patterns(vec![Regex::new(pattern).unwrap()]);
     let user = attribute("user", r#"{"stringValue":"ann"}"#);
     let size = attribute("size", r#"{"intValue":"7"}"#);
     let flag = attribute("flag", r#"{"boolValue":true}"#);
     check(rule("zone", texts(&["a"]), false), &[&size], true);
     check(rule("zone", texts(&["b"]), false), &[&size], false);
-    check(rule("user", texts(&["ann", "bob"]), false), &[&size, &user], true);
+    check(
+        rule("user", texts(&["ann", "bob"]), false),
+        &[&size, &user],
+        true,
+    );
     check(rule("user", texts(&["ann"]), true), &[&size, &user], false);
     check(rule("user", texts(&["ann"]), true), &[&size], true);
     check(rule("user", pattern("^a"), false), &[&user], true);
     check(rule("user", pattern("^n"), false), &[&user], false);
-    check(rule("size", Wanted::Integer { min: 7, max: 9 }, false), &[&size], true);
-    check(rule("size", Wanted::Integer { min: 8, max: 9 }, false), &[&size], false);
-    check(rule("size", Wanted::Integer { min: 7, max: 7 }, true), &[&size], false);
+    check(
+        rule("size", Wanted::Integer { min: 7, max: 9 }, false),
+        &[&size],
+        true,
+    );
+    check(
+        rule("size", Wanted::Integer { min: 8, max: 9 }, false),
+        &[&size],
+        false,
+    );
+    check(
+        rule("size", Wanted::Integer { min: 7, max: 7 }, true),
+        &[&size],
+        false,
+    );
     check(rule("flag", Wanted::Bool(true), false), &[&flag], true);
     check(rule("flag", Wanted::Bool(false), false), &[&flag], false);
     // Values of other types.
     check(rule("size", texts(&["7"]), false), &[&size], false);
-    check(rule("user", Wanted::Integer { min: -1, max: 1 }, false), &[&user], true);
+    check(
+        rule("user", Wanted::Integer { min: -1, max: 1 }, false),
+        &[&user],
+        true,
+    );
     check(rule("user", Wanted::Bool(false), false), &[&user], true);
     check(rule("empty", pattern("^$"), false), &[&size], true);
-    check(rule("none", pattern("^$"), false), &[&attribute("none", r#"{"stringValue":""}"#)], false);
+    check(
+        rule("none", pattern("^$"), false),
+        &[&attribute("none", r#"{"stringValue":""}"#)],
+        false,
+    );
 }
 
 #[test]
@@ -103,15 +135,38 @@ fn other_properties_of_spans() {
 #[test]
 fn conditions_in_ottl_look_at_spans_and_events() {
     let rule = |context, condition: &str, mode| {
-        Rule::Ottl(Conditions::compile(Signal::Traces, Some(context), &[condition.to_owned()], mode).unwrap())
+        Rule::Ottl(
+            Conditions::compile(Signal::Traces, Some(context), &[condition.to_owned()], mode)
+                .unwrap(),
+        )
     };
     let span = r#""name":"a","events":[{"name":"boom"}]"#;
-    check(rule(Context::Span, r#"name == "a""#, ErrorMode::Ignore), &[r#""name":"b""#, span], true);
-    check(rule(Context::Span, r#"name == "c""#, ErrorMode::Ignore), &[span], false);
-    check(rule(Context::SpanEvent, r#"name == "boom""#, ErrorMode::Ignore), &[span], true);
-    check(rule(Context::SpanEvent, r#"name == "a""#, ErrorMode::Ignore), &[span], false);
+    check(
+        rule(Context::Span, r#"name == "a""#, ErrorMode::Ignore),
+        &[r#""name":"b""#, span],
+        true,
+    );
+    check(
+        rule(Context::Span, r#"name == "c""#, ErrorMode::Ignore),
+        &[span],
+        false,
+    );
+    check(
+        rule(Context::SpanEvent, r#"name == "boom""#, ErrorMode::Ignore),
+        &[span],
+        true,
+    );
+    check(
+        rule(Context::SpanEvent, r#"name == "a""#, ErrorMode::Ignore),
+        &[span],
+        false,
+    );
     let fails = r#"Int(ParseJSON(name)) == 1"#;
-    check(rule(Context::Span, fails, ErrorMode::Ignore), &[span], false);
+    check(
+        rule(Context::Span, fails, ErrorMode::Ignore),
+        &[span],
+        false,
+    );
     let mut failing = rule(Context::Span, fails, ErrorMode::Propagate);
     assert!(holds(&mut failing, &spans(&[span]), Instant::now()).is_err());
 }
@@ -122,8 +177,16 @@ fn policies_contain_others() {
     let (bad, fine) = (r#""status":{"code":2}"#, r#""name":"b""#);
     check(Rule::Not(Box::new(failed())), &[bad], false);
     check(Rule::Not(Box::new(failed())), &[fine], true);
-    check(Rule::And(vec![failed(), Rule::SpanCount(1..=1)]), &[bad], true);
-    check(Rule::And(vec![failed(), Rule::SpanCount(1..=1)]), &[bad, fine], false);
+    check(
+        Rule::And(vec![failed(), Rule::SpanCount(1..=1)]),
+        &[bad],
+        true,
+    );
+    check(
+        Rule::And(vec![failed(), Rule::SpanCount(1..=1)]),
+        &[bad, fine],
+        false,
+    );
 }
 
 #[test]
@@ -137,39 +200,65 @@ fn limits_let_bursts_pass_and_fill_up_again() {
         [true, true, false, false, false, true]
     );
     let mut small = Rule::Spans(Limit::new(100, Some(1)));
-    assert!(!at(&mut small, 0) && !at(&mut small, 60_000), "the trace is larger than a burst");
+    assert!(
+        !at(&mut small, 0) && !at(&mut small, 60_000),
+        "the trace is larger than a burst"
+    );
     let bytes = two.body.len() as u64;
     let mut bytes = Rule::Bytes(Limit::new(bytes, Some(bytes)));
-    assert_eq!([0, 500, 1000].map(|ms| at(&mut bytes, ms)), [true, false, true]);
+    assert_eq!(
+        [0, 500, 1000].map(|ms| at(&mut bytes, ms)),
+        [true, false, true]
+    );
 }
 
 #[test]
 fn parts_of_a_composite_have_their_own_room() {
     let start = Instant::now();
-    let (bad, fine) = (spans(&[r#""status":{"code":2}"#; 2]), spans(&[r#""name":"b""#; 2]));
-    let part = |rule, spans_max| Part { rule, spans_max, spans: 0 };
+    let (bad, fine) = (
+        spans(&[r#""status":{"code":2}"#; 2]),
+        spans(&[r#""name":"b""#; 2]),
+    );
+    let part = |rule, spans_max| Part {
+        rule,
+        spans_max,
+        spans: 0,
+    };
     let parts = vec![part(Rule::StatusCode(vec![2]), 4), part(Rule::Always, 2)];
     let mut rule = Rule::Composite(Composite::new(10, parts));
     let mut at = |spans, ms| holds(&mut rule, spans, start + Duration::from_millis(ms)).unwrap();
     assert_eq!([at(&bad, 0), at(&bad, 0), at(&bad, 0)], [true, true, false]);
     assert_eq!([at(&fine, 10), at(&fine, 10)], [true, false]);
-    assert_eq!([at(&bad, 1000), at(&fine, 1999)], [true, true], "the next second has room again");
+    assert_eq!(
+        [at(&bad, 1000), at(&fine, 1999)],
+        [true, true],
+        "the next second has room again"
+    );
 }
 
 #[test]
 fn a_share_of_the_ids_is_sampled() {
     let threshold = trace_id_threshold(25.0);
-    let id = |number: u128| number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes();
+    let id = |number: u128| {
+        number
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
+            .to_be_bytes()
+    };
     let is_sampled = |number: &u128| hash("default-hash-seed", TraceId(id(*number))) <= threshold;
     let sampled = (1..=10_000).filter(is_sampled).count();
     assert!((2_350..2_650).contains(&sampled), "{sampled}");
     assert_eq!(
-        [trace_id_threshold(0.0), trace_id_threshold(100.0), trace_id_threshold(-5.0)],
+        [
+            trace_id_threshold(0.0),
+            trace_id_threshold(100.0),
+            trace_id_threshold(-5.0)
+        ],
         [0, u64::MAX, 0]
     );
     // The first value is that of FNV-1a for an empty text.
     assert_eq!(
         hash("", TraceId([0; 16])),
-        (0..16).fold(0xcbf2_9ce4_8422_2325_u64, |hash, _| hash.wrapping_mul(0x0100_0000_01b3))
+        (0..16).fold(0xcbf2_9ce4_8422_2325_u64, |hash, _| hash
+            .wrapping_mul(0x0100_0000_01b3))
     );
 }

@@ -24,7 +24,9 @@ pub(super) struct Absent {
 
 impl fmt::Debug for Absent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Absent").field("since", &self.since).finish_non_exhaustive()
+        f.debug_struct("Absent")
+            .field("since", &self.since)
+            .finish_non_exhaustive()
     }
 }
 
@@ -35,24 +37,40 @@ impl TailSampler {
         if self.absent.len() == ABSENT_MAX {
             self.absent.pop_front();
         }
-        self.absent.push_back(Absent { since: now, was_owner });
+        self.absent.push_back(Absent {
+            since: now,
+            was_owner,
+        });
     }
 
     /// Decides on the next trace, or lets it wait, if it may have begun at a member that has failed. Returns false for
     /// other traces, and if more than half of the room is used: new traces need it more.
-    pub(super) fn decide_first_for_absent(&mut self, now: Instant, report: &mut Report<'_>) -> bool {
-        self.absent.retain(|absent| now < absent.since + RETURN_WAIT);
-        let is_crowded =
-            self.undecided.len() > self.limits.traces_max / 2 || self.bytes > self.limits.bytes_max / 2;
+    pub(super) fn decide_first_for_absent(
+        &mut self,
+        now: Instant,
+        report: &mut Report<'_>,
+    ) -> bool {
+        self.absent
+            .retain(|absent| now < absent.since + RETURN_WAIT);
+        let is_crowded = self.undecided.len() > self.limits.traces_max / 2
+            || self.bytes > self.limits.bytes_max / 2;
         if self.absent.is_empty() || is_crowded {
             return false;
         }
-        let Some((_, id)) = self.deadlines.first().copied() else { return false };
+        let Some((_, id)) = self.deadlines.first().copied() else {
+            return false;
+        };
         let (since, wait) = (self.undecided[&id].since, self.limits.wait);
-        let absent =
-            self.absent.iter().rfind(|absent| since <= absent.since + wait && (absent.was_owner)(id));
-        let Some(until) = absent.map(|absent| absent.since + RETURN_WAIT) else { return false };
-        let Some(outcome) = self.judge_undecided(id, now, report) else { return false };
+        let absent = self
+            .absent
+            .iter()
+            .rfind(|absent| since <= absent.since + wait && (absent.was_owner)(id));
+        let Some(until) = absent.map(|absent| absent.since + RETURN_WAIT) else {
+            return false;
+        };
+        let Some(outcome) = self.judge_undecided(id, now, report) else {
+            return false;
+        };
         if outcome == Outcome::NotSampled {
             self.set_deadline(id, until);
         } else if let Some(trace) = self.remove(id) {

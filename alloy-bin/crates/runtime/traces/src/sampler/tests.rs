@@ -25,7 +25,11 @@ fn limits() -> Limits {
 }
 
 fn policy(name: &str, rule: Rule, drops: bool) -> Policy {
-    Policy { name: name.to_owned(), rule, drops }
+    Policy {
+        name: name.to_owned(),
+        rule,
+        drops,
+    }
 }
 
 /// Samples traces with an error.
@@ -38,7 +42,10 @@ fn span(trace: u8, fields: &str) -> OtlpBatch {
     let spans = spans(&[&format!(r#""parentSpanId":"0101010101010101",{fields}"#)]);
     let mut body = spans.body.to_vec();
     let id = 1_u128.to_be_bytes();
-    let at = body.windows(16).position(|window| window == id).expect("the ID is there");
+    let at = body
+        .windows(16)
+        .position(|window| window == id)
+        .expect("the ID is there");
     body[at + 15] = trace;
     OtlpBatch::new(Signal::Traces, body.into(), 1)
 }
@@ -53,12 +60,18 @@ struct World {
 
 impl World {
     fn new(limits: Limits, policies: Vec<Policy>) -> Self {
-        World { sampler: TailSampler::new(limits, policies), start: Instant::now() }
+        World {
+            sampler: TailSampler::new(limits, policies),
+            start: Instant::now(),
+        }
     }
 
     fn add(&mut self, second: u64, spans: &OtlpBatch) {
         let now = self.start + Duration::from_secs(second);
-        assert!(self.sampler.make_room(now, spans.body.len(), &mut |_, _, _| ()));
+        assert!(
+            self.sampler
+                .make_room(now, spans.body.len(), &mut |_, _, _| ())
+        );
         self.sampler.add(now, spans, &Record::default());
     }
 
@@ -70,7 +83,9 @@ impl World {
         while let Some((next, _)) = self.sampler.take_sampled() {
             spans += next.items;
             assert_eq!(
-                alloy_otlp_core::check_otlp(Signal::Traces, next.body.clone()).unwrap().items,
+                alloy_otlp_core::check_otlp(Signal::Traces, next.body.clone())
+                    .unwrap()
+                    .items,
                 next.items
             );
             self.sampler.sent(next.body.len());
@@ -85,26 +100,45 @@ fn a_trace_is_decided_when_its_time_has_come() {
     world.add(0, &span(1, FINE));
     world.add(1, &span(2, FINE));
     world.add(5, &span(1, FAILED));
-    assert_eq!([world.passed(9), world.passed(10), world.passed(11)], [0, 2, 0]);
+    assert_eq!(
+        [world.passed(9), world.passed(10), world.passed(11)],
+        [0, 2, 0]
+    );
     assert_eq!(world.sampler.load(), (0, 0), "nothing stays in memory");
     // Spans that come later follow the decision.
     world.add(12, &span(1, FINE));
     world.add(12, &span(2, FAILED));
     assert_eq!(world.passed(12), 1);
     let figures = world.sampler.figures();
-    assert_eq!((figures.decisions, figures.late_spans, figures.traces), ([1, 1, 0], [1, 1], 2));
+    assert_eq!(
+        (figures.decisions, figures.late_spans, figures.traces),
+        ([1, 1, 0], [1, 1], 2)
+    );
 }
 
 #[test]
 fn a_root_can_shorten_the_time() {
-    let mut world =
-        World::new(Limits { wait_after_root: Some(Duration::from_secs(2)), ..limits() }, failed());
+    let mut world = World::new(
+        Limits {
+            wait_after_root: Some(Duration::from_secs(2)),
+            ..limits()
+        },
+        failed(),
+    );
     world.add(0, &span(1, FAILED));
     world.add(3, &span(2, FAILED));
     // A span of trace 1 without a parent.
     let root = spans(&[FINE]);
     world.add(4, &root);
-    assert_eq!([world.passed(5), world.passed(6), world.passed(12), world.passed(13)], [0, 2, 0, 1]);
+    assert_eq!(
+        [
+            world.passed(5),
+            world.passed(6),
+            world.passed(12),
+            world.passed(13)
+        ],
+        [0, 2, 0, 1]
+    );
 }
 
 #[test]
@@ -128,10 +162,24 @@ fn a_drop_policy_wins_and_the_first_match_can_be_enough() {
             .collect::<Vec<(String, u64)>>()
     };
     let names = |counts: [u64; 3]| {
-        ["never", "all", "few"].iter().map(|name| (*name).to_owned()).zip(counts).collect::<Vec<_>>()
+        ["never", "all", "few"]
+            .iter()
+            .map(|name| (*name).to_owned())
+            .zip(counts)
+            .collect::<Vec<_>>()
     };
-    assert_eq!(asked(&world), names([2, 1, 1]), "a policy that counts sees every trace");
-    let mut world = World::new(Limits { takes_first: true, ..limits() }, all());
+    assert_eq!(
+        asked(&world),
+        names([2, 1, 1]),
+        "a policy that counts sees every trace"
+    );
+    let mut world = World::new(
+        Limits {
+            takes_first: true,
+            ..limits()
+        },
+        all(),
+    );
     world.add(0, &span(2, FINE));
     assert_eq!(world.passed(10), 1);
     assert_eq!(asked(&world), names([1, 1, 0]));
@@ -139,7 +187,13 @@ fn a_drop_policy_wins_and_the_first_match_can_be_enough() {
 
 #[test]
 fn at_a_limit_the_oldest_traces_are_decided_early() {
-    let mut world = World::new(Limits { traces_max: 2, ..limits() }, failed());
+    let mut world = World::new(
+        Limits {
+            traces_max: 2,
+            ..limits()
+        },
+        failed(),
+    );
     world.add(0, &span(1, FAILED));
     world.add(1, &span(2, FINE));
     world.add(2, &span(3, FINE));
@@ -147,7 +201,13 @@ fn at_a_limit_the_oldest_traces_are_decided_early() {
     assert_eq!(world.sampler.figures().early, [1, 0]);
 
     let bytes = span(1, FAILED).body.len() + TRACE_BYTES;
-    let mut world = World::new(Limits { bytes_max: 3 * bytes, ..limits() }, failed());
+    let mut world = World::new(
+        Limits {
+            bytes_max: 3 * bytes,
+            ..limits()
+        },
+        failed(),
+    );
     (1..=3).for_each(|trace| world.add(0, &span(trace, FAILED)));
     // The first trace is decided, but its spans are still there, because nobody has taken them.
     let now = world.start;
@@ -160,11 +220,24 @@ fn at_a_limit_the_oldest_traces_are_decided_early() {
 #[test]
 fn a_trace_that_is_too_large_is_left_out() {
     let bytes = span(1, FAILED).body.len();
-    let mut world = World::new(Limits { trace_bytes_max: Some(2 * bytes), ..limits() }, failed());
+    let mut world = World::new(
+        Limits {
+            trace_bytes_max: Some(2 * bytes),
+            ..limits()
+        },
+        failed(),
+    );
     (0..4).for_each(|second| world.add(second, &span(1, FAILED)));
     assert_eq!((world.passed(20), world.sampler.load()), (0, (0, 0)));
     let figures = world.sampler.figures();
-    assert_eq!((figures.too_large, figures.left_out_spans, figures.late_spans[1]), (1, 3, 1));
+    assert_eq!(
+        (
+            figures.too_large,
+            figures.left_out_spans,
+            figures.late_spans[1]
+        ),
+        (1, 3, 1)
+    );
 }
 
 #[test]
@@ -178,17 +251,33 @@ fn traces_and_decisions_move_to_their_owner() {
     assert_eq!(one.passed(10), 2);
     (5..=8).for_each(|trace| one.add(12, &span(trace, FINE)));
     // The new owner has spans before it gets those of the old one, and before it knows of the decisions.
-    [(1, FINE), (2, FAILED), (6, FAILED)].iter().for_each(|(trace, kind)| other.add(15, &span(*trace, kind)));
+    [(1, FINE), (2, FAILED), (6, FAILED)]
+        .iter()
+        .for_each(|(trace, kind)| other.add(15, &span(*trace, kind)));
     let now = one.start + Duration::from_secs(15);
-    let moving = one.sampler.take_moving(now, |id| (id.0[15] != 5).then_some(0));
+    let moving = one
+        .sampler
+        .take_moving(now, |id| (id.0[15] != 5).then_some(0));
     assert_eq!(one.sampler.load().0, 1, "one trace stays");
     for moving in moving {
         assert_eq!(moving.member, 0);
-        other.sampler.adopt(now, read_moved(&moving.content.into()).unwrap(), &Record::default());
+        other.sampler.adopt(
+            now,
+            read_moved(&moving.content.into()).unwrap(),
+            &Record::default(),
+        );
     }
-    assert_eq!(other.passed(15), 1, "the spans of trace 2 follow its decision");
+    assert_eq!(
+        other.passed(15),
+        1,
+        "the spans of trace 2 follow its decision"
+    );
     assert_eq!(other.passed(21), 0);
-    assert_eq!(other.passed(22), 2, "trace 6 is whole, and has not begun anew");
+    assert_eq!(
+        other.passed(22),
+        2,
+        "trace 6 is whole, and has not begun anew"
+    );
     assert_eq!((one.passed(30), other.passed(30)), (0, 0));
     other.add(31, &span(4, FINE));
     assert_eq!(other.passed(31), 1, "it is known that trace 4 was sampled");
@@ -219,7 +308,10 @@ fn at_the_end_everything_is_decided_or_dropped() {
         world.add(0, &span(2, FINE));
         world.sampler.finish(world.start, drops, &mut |_, _, _| ());
         assert_eq!((world.passed(0), world.sampler.load()), (expected, (0, 0)));
-        assert_eq!(world.sampler.figures().left_out_spans, u64::from(2 - expected));
+        assert_eq!(
+            world.sampler.figures().left_out_spans,
+            u64::from(2 - expected)
+        );
     }
 }
 
@@ -231,7 +323,14 @@ impl Log {
     fn add(&mut self, world: &mut World, second: u64, spans: &OtlpBatch) {
         self.0.push(Ok(spans.clone()));
         let now = world.start + Duration::from_secs(second);
-        world.sampler.add(now, spans, &Record { end: self.0.len() as u64, ..Record::default() });
+        world.sampler.add(
+            now,
+            spans,
+            &Record {
+                end: self.0.len() as u64,
+                ..Record::default()
+            },
+        );
     }
 
     fn mark(&mut self, marks: Vec<u8>) {
@@ -244,8 +343,13 @@ impl Log {
         for (index, record) in self.0.iter().enumerate() {
             match record {
                 Ok(spans) => {
-                    let record = Record { end: index as u64 + 1, ..Record::default() };
-                    world.sampler.replay(world.start, world.start, spans, &record);
+                    let record = Record {
+                        end: index as u64 + 1,
+                        ..Record::default()
+                    };
+                    world
+                        .sampler
+                        .replay(world.start, world.start, spans, &record);
                 }
                 Err(marks) => world.sampler.replay_marks(marks),
             }
@@ -261,7 +365,11 @@ fn a_killed_agent_finds_what_is_not_done_and_nothing_else() {
     let mut world = World::new(limits(), failed());
     // Trace 1 is sampled and passed on, trace 2 is not sampled, trace 3 is under decision.
     let two = [span(1, FAILED).body, span(2, FINE).body].concat();
-    log.add(&mut world, 0, &OtlpBatch::new(Signal::Traces, two.into(), 2));
+    log.add(
+        &mut world,
+        0,
+        &OtlpBatch::new(Signal::Traces, two.into(), 2),
+    );
     log.add(&mut world, 5, &span(3, FAILED));
     let now = world.start + WAIT;
     while world.sampler.decide(now, 1, &mut |_, _, _| ()) {}
@@ -283,7 +391,11 @@ fn a_killed_agent_finds_what_is_not_done_and_nothing_else() {
         "the late span, and then trace 3"
     );
     again.add(11, &span(2, FAILED));
-    assert_eq!(again.passed(30), 0, "it is known that trace 2 was not sampled");
+    assert_eq!(
+        again.passed(30),
+        0,
+        "it is known that trace 2 was not sampled"
+    );
 
     let (late, kept) = world.sampler.take_sampled().unwrap();
     assert_eq!(late.items, 1);
@@ -295,7 +407,9 @@ fn a_killed_agent_finds_what_is_not_done_and_nothing_else() {
 fn old_traces_from_the_log_are_not_decided_at_once() {
     let mut world = World::new(limits(), failed());
     let now = world.start + Duration::from_secs(60);
-    world.sampler.replay(now, world.start, &span(1, FAILED), &Record::default());
+    world
+        .sampler
+        .replay(now, world.start, &span(1, FAILED), &Record::default());
     assert_eq!(world.sampler.replayed(now, Duration::from_secs(5)), 1);
     assert_eq!([world.passed(64), world.passed(65)], [0, 1]);
 }
@@ -306,7 +420,9 @@ fn spans_that_moved_or_that_the_log_refused_are_not_kept() {
     let mut world = World::new(limits(), failed());
     log.add(&mut world, 0, &span(1, FAILED));
     log.add(&mut world, 0, &span(2, FAILED));
-    let mut moving = world.sampler.take_moving(world.start, |id| (id.0[15] == 1).then_some(0));
+    let mut moving = world
+        .sampler
+        .take_moving(world.start, |id| (id.0[15] == 1).then_some(0));
     let moved = moving.remove(0);
     log.mark(moved.kept.marks.clone());
     assert_eq!(log.replay().sampler.load().0, 1);
@@ -328,11 +444,18 @@ fn a_trace_is_not_decided_while_some_of_its_spans_are_in_transit() {
         let mut log = Log::default();
         let mut world = World::new(limits(), failed());
         log.add(&mut world, 0, &span(1, FAILED));
-        let moving = world.sampler.take_moving(world.start, |_| Some(0)).remove(0);
+        let moving = world
+            .sampler
+            .take_moving(world.start, |_| Some(0))
+            .remove(0);
         log.add(&mut world, 1, &span(1, FINE));
         assert_eq!(world.passed(20), 0);
         log.mark(world.sampler.take_marks());
-        assert_eq!(log.replay().passed(60), 2, "a killed agent finds both spans");
+        assert_eq!(
+            log.replay().passed(60),
+            2,
+            "a killed agent finds both spans"
+        );
         if is_taken {
             drop(moving);
         } else {
@@ -348,10 +471,17 @@ fn the_log_needs_a_record_until_all_of_its_traces_are_done() {
     let mut world = World::new(limits(), failed());
     let record = Record::default();
     world.sampler.add(world.start, &span(1, FAILED), &record);
-    world.sampler.add(world.start + Duration::from_secs(5), &span(2, FINE), &record);
+    world.sampler.add(
+        world.start + Duration::from_secs(5),
+        &span(2, FINE),
+        &record,
+    );
     let holders = |record: &Record| Arc::strong_count(&record.hold) - 1;
     assert_eq!(holders(&record), 2);
-    while world.sampler.decide(world.start + WAIT, 1, &mut |_, _, _| ()) {}
+    while world
+        .sampler
+        .decide(world.start + WAIT, 1, &mut |_, _, _| ())
+    {}
     assert_eq!(holders(&record), 2, "nobody has taken trace 1");
     let taken = world.sampler.take_sampled();
     assert_eq!(holders(&record), 2);

@@ -20,7 +20,10 @@ struct Keeper(Mutex<TailSampler>, tokio::sync::RwLock<()>);
 impl Consumer<OtlpBatch> for Keeper {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let _room = self.1.read().await;
-        self.0.lock().unwrap().add(Instant::now(), batch, &Record::default());
+        self.0
+            .lock()
+            .unwrap()
+            .add(Instant::now(), batch, &Record::default());
         Ok(())
     }
 }
@@ -32,7 +35,10 @@ impl Owner for Keeper {
     }
 
     async fn adopt(&self, content: Bytes) -> Result<(), String> {
-        self.0.lock().unwrap().adopt(Instant::now(), read_moved(&content)?, &Record::default());
+        self.0
+            .lock()
+            .unwrap()
+            .adopt(Instant::now(), read_moved(&content)?, &Record::default());
         Ok(())
     }
 
@@ -79,11 +85,22 @@ impl Member {
             sampled_max: 0,
             not_sampled_max: 0,
         };
-        let all = Policy { name: "all".to_owned(), rule: Rule::Always, drops: false };
-        let keeper = Arc::new(Keeper(Mutex::new(TailSampler::new(limits, vec![all])), Default::default()));
+        let all = Policy {
+            name: "all".to_owned(),
+            rule: Rule::Always,
+            drops: false,
+        };
+        let keeper = Arc::new(Keeper(
+            Mutex::new(TailSampler::new(limits, vec![all])),
+            Default::default(),
+        ));
         let shared = Shared::new(&ownership, "component".into(), keeper.clone());
         ownership.activate().await;
-        Member { ownership, keeper, shared }
+        Member {
+            ownership,
+            keeper,
+            shared,
+        }
     }
 
     /// Returns the number of spans that this member has of each trace.
@@ -92,7 +109,9 @@ impl Member {
         sampler.finish(Instant::now(), false, &mut |_, _, _| ());
         let mut traces: std::collections::BTreeMap<TraceId, u64> = Default::default();
         while let Some((spans, _)) = sampler.take_sampled() {
-            for_each_otlp_item(&spans, |span| *traces.entry(TraceId::of(span.trace_id())).or_default() += 1);
+            for_each_otlp_item(&spans, |span| {
+                *traces.entry(TraceId::of(span.trace_id())).or_default() += 1
+            });
         }
         traces.into_iter().collect()
     }
@@ -105,20 +124,31 @@ fn spans(number: u64) -> OtlpBatch {
         format!(r#"{{"traceId":"{id:032x}","spanId":"{number:016x}","name":"{number}"}}"#)
     };
     let all: Vec<String> = (1..=TRACES).map(span).collect();
-    let text = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#, all.join(","));
+    let text = format!(
+        r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{}]}}]}}]}}"#,
+        all.join(",")
+    );
     otlp_from_json(Signal::Traces, text.as_bytes(), 1 << 20).unwrap()
 }
 
 async fn see_each_other(members: &[&Member]) {
     let active = |member: &&Member| {
-        member.ownership.peers().iter().filter(|peer| peer.phase == "active").count() == members.len()
+        member
+            .ownership
+            .peers()
+            .iter()
+            .filter(|peer| peer.phase == "active")
+            .count()
+            == members.len()
     };
     let wait = async {
         while !members.iter().all(&active) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.expect("the members see each other");
+    tokio::time::timeout(PATIENCE, wait)
+        .await
+        .expect("the members see each other");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,10 +159,18 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
     let three = Member::start("three", Some(&one), &stop).await;
     see_each_other(&[&one, &two, &three]).await;
     for (number, member) in [&one, &two, &three].into_iter().enumerate() {
-        member.shared.consume(&spans(number as u64 + 1)).await.unwrap();
+        member
+            .shared
+            .consume(&spans(number as u64 + 1))
+            .await
+            .unwrap();
     }
     let load = |member: &Member| member.keeper.0.lock().unwrap().load().0 as u64;
-    assert_eq!(load(&one) + load(&two) + load(&three), TRACES, "no trace is in two places");
+    assert_eq!(
+        load(&one) + load(&two) + load(&three),
+        TRACES,
+        "no trace is in two places"
+    );
     assert!([&one, &two, &three].iter().all(|member| load(member) > 5));
 
     // A member that stops hands its traces over, as components do.
@@ -147,10 +185,15 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
     for shared in &following {
         shared.hand_over().await;
     }
-    let traces: Vec<(TraceId, u64)> =
-        [&one, &two, &three].iter().flat_map(|member| member.traces()).collect();
+    let traces: Vec<(TraceId, u64)> = [&one, &two, &three]
+        .iter()
+        .flat_map(|member| member.traces())
+        .collect();
     assert_eq!(traces.len() as u64, TRACES);
-    assert!(traces.iter().all(|(_, spans)| *spans == SPANS), "{traces:?}");
+    assert!(
+        traces.iter().all(|(_, spans)| *spans == SPANS),
+        "{traces:?}"
+    );
     stop.cancel();
 }
 
@@ -166,7 +209,8 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
     let no_room = three.keeper.1.write().await;
     // The client gives up on each member in turn.
     for member in all {
-        let sending = tokio::time::timeout(Duration::from_millis(300), member.shared.consume(&message));
+        let sending =
+            tokio::time::timeout(Duration::from_millis(300), member.shared.consume(&message));
         assert!(!matches!(sending.await, Ok(Ok(()))), "a part is not taken");
     }
     drop(no_room);

@@ -31,21 +31,36 @@ fn every_type_with_all_its_samples_is_read() {
         2,
     );
     passes("# TYPE a counter\na_total 1 # {} 0.5\n", 1);
-    passes("# TYPE a counter\na_total{b=\"c\"} 1.5 # {trace_id=\"d\",span=\"e\"} 0.5 1.25\n", 1);
+    passes(
+        "# TYPE a counter\na_total{b=\"c\"} 1.5 # {trace_id=\"d\",span=\"e\"} 0.5 1.25\n",
+        1,
+    );
     passes(
         "# TYPE a histogram\na_bucket{le=\"0.0\"} 0\na_bucket{le=\"1e-05\"} 0\na_bucket{le=\"1.5\"} 1 # {x=\"y\"} 1.1\n\
             a_bucket{le=\"+Inf\"} 2\na_count 2\na_sum 3.5\na_created 1.5\n",
         7,
     );
-    passes("# TYPE a histogram\na_bucket{le=\"-1.0\"} 1\na_bucket{le=\"+Inf\"} 1\n", 2);
-    passes("# TYPE a gaugehistogram\na_bucket{le=\"+Inf\"} 2\na_gcount 2\na_gsum -3\n", 3);
+    passes(
+        "# TYPE a histogram\na_bucket{le=\"-1.0\"} 1\na_bucket{le=\"+Inf\"} 1\n",
+        2,
+    );
+    passes(
+        "# TYPE a gaugehistogram\na_bucket{le=\"+Inf\"} 2\na_gcount 2\na_gsum -3\n",
+        3,
+    );
     passes("# TYPE a info\na_info{version=\"1.2\",arch=\"x\"} 1\n", 1);
-    passes("# TYPE a stateset\na{a=\"on\"} 1\na{a=\"off\"} 0\na{a=\"\"} 0\n", 3);
+    passes(
+        "# TYPE a stateset\na{a=\"on\"} 1\na{a=\"off\"} 0\na{a=\"\"} 0\n",
+        3,
+    );
     passes(
         "# TYPE a summary\na{quantile=\"0.5\"} NaN\na{quantile=\"1.0\"} 2\na_count 2\na_sum 3\na_created 1e9\n",
         5,
     );
-    passes("# TYPE a gauge\n# TYPE b gauge\nb 1\n# HELP c without samples\n", 1);
+    passes(
+        "# TYPE a gauge\n# TYPE b gauge\nb 1\n# HELP c without samples\n",
+        1,
+    );
 }
 
 #[test]
@@ -54,11 +69,23 @@ fn what_names_values_and_times_may_be_is_read() {
     passes("a{_b=\"\",B9=\"x\"} 1\n", 1);
     passes("a{b=\"é😀 \\\\ \\\" \\n # , } {\"} 1\n", 1);
     passes("a{b=\"\\a\"} 1\n", 1);
-    passes("a 1\na -1\na +1\na 1.5\na .5\na 1.\na 1e6\na 1E-6\na -1.5e+3\na 00.00e00\n", 10);
-    passes("a NaN\na nan\na Inf\na +inf\na -INF\na Infinity\na -infinity\n", 7);
-    passes("a 1 0\na 1 -1\na 1 1.5\na 1 1e3\na 1 1700000000.123456789\n", 5);
+    passes(
+        "a 1\na -1\na +1\na 1.5\na .5\na 1.\na 1e6\na 1E-6\na -1.5e+3\na 00.00e00\n",
+        10,
+    );
+    passes(
+        "a NaN\na nan\na Inf\na +inf\na -INF\na Infinity\na -infinity\n",
+        7,
+    );
+    passes(
+        "a 1 0\na 1 -1\na 1 1.5\na 1 1e3\na 1 1700000000.123456789\n",
+        5,
+    );
     passes("# HELP a é \\\\ \\\" \\n # \na 1\n", 1);
-    passes("# HELP \"a b\" c\n# TYPE \"a b\" gauge\n{\"a b\"} 1\n{\"a b\",\"c d\"=\"e\",f=\"g\"} 1\n", 2);
+    passes(
+        "# HELP \"a b\" c\n# TYPE \"a b\" gauge\n{\"a b\"} 1\n{\"a b\",\"c d\"=\"e\",f=\"g\"} 1\n",
+        2,
+    );
     let id = "x".repeat(126);
     passes(&format!("a_total 1 # {{id=\"{id}\"}} 1\n"), 1);
 }
@@ -119,12 +146,25 @@ fn lines_that_are_none_are_refused() {
     ] {
         fails(lines);
     }
-    for broken in
-        ["", "a 1\n", "a 1\n# EO", "a 1\n# EOF\n\n", "a 1\n# EOF\na 1\n", "# EOF\n# EOF\n", "a 1\n# EOF x"]
-    {
+    for broken in [
+        "",
+        "a 1\n",
+        "a 1\n# EO",
+        "a 1\n# EOF\n\n",
+        "a 1\n# EOF\na 1\n",
+        "# EOF\n# EOF\n",
+        "a 1\n# EOF x",
+    ] {
         assert!(read(broken, TextFormat::OpenMetrics).is_err(), "{broken:?}");
     }
-    assert!(parse_text(b"a{b=\"\xff\"} 1\n# EOF\n", TextFormat::OpenMetrics, &mut |_| {}).is_err());
+    assert!(
+        parse_text(
+            b"a{b=\"\xff\"} 1\n# EOF\n",
+            TextFormat::OpenMetrics,
+            &mut |_| {}
+        )
+        .is_err()
+    );
 }
 
 #[test]
@@ -237,12 +277,21 @@ fn exemplars_that_are_none_are_refused() {
 fn what_prometheus_reads_is_read_although_it_is_forbidden() {
     passes("# TYPE a counter\na 1\n", 1);
     passes("# TYPE a counter\na_total -1\na_total NaN\n", 2);
-    passes("# TYPE a gauge\n# TYPE a gauge\n# HELP a b\n# HELP a c\na 1\n", 1);
+    passes(
+        "# TYPE a gauge\n# TYPE a gauge\n# HELP a b\n# HELP a c\na 1\n",
+        1,
+    );
     passes("a 1\n# TYPE a gauge\na 2\n", 2);
     passes("# TYPE a gauge\na 1\n# TYPE b gauge\nb 1\na 2\n", 3);
-    passes("# TYPE a histogram\na_bucket{le=\"1\"} 2\na_bucket{le=\"0.5\"} 3\na_sum -1\n", 3);
+    passes(
+        "# TYPE a histogram\na_bucket{le=\"1\"} 2\na_bucket{le=\"0.5\"} 3\na_sum -1\n",
+        3,
+    );
     passes("# TYPE a summary\na{quantile=\"2\"} -1\n", 1);
-    passes("# TYPE a info\na_info 2\n# TYPE b stateset\nb{b=\"c\"} 3\n", 2);
+    passes(
+        "# TYPE a info\na_info 2\n# TYPE b stateset\nb{b=\"c\"} 3\n",
+        2,
+    );
     passes("# TYPE a gauge\na 1 # {} 1\n", 1);
     passes("a 1 5\na 1 4\n", 2);
     passes("a{b=\"c\",} 1\n", 1);

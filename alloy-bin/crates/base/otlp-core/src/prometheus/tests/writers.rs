@@ -17,8 +17,16 @@ const OPTIONS: PrometheusOptions = PrometheusOptions {
 /// Each kind of metric: its field, the fields of a point that counts three, and the series with that count.
 const KINDS: [(&str, &str, &str); 3] = [
     (r#""sum":{"isMonotonic":true,"#, r#""asInt":3"#, "m"),
-    (r#""histogram":{"#, r#""count":3,"sum":1,"explicitBounds":[1],"bucketCounts":[1,2]"#, "m_count"),
-    (r#""exponentialHistogram":{"#, r#""count":3,"sum":1,"positive":{"bucketCounts":[1,2]}"#, "m"),
+    (
+        r#""histogram":{"#,
+        r#""count":3,"sum":1,"explicitBounds":[1],"bucketCounts":[1,2]"#,
+        "m_count",
+    ),
+    (
+        r#""exponentialHistogram":{"#,
+        r#""count":3,"sum":1,"positive":{"bucketCounts":[1,2]}"#,
+        "m",
+    ),
 ];
 
 /// Adds a delta for an interval in seconds, and returns the times and counts of its samples.
@@ -33,11 +41,19 @@ fn add(
         r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{{"name":"m",{metric}"aggregationTemporality":1,
         "dataPoints":[{{"startTimeUnixNano":"{start}","timeUnixNano":"{end}",{point}}}]}}}}]}}]}}]}}"#
     );
-    let body = otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid").body;
-    let translated =
-        Resource::all(&body).next().expect("a resource").translate_as(writer, OPTIONS, deltas, now);
+    let body = otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20)
+        .expect("valid")
+        .body;
+    let translated = Resource::all(&body)
+        .next()
+        .expect("a resource")
+        .translate_as(writer, OPTIONS, deltas, now);
     let mut counts = Vec::new();
-    for sample in translated.samples.iter().filter(|sample| sample.labels.get("__name__") == Some(series)) {
+    for sample in translated
+        .samples
+        .iter()
+        .filter(|sample| sample.labels.get("__name__") == Some(series))
+    {
         let count = match sample.histogram().map(|histogram| &histogram.counts) {
             Some(HistogramCounts::Integer { count, .. }) => *count,
             _ => sample.value as u64,
@@ -51,7 +67,10 @@ fn add(
 #[test]
 fn a_total_starts_at_zero_again_if_another_member_may_have_written_since_its_last_point() {
     let now = Instant::now();
-    let (settled, changed) = (Writer::SingleSince(now), Writer::SingleSince(now + Duration::from_secs(1)));
+    let (settled, changed) = (
+        Writer::SingleSince(now),
+        Writer::SingleSince(now + Duration::from_secs(1)),
+    );
     for kind in KINDS {
         let mut deltas = Deltas::default();
         for (interval, writer, expected) in [
@@ -66,7 +85,11 @@ fn a_total_starts_at_zero_again_if_another_member_may_have_written_since_its_las
             ((9, 10), changed, &[(9999, 0), (10_000, 3)]),
             ((0, 11), Writer::OneOfSeveral, &[(10_999, 0), (11_000, 3)]),
         ] {
-            assert_eq!(add(&mut deltas, kind, interval, (writer, now)), expected, "{kind:?} {interval:?}");
+            assert_eq!(
+                add(&mut deltas, kind, interval, (writer, now)),
+                expected,
+                "{kind:?} {interval:?}"
+            );
         }
     }
 }

@@ -81,8 +81,13 @@ struct Endpoint {
 impl Endpoint {
     /// Returns the IPv4 address, else the IPv6 address, else an empty string.
     fn address(&self) -> String {
-        let addresses = [&self.ip, &self.ipv6].into_iter().filter_map(|address| address.parse().ok());
-        addresses.map(|address: IpAddr| address.to_string()).next().unwrap_or_default()
+        let addresses = [&self.ip, &self.ipv6]
+            .into_iter()
+            .filter_map(|address| address.parse().ok());
+        addresses
+            .map(|address: IpAddr| address.to_string())
+            .next()
+            .unwrap_or_default()
     }
 }
 
@@ -100,22 +105,47 @@ pub(super) struct Network {
 }
 
 /// Returns the targets of the containers.
-pub(super) fn targets(containers: &[Container], networks: &[Network], shape: &Shape) -> Vec<Target> {
-    let by_id: BTreeMap<&str, &Container> =
-        containers.iter().map(|container| (container.id.as_str(), container)).collect();
-    let networks: BTreeMap<&str, Labels> =
-        networks.iter().map(|network| (network.id.as_str(), network_labels(network))).collect();
+pub(super) fn targets(
+    containers: &[Container],
+    networks: &[Network],
+    shape: &Shape,
+) -> Vec<Target> {
+    let by_id: BTreeMap<&str, &Container> = containers
+        .iter()
+        .map(|container| (container.id.as_str(), container))
+        .collect();
+    let networks: BTreeMap<&str, Labels> = networks
+        .iter()
+        .map(|network| (network.id.as_str(), network_labels(network)))
+        .collect();
     let mut targets = Vec::new();
-    for container in containers.iter().filter(|container| !container.names.is_empty()) {
+    for container in containers
+        .iter()
+        .filter(|container| !container.names.is_empty())
+    {
         let common = container_labels(container);
         let connected = endpoints(container, &by_id);
-        let count = if shape.match_first_network { 1 } else { usize::MAX };
+        let count = if shape.match_first_network {
+            1
+        } else {
+            usize::MAX
+        };
         for endpoint in connected.values().flatten().take(count) {
             let mut labels = common.clone();
-            labels.0.extend(networks.get(endpoint.network_id.as_str()).cloned().unwrap_or_default().0);
+            labels.0.extend(
+                networks
+                    .get(endpoint.network_id.as_str())
+                    .cloned()
+                    .unwrap_or_default()
+                    .0,
+            );
             let address = endpoint.address();
             labels.set("network_ip", &address);
-            let ports: Vec<&Port> = container.ports.iter().filter(|port| port.r#type == "tcp").collect();
+            let ports: Vec<&Port> = container
+                .ports
+                .iter()
+                .filter(|port| port.r#type == "tcp")
+                .collect();
             for port in &ports {
                 let mut labels = labels.clone();
                 labels.set("port_private", port.private_port);
@@ -151,8 +181,13 @@ fn endpoints<'c>(
         if !container.network_settings.networks.is_empty() {
             break;
         }
-        let other = container.host_config.network_mode.strip_prefix("container:");
-        let Some(other) = other.and_then(|id| by_id.get(id)) else { break };
+        let other = container
+            .host_config
+            .network_mode
+            .strip_prefix("container:");
+        let Some(other) = other.and_then(|id| by_id.get(id)) else {
+            break;
+        };
         container = other;
     }
     &container.network_settings.networks
@@ -164,7 +199,10 @@ fn container_labels(container: &Container) -> Labels {
     labels.set("container_name", &container.names[0]);
     labels.set("container_image", &container.image);
     labels.set("container_image_id", &container.image_id);
-    labels.set("container_network_mode", &container.host_config.network_mode);
+    labels.set(
+        "container_network_mode",
+        &container.host_config.network_mode,
+    );
     labels.set_all("container_label_", &container.labels);
     labels
 }
@@ -196,7 +234,10 @@ impl Labels {
     fn set_all(&mut self, prefix: &str, labels: &BTreeMap<String, String>) {
         for (name, value) in labels {
             let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-            let name: String = name.chars().map(|c| if is_word(c) { c } else { '_' }).collect();
+            let name: String = name
+                .chars()
+                .map(|c| if is_word(c) { c } else { '_' })
+                .collect();
             self.set(&format!("{prefix}{name}"), value);
         }
     }

@@ -36,7 +36,12 @@ impl From<Maps> for Streams {
 
 impl From<Streams> for Maps {
     fn from(streams: Streams) -> Self {
-        let map = |labels: Labels| labels.iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let map = |labels: Labels| {
+            labels
+                .iter()
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect()
+        };
         streams.0.map(|labels| labels.map(map))
     }
 }
@@ -59,8 +64,13 @@ pub(super) fn containers(arguments: &Arguments, component: &str) -> BTreeMap<u64
         containers.entry(key(id)).or_insert_with(|| {
             let name = target.get("__meta_docker_container_name").unwrap_or(id);
             let name = name.trim_start_matches('/').to_owned();
-            let labels = Streams(["stdout", "stderr"].map(|stream| labels(arguments, target, stream)));
-            Container { id: id.to_owned(), name, labels }
+            let labels =
+                Streams(["stdout", "stderr"].map(|stream| labels(arguments, target, stream)));
+            Container {
+                id: id.to_owned(),
+                name,
+                labels,
+            }
         });
     }
     containers
@@ -74,10 +84,19 @@ pub(super) fn key(id: &str) -> u64 {
 fn labels(arguments: &Arguments, target: &Target, stream: &str) -> Option<Labels> {
     let mut all = target.0.clone();
     all.extend(arguments.labels.clone());
-    all.insert("__meta_docker_container_log_stream".to_owned(), stream.to_owned());
-    let mut labels = LabelSet::new(all.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    all.insert(
+        "__meta_docker_container_log_stream".to_owned(),
+        stream.to_owned(),
+    );
+    let mut labels = LabelSet::new(
+        all.iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     let is_kept = arguments.rules.apply(&mut labels);
-    let public = labels.into_pairs().into_iter().filter(|(name, _)| !name.starts_with("__"));
+    let public = labels
+        .into_pairs()
+        .into_iter()
+        .filter(|(name, _)| !name.starts_with("__"));
     is_kept.then(|| Labels::new(public))
 }
 

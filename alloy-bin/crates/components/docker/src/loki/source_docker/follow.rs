@@ -100,7 +100,10 @@ impl Inspected {
     /// Returns true if the engine keeps several files of the log. The driver `local` does so by default.
     fn has_rotated_files(&self) -> bool {
         let log = &self.host_config.log_config;
-        let files = log.config.as_ref().and_then(|options| options.get("max-file"));
+        let files = log
+            .config
+            .as_ref()
+            .and_then(|options| options.get("max-file"));
         files.map_or(log.r#type == "local", |files| files != "1")
     }
 }
@@ -165,7 +168,10 @@ impl Follower {
         }
         let is_unfinished = self.reader.stop.is_cancelled();
         let labels = is_unfinished.then(|| self.labels.borrow().clone());
-        Some(Saved { position: self.position.unwrap_or_default(), labels })
+        Some(Saved {
+            position: self.position.unwrap_or_default(),
+            labels,
+        })
     }
 
     /// Reads what there is to read. Returns when the stream of the engine has ended.
@@ -196,7 +202,9 @@ impl Follower {
                 continue;
             }
             // A container that was started again may continue its last line.
-            let Some(now) = self.reader.unless_stopped(self.inspect()).await else { return Ok(End::Stopped) };
+            let Some(now) = self.reader.unless_stopped(self.inspect()).await else {
+                return Ok(End::Stopped);
+            };
             if now?.state != state {
                 return Ok(End::Later);
             }
@@ -211,12 +219,18 @@ impl Follower {
 
     async fn inspect(&self) -> Result<Inspected, Problem> {
         let _turn = self.requests.acquire().await;
-        self.engine.get(&format!("/containers/{}/json", escape(&self.id)), PATIENCE).await
+        self.engine
+            .get(&format!("/containers/{}/json", escape(&self.id)), PATIENCE)
+            .await
     }
 
     /// Returns the container if it is known to run.
     async fn running(&self) -> Option<Inspected> {
-        self.reader.unless_stopped(self.inspect()).await?.ok().filter(|container| container.state.running)
+        self.reader
+            .unless_stopped(self.inspect())
+            .await?
+            .ok()
+            .filter(|container| container.state.running)
     }
 
     /// Requests the log. Returns `None` if a log that is followed stays silent: Podman answers only
@@ -227,7 +241,8 @@ impl Follower {
         follows: bool,
     ) -> Result<Option<Response<Incoming>>, Problem> {
         let (id, follow) = (escape(&self.id), if follows { "&follow=1" } else { "" });
-        let path = format!("/containers/{id}/logs?stdout=1&stderr=1&timestamps=1{follow}{parameters}");
+        let path =
+            format!("/containers/{id}/logs?stdout=1&stderr=1&timestamps=1{follow}{parameters}");
         let mut request = Box::pin(self.engine.request(&path));
         let turn = self.requests.acquire().await;
         if let Ok(response) = timeout(TURN, &mut request).await {
@@ -255,14 +270,22 @@ impl Follower {
             () = gone.cancelled(), if follows => return Ok(End::Later),
             opened = opening => opened?,
         };
-        let Some(response) = opened else { return Ok(End::Later) };
+        let Some(response) = opened else {
+            return Ok(End::Later);
+        };
         let mut lines = Lines::new(self.position, has_terminal);
         lines.joins_all = response.headers().contains_key("libpod-api-version");
         lines.repeats = Repeats::of_engine(response.headers());
         self.reader.tell(None).await;
-        let (mut stream, mut queue) = (Stream::new(response.into_body()), LineQueue::new(self.reader.key));
+        let (mut stream, mut queue) = (
+            Stream::new(response.into_body()),
+            LineQueue::new(self.reader.key),
+        );
         let before = self.position;
-        let Some(end) = self.pass_on(&mut stream, &mut lines, &mut queue, follows).await else {
+        let Some(end) = self
+            .pass_on(&mut stream, &mut lines, &mut queue, follows)
+            .await
+        else {
             return Ok(End::Stopped);
         };
         // The log of a container that is removed cannot be read again.
@@ -284,7 +307,8 @@ impl Follower {
     ) -> Option<Result<End, Problem>> {
         loop {
             let taken = self.take(stream, lines, queue).await;
-            self.reader.leave_out(std::mem::take(&mut lines.unreadable), &self.name);
+            self.reader
+                .leave_out(std::mem::take(&mut lines.unreadable), &self.name);
             let (was_full, offered) = (queue.is_full(), Instant::now());
             if !self.deliver(queue, Release::Finished).await {
                 return None;
@@ -297,7 +321,10 @@ impl Follower {
             }
             if may_run
                 && offered.elapsed() > STALL
-                && self.running().await.is_some_and(|container| container.has_rotated_files())
+                && self
+                    .running()
+                    .await
+                    .is_some_and(|container| container.has_rotated_files())
             {
                 return Some(Ok(End::Later));
             }
@@ -307,7 +334,9 @@ impl Follower {
             if let Some(end) = stream.end.take() {
                 return Some(Ok(end));
             }
-            let deadline = queue.deadline().unwrap_or_else(|| Instant::now() + self.silence);
+            let deadline = queue
+                .deadline()
+                .unwrap_or_else(|| Instant::now() + self.silence);
             tokio::select! {
                 () = self.reader.stop.cancelled() => {}
                 () = self.gone.cancelled(), if may_run => {
@@ -352,12 +381,20 @@ impl Follower {
 
     /// Delivers the lines without a line break at the end of a log.
     async fn finish(&mut self) -> bool {
-        let (mut queue, labels) = (LineQueue::new(self.reader.key), self.labels.borrow().clone());
+        let (mut queue, labels) = (
+            LineQueue::new(self.reader.key),
+            self.labels.borrow().clone(),
+        );
         if let Some(position) = self.position {
             // An equal line with the same time may be delivered already.
             (0..position.nth).for_each(|_| queue.skip(position.last_ns));
         }
-        for line in self.unended.take().map(|mut lines| lines.finish()).unwrap_or_default() {
+        for line in self
+            .unended
+            .take()
+            .map(|mut lines| lines.finish())
+            .unwrap_or_default()
+        {
             add(&mut queue, line, &labels, false);
         }
         self.deliver(&mut queue, Release::All).await
@@ -371,7 +408,10 @@ impl Follower {
             }
             self.has_delivered = true;
         }
-        if let Some(position) = queue.position().copied().filter(|position| self.position != Some(*position))
+        if let Some(position) = queue
+            .position()
+            .copied()
+            .filter(|position| self.position != Some(*position))
         {
             self.position = Some(position);
             self.save().await;
@@ -381,13 +421,24 @@ impl Follower {
 
     async fn save(&self) {
         let labels = Some(self.labels.borrow().clone());
-        self.reader.progress(Saved { position: self.position.unwrap_or_default(), labels }).await;
+        self.reader
+            .progress(Saved {
+                position: self.position.unwrap_or_default(),
+                labels,
+            })
+            .await;
     }
 }
 
 /// Adds a line to the queue. Empty lines are left out, as in Alloy, and those that a rule drops.
 fn add(queue: &mut LineQueue<Position>, line: Line, labels: &Streams, shows_earlier: bool) {
-    let Line { source, time_ns, mut text, behind, is_new } = line;
+    let Line {
+        source,
+        time_ns,
+        mut text,
+        behind,
+        is_new,
+    } = line;
     // Terminals add a carriage return.
     text.truncate(text.len() - usize::from(text.ends_with(b"\r")));
     match labels.labels(source).filter(|_| !text.is_empty()) {

@@ -111,7 +111,11 @@ impl Lines {
         }
         let position = self.position().map(|position| {
             let end = self.last.map(|(_, _, length)| length);
-            Position { from_ns: position.last_ns, end, ..position }
+            Position {
+                from_ns: position.last_ns,
+                end,
+                ..position
+            }
         });
         let mut lines: Vec<Line> = self.ready.drain(..).collect();
         if let Some(last) = lines.last_mut() {
@@ -129,7 +133,11 @@ impl Lines {
                 return;
             }
         };
-        if self.repeats.as_mut().is_some_and(|repeats| repeats.has(&piece)) {
+        if self
+            .repeats
+            .as_mut()
+            .is_some_and(|repeats| repeats.has(&piece))
+        {
             return;
         }
         let nth = self.times.count(piece.time_ns);
@@ -138,7 +146,9 @@ impl Lines {
             self.until = None;
         }
         let is_new = self.until.is_none();
-        let reached = self.until.filter(|until| (piece.time_ns, nth) == (until.last_ns, until.nth));
+        let reached = self
+            .until
+            .filter(|until| (piece.time_ns, nth) == (until.last_ns, until.nth));
         if let Some(end) = reached.and_then(|until| until.end)
             && piece.text.len() > end
         {
@@ -158,12 +168,20 @@ impl Lines {
     }
 
     fn join(&mut self, piece: Piece, is_new: bool) {
-        let Piece { source, time_ns, text, is_whole } = piece;
+        let Piece {
+            source,
+            time_ns,
+            text,
+            is_whole,
+        } = piece;
         let continues = |begun: &Begun| {
             let (last_ns, length) = begun.last;
             self.joins_all || last_ns == time_ns || length >= CHUNK_BYTES
         };
-        if self.begun[source as usize].as_ref().is_some_and(|begun| !continues(begun)) {
+        if self.begun[source as usize]
+            .as_ref()
+            .is_some_and(|begun| !continues(begun))
+        {
             // The container had ended in the middle of a line.
             self.end(source, is_new);
         }
@@ -175,11 +193,21 @@ impl Lines {
                 begun.text.len() >= LINE_BYTES_MAX
             }
             None if is_whole => {
-                self.ready.push_back(Line { source, time_ns, text, behind: None, is_new });
+                self.ready.push_back(Line {
+                    source,
+                    time_ns,
+                    text,
+                    behind: None,
+                    is_new,
+                });
                 false
             }
             begun => {
-                *begun = Some(Begun { time_ns, text: text.as_ref().into(), last });
+                *begun = Some(Begun {
+                    time_ns,
+                    text: text.as_ref().into(),
+                    last,
+                });
                 text.len() >= LINE_BYTES_MAX
             }
         };
@@ -195,7 +223,13 @@ impl Lines {
     /// Ends a begun line.
     fn end(&mut self, source: Source, is_new: bool) {
         if let Some(Begun { time_ns, text, .. }) = self.begun[source as usize].take() {
-            self.ready.push_back(Line { source, time_ns, text: text.freeze(), behind: None, is_new });
+            self.ready.push_back(Line {
+                source,
+                time_ns,
+                text: text.freeze(),
+                behind: None,
+                is_new,
+            });
         }
     }
 
@@ -203,7 +237,13 @@ impl Lines {
         let (last_ns, nth, _) = self.last?;
         let begun = self.begun.iter().flatten().map(|begun| begun.time_ns);
         let from_ns = begun.chain([last_ns]).min()?;
-        Some(Position { last_ns, nth, max_ns: self.max_ns, from_ns, end: None })
+        Some(Position {
+            last_ns,
+            nth,
+            max_ns: self.max_ns,
+            from_ns,
+            end: None,
+        })
     }
 }
 

@@ -73,7 +73,13 @@ pub(super) struct Pieces {
 
 impl Pieces {
     pub(super) fn new(has_terminal: bool) -> Self {
-        Pieces { buffer: BytesMut::new(), searched: 0, has_terminal, cut_ns: None, now_ns: 0 }
+        Pieces {
+            buffer: BytesMut::new(),
+            searched: 0,
+            has_terminal,
+            cut_ns: None,
+            now_ns: 0,
+        }
     }
 
     /// Adds bytes that were received at this time.
@@ -90,7 +96,9 @@ impl Pieces {
     pub(super) fn put_back(&mut self, text: &[u8], is_whole: bool) {
         let rest = std::mem::take(&mut self.buffer);
         let line_break: &[u8] = if is_whole { b"\n" } else { b"" };
-        [text, line_break, &rest].into_iter().for_each(|part| self.buffer.extend_from_slice(part));
+        [text, line_break, &rest]
+            .into_iter()
+            .for_each(|part| self.buffer.extend_from_slice(part));
         self.searched = 0;
     }
 
@@ -106,11 +114,15 @@ impl Pieces {
     }
 
     fn next_frame(&mut self) -> Result<Option<StreamItem>, Problem> {
-        let Some((head, rest)) = self.buffer.split_first_chunk::<8>() else { return Ok(None) };
+        let Some((head, rest)) = self.buffer.split_first_chunk::<8>() else {
+            return Ok(None);
+        };
         let [kind, a, b, c, length @ ..] = *head;
         let length = u32::from_be_bytes(length) as usize;
         if kind > 3 || [a, b, c] != [0; 3] || length > FRAME_BYTES_MAX {
-            return Err(Problem::Log(format!("no frame of a log begins with {head:?}")));
+            return Err(Problem::Log(format!(
+                "no frame of a log begins with {head:?}"
+            )));
         }
         if rest.len() < length {
             return Ok(None);
@@ -126,9 +138,12 @@ impl Pieces {
         let is_whole = frame.ends_with(b"\n");
         let frame = frame.slice(..frame.len() - usize::from(is_whole));
         Ok(Some(match split_stamp(&frame) {
-            Some((time_ns, from)) => {
-                StreamItem::Piece(Piece { source, time_ns, text: frame.slice(from..), is_whole })
-            }
+            Some((time_ns, from)) => StreamItem::Piece(Piece {
+                source,
+                time_ns,
+                text: frame.slice(from..),
+                is_whole,
+            }),
             None => StreamItem::Unreadable(frame),
         }))
     }
@@ -173,7 +188,9 @@ impl Pieces {
     fn next_run(&self, line: &[u8]) -> Option<usize> {
         let (own_ns, from) = split_stamp(line).or_else(|| Some((self.cut_ns?, 0)))?;
         memchr::memmem::find_iter(&line[from..], b"Z ").find_map(|end| {
-            let begin = (from + end + 2).checked_sub(STAMP_BYTES).filter(|begin| *begin >= from)?;
+            let begin = (from + end + 2)
+                .checked_sub(STAMP_BYTES)
+                .filter(|begin| *begin >= from)?;
             let (time_ns, length) = split_stamp(&line[begin..])?;
             (length == STAMP_BYTES && own_ns < time_ns && time_ns <= self.now_ns).then_some(begin)
         })
@@ -197,7 +214,12 @@ impl Pieces {
             Cow::Borrowed(text) => line.slice_ref(text),
             Cow::Owned(text) => text.into(),
         };
-        StreamItem::Piece(Piece { source: Source::Stdout, time_ns, text, is_whole })
+        StreamItem::Piece(Piece {
+            source: Source::Stdout,
+            time_ns,
+            text,
+            is_whole,
+        })
     }
 }
 
@@ -236,7 +258,10 @@ fn without_repeats<'t>(text: &'t [u8], stamp: &[u8]) -> Cow<'t, [u8]> {
 fn without_last_stamp(text: &[u8], stamp_bytes: usize) -> &[u8] {
     let line_end = text.len() - usize::from(text.ends_with(b"\r"));
     match line_end.checked_sub(stamp_bytes) {
-        Some(at) if split_stamp(&text[at..line_end]).is_some_and(|(_, length)| length == stamp_bytes) => {
+        Some(at)
+            if split_stamp(&text[at..line_end])
+                .is_some_and(|(_, length)| length == stamp_bytes) =>
+        {
             &text[..at]
         }
         _ => text,
@@ -282,7 +307,11 @@ pub(super) mod tests {
             Ok(StreamItem::Unreadable(line)) => format!("? {}", text(line)),
             Ok(StreamItem::Piece(piece)) => {
                 let (source, end) = (piece.source, if piece.is_whole { "" } else { "+" });
-                format!("{source:?} {} {}{end}", piece.time_ns % 1000, text(piece.text))
+                format!(
+                    "{source:?} {} {}{end}",
+                    piece.time_ns % 1000,
+                    text(piece.text)
+                )
             }
         }
     }
@@ -296,7 +325,13 @@ pub(super) mod tests {
             frame(0, &format!("{STAMP}begun")),
             frame(1, "no time\n"),
         ];
-        let expected = ["Stdout 1 a", "Stderr 1 b c\r", "Stdout 0 ", "Stdout 1 begun+", "? no time"];
+        let expected = [
+            "Stdout 1 a",
+            "Stderr 1 b c\r",
+            "Stdout 0 ",
+            "Stdout 1 begun+",
+            "? no time",
+        ];
         check(false, &stream.concat(), &expected);
     }
 
@@ -308,7 +343,10 @@ pub(super) mod tests {
             show(pieces.next().transpose().unwrap())
         };
         let said = show_next(&frame(3, "Error grabbing logs: invalid character\n"));
-        assert_eq!(said, "the engine cannot read the log: Error grabbing logs: invalid character");
+        assert_eq!(
+            said,
+            "the engine cannot read the log: Error grabbing logs: invalid character"
+        );
         assert!(show_next(b"2023-11-14T").contains("no frame"));
         assert!(show_next(&[1, 0, 0, 0, 255, 0, 0, 0]).contains("no frame"));
     }
@@ -316,7 +354,12 @@ pub(super) mod tests {
     #[test]
     fn a_terminal_has_lines_without_frames() {
         let stream = format!("{STAMP}a\r\n{STAMP}b {STAMP}c\nno time\n{STAMP}$ ");
-        let expected = ["Stdout 1 a\r", &format!("Stdout 1 b {STAMP}c"), "? no time", "Stdout 1 $ +"];
+        let expected = [
+            "Stdout 1 a\r",
+            &format!("Stdout 1 b {STAMP}c"),
+            "? no time",
+            "Stdout 1 $ +",
+        ];
         check(true, stream.as_bytes(), &expected);
     }
 
@@ -324,12 +367,19 @@ pub(super) mod tests {
     fn the_next_run_of_a_terminal_begins_a_new_line() {
         let next = "2023-11-14T22:13:20.000000002Z ";
         let stream = format!("{STAMP}$ {next}a\r\n{next}$ 2023-11-14T22:13:20.000000003Z # ");
-        let expected = ["Stdout 1 $ +", "Stdout 2 a\r", "Stdout 2 $ +", "Stdout 3 # +"];
+        let expected = [
+            "Stdout 1 $ +",
+            "Stdout 2 a\r",
+            "Stdout 2 $ +",
+            "Stdout 3 # +",
+        ];
         check(true, stream.as_bytes(), &expected);
         // The program has written a time of its own.
-        for own in
-            ["2023-11-14T22:13:19.999999999Z ", "2033-11-14T22:13:20.000000001Z ", "2023-11-14T23:00:00Z "]
-        {
+        for own in [
+            "2023-11-14T22:13:19.999999999Z ",
+            "2033-11-14T22:13:20.000000001Z ",
+            "2023-11-14T23:00:00Z ",
+        ] {
             let stream = format!("{STAMP}a {own}b\n");
             check(true, stream.as_bytes(), &[&format!("Stdout 1 a {own}b")]);
         }
@@ -339,20 +389,34 @@ pub(super) mod tests {
     fn podman_writes_a_second_timestamp_before_the_line_end_of_a_terminal() {
         let stamp = "2023-11-14T22:13:20Z ";
         let stream = format!("{stamp}a{stamp}\r\n{stamp}{stamp}b\r\n{stamp}\r\n");
-        check(true, stream.as_bytes(), &["Stdout 0 a", &format!("Stdout 0 {stamp}b\r"), "Stdout 0 \r"]);
+        check(
+            true,
+            stream.as_bytes(),
+            &["Stdout 0 a", &format!("Stdout 0 {stamp}b\r"), "Stdout 0 \r"],
+        );
     }
 
     #[test]
     fn a_long_line_of_a_terminal_has_one_timestamp() {
         let chunk = "x".repeat(CHUNK_BYTES);
         let stream = format!("{STAMP}{chunk}{STAMP}{chunk}{STAMP}end\r\n{STAMP}next\r\n");
-        check(true, stream.as_bytes(), &[&format!("Stdout 1 {chunk}{chunk}end\r"), "Stdout 1 next\r"]);
+        check(
+            true,
+            stream.as_bytes(),
+            &[&format!("Stdout 1 {chunk}{chunk}end\r"), "Stdout 1 next\r"],
+        );
         // After 64 chunks the line is cut.
         let stream = format!("{STAMP}{chunk}").repeat(65) + "\n";
         let mut pieces = Pieces::new(true);
         pieces.push(stream.as_bytes(), NOW_NS);
         let lengths: Vec<usize> = std::iter::from_fn(|| pieces.next().unwrap())
-            .map(|found| if let StreamItem::Piece(piece) = found { piece.text.len() } else { 0 })
+            .map(|found| {
+                if let StreamItem::Piece(piece) = found {
+                    piece.text.len()
+                } else {
+                    0
+                }
+            })
             .collect();
         assert_eq!(lengths, [64 * CHUNK_BYTES, CHUNK_BYTES]);
         // Podman's timestamps are shorter, so the rest does not begin with one.

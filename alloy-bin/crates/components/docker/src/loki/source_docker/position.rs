@@ -34,7 +34,9 @@ impl Position {
     /// Returns the start time for the engine, in seconds since the Unix epoch. All engines accept
     /// whole seconds.
     pub(super) fn since(&self) -> i64 {
-        (self.from_ns.min(self.last_ns) - MARGIN_NS).div_euclid(1_000_000_000).max(0)
+        (self.from_ns.min(self.last_ns) - MARGIN_NS)
+            .div_euclid(1_000_000_000)
+            .max(0)
     }
 }
 
@@ -57,17 +59,29 @@ mod tests {
     fn a_position_is_read_with_and_without_labels() {
         let old = r#"{"last_ns":1700000000000000001,"nth":1,"max_ns":2,"from_ns":3}"#;
         let mut saved: Saved = serde_json::from_str(old).unwrap();
-        assert_eq!((saved.position.last_ns, &saved.labels), (1_700_000_000_000_000_001, &None));
+        assert_eq!(
+            (saved.position.last_ns, &saved.labels),
+            (1_700_000_000_000_000_001, &None)
+        );
         saved.labels = Some(super::super::containers::tests::streams("a", "b"));
         let new = serde_json::to_string(&saved).unwrap();
         assert_eq!(serde_json::from_str::<Saved>(&new).unwrap(), saved);
-        assert_eq!(serde_json::from_str::<Position>(&new).unwrap(), saved.position);
+        assert_eq!(
+            serde_json::from_str::<Position>(&new).unwrap(),
+            saved.position
+        );
     }
 
     #[test]
     fn reading_starts_before_the_last_piece_and_before_an_unfinished_line() {
         let check = |last_ns: i64, from_ns: i64, expected: i64| {
-            let position = Position { last_ns, nth: 1, max_ns: last_ns, from_ns, end: None };
+            let position = Position {
+                last_ns,
+                nth: 1,
+                max_ns: last_ns,
+                from_ns,
+                end: None,
+            };
             assert_eq!(position.since(), expected);
         };
         check(100_900_000_000, 100_900_000_000, 99);

@@ -41,7 +41,10 @@ impl Repeats {
     }
 
     fn has_line(&mut self, first: &Piece) -> bool {
-        let line = (first.time_ns, XxHash3_64::oneshot_with_seed(first.source as u64, &first.text));
+        let line = (
+            first.time_ns,
+            XxHash3_64::oneshot_with_seed(first.source as u64, &first.text),
+        );
         if first.time_ns <= self.latest_ns && self.recent.contains(&line) {
             return true;
         }
@@ -60,7 +63,10 @@ mod tests {
     use super::*;
 
     fn of(server: &'static str) -> Option<Repeats> {
-        Repeats::of_engine(&HeaderMap::from_iter([(http::header::SERVER, server.parse().unwrap())]))
+        Repeats::of_engine(&HeaderMap::from_iter([(
+            http::header::SERVER,
+            server.parse().unwrap(),
+        )]))
     }
 
     /// Checks which pieces are repeats. A text without a line break is continued.
@@ -75,26 +81,51 @@ mod tests {
                 is_whole: text.ends_with('\n'),
             })
         };
-        assert_eq!((0..pieces.len()).filter(is_repeat).collect::<Vec<_>>(), expected, "{pieces:?}");
+        assert_eq!(
+            (0..pieces.len()).filter(is_repeat).collect::<Vec<_>>(),
+            expected,
+            "{pieces:?}"
+        );
     }
 
     #[test]
     fn a_line_with_the_same_time_and_text_is_a_repeat() {
-        check(&[(Stdout, 1, "a\n"), (Stdout, 1, "a\n"), (Stdout, 2, "a\n")], &[1]);
-        check(&[(Stdout, 1, "a\n"), (Stderr, 2, "b\n"), (Stdout, 1, "a\n"), (Stderr, 2, "b\n")], &[2, 3]);
-        check(&[(Stdout, 1, "a\n"), (Stdout, 1, "b\n"), (Stderr, 1, "a\n")], &[]);
+        check(
+            &[(Stdout, 1, "a\n"), (Stdout, 1, "a\n"), (Stdout, 2, "a\n")],
+            &[1],
+        );
+        check(
+            &[
+                (Stdout, 1, "a\n"),
+                (Stderr, 2, "b\n"),
+                (Stdout, 1, "a\n"),
+                (Stderr, 2, "b\n"),
+            ],
+            &[2, 3],
+        );
+        check(
+            &[(Stdout, 1, "a\n"), (Stdout, 1, "b\n"), (Stderr, 1, "a\n")],
+            &[],
+        );
     }
 
     #[test]
     fn equal_chunks_of_one_line_are_no_repeats() {
         let long = [(Stdout, 1, "0"), (Stdout, 1, "0"), (Stdout, 1, "0\n")];
         check(&[long, long].concat(), &[3, 4, 5]);
-        check(&[(Stdout, 1, "$"), (Stdout, 2, "a\n"), (Stdout, 2, "a\n")], &[2]);
+        check(
+            &[(Stdout, 1, "$"), (Stdout, 2, "a\n"), (Stdout, 2, "a\n")],
+            &[2],
+        );
     }
 
     #[test]
     fn other_engines_repeat_nothing() {
-        for server in ["Docker/28.0.1 (linux)", "Docker/20.10.9 (windows)", "Libpod/4.3.1 (linux)"] {
+        for server in [
+            "Docker/28.0.1 (linux)",
+            "Docker/20.10.9 (windows)",
+            "Libpod/4.3.1 (linux)",
+        ] {
             assert!(of(server).is_none(), "{server}");
         }
     }

@@ -24,10 +24,18 @@ enum Search {
 
 impl Follower {
     /// Returns the parameters that select the lines from the position on.
-    pub(super) async fn resume(&mut self, has_terminal: bool, follows: bool) -> Result<String, Problem> {
+    pub(super) async fn resume(
+        &mut self,
+        has_terminal: bool,
+        follows: bool,
+    ) -> Result<String, Problem> {
         if let Some(position) = self.position
             && is_set_back(position.last_ns, position.max_ns, now_ns())
-            && self.search(&self.since(), has_terminal, |time_ns| time_ns == position.last_ns).await?
+            && self
+                .search(&self.since(), has_terminal, |time_ns| {
+                    time_ns == position.last_ns
+                })
+                .await?
                 == Search::NotFound
         {
             // The last line that was read is rotated away, so all that are left are new, however old they look.
@@ -39,7 +47,9 @@ impl Follower {
         }
         match self.lines_after_damage(has_terminal).await? {
             // Lines that are written between the search and the request would be missed.
-            Some(0) if follows => Err(Problem::Log("its file ends with a damaged place".to_owned())),
+            Some(0) if follows => Err(Problem::Log(
+                "its file ends with a damaged place".to_owned(),
+            )),
             Some(lines) => Ok(format!("{since}&tail={lines}")),
             None => {
                 self.is_damaged = false;
@@ -49,7 +59,9 @@ impl Follower {
     }
 
     fn since(&self) -> String {
-        self.position.map(|position| format!("&since={}", position.since())).unwrap_or_default()
+        self.position
+            .map(|position| format!("&since={}", position.since()))
+            .unwrap_or_default()
     }
 
     /// Returns the largest number of last lines that the engine can read up to a new line, or to the end. `None` means
@@ -65,7 +77,10 @@ impl Follower {
                 Some(damaged) => u32::midpoint(readable, damaged),
             };
             let parameters = format!("{}&tail={lines}", self.since());
-            match self.search(&parameters, has_terminal, |time_ns| time_ns > read_ns).await? {
+            match self
+                .search(&parameters, has_terminal, |time_ns| time_ns > read_ns)
+                .await?
+            {
                 Search::Damaged => damaged = Some(lines),
                 Search::Found | Search::NotFound => readable = lines,
             }
@@ -81,18 +96,28 @@ impl Follower {
     ) -> Result<Search, Problem> {
         let too_late = || self.engine.too_late(PATIENCE);
         let response = self.open(parameters, false).await?.ok_or_else(too_late)?;
-        let (mut stream, mut pieces) = (Stream::new(response.into_body()), Pieces::new(has_terminal));
+        let (mut stream, mut pieces) =
+            (Stream::new(response.into_body()), Pieces::new(has_terminal));
         loop {
             let is_finished = stream.end == Some(End::Finished);
-            match pieces.next().map(|item| item.or_else(|| is_finished.then(|| pieces.finish()).flatten())) {
-                Ok(Some(StreamItem::Piece(piece))) if is_wanted(piece.time_ns) => return Ok(Search::Found),
+            match pieces
+                .next()
+                .map(|item| item.or_else(|| is_finished.then(|| pieces.finish()).flatten()))
+            {
+                Ok(Some(StreamItem::Piece(piece))) if is_wanted(piece.time_ns) => {
+                    return Ok(Search::Found);
+                }
                 Ok(Some(_)) => {}
                 Ok(None) if is_finished => return Ok(Search::NotFound),
                 Ok(None) if stream.end.is_some() => {
-                    return Err(Problem::NoAnswer("the answer of the engine has broken off".to_owned()));
+                    return Err(Problem::NoAnswer(
+                        "the answer of the engine has broken off".to_owned(),
+                    ));
                 }
                 Ok(None) => {
-                    timeout(PATIENCE, stream.wait()).await.map_err(|_| too_late())?;
+                    timeout(PATIENCE, stream.wait())
+                        .await
+                        .map_err(|_| too_late())?;
                     pieces.push(&std::mem::take(&mut stream.received), now_ns());
                 }
                 Err(_) => return Ok(Search::Damaged),

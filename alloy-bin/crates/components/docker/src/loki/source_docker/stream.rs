@@ -17,7 +17,11 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn new(body: Incoming) -> Self {
-        Stream { body, received: Bytes::new(), end: None }
+        Stream {
+            body,
+            received: Bytes::new(),
+            end: None,
+        }
     }
 
     /// Waits until there is something in `received`, or the stream has ended. This function is

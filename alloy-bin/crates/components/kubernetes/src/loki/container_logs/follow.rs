@@ -142,16 +142,28 @@ impl Follower {
     }
 
     async fn look(&mut self) -> Result<End, Problem> {
-        let Some(pod) = self.reader.unless_stopped(self.pod()).await else { return Ok(End::Stopped) };
-        let Pod { metadata, status: pod } = pod?;
+        let Some(pod) = self.reader.unless_stopped(self.pod()).await else {
+            return Ok(End::Stopped);
+        };
+        let Pod {
+            metadata,
+            status: pod,
+        } = pod?;
         if !self.container.uid.is_empty() && *metadata.uid != *self.container.uid {
             // This is a different pod with the same name.
             return Ok(End::Finished);
         }
-        let statuses =
-            [pod.container_statuses, pod.init_container_statuses, pod.ephemeral_container_statuses];
-        let status = statuses.into_iter().flatten().find(|status| status.name == self.container.name);
-        let Some(status) = status.filter(|status| status.state.waiting.is_none() || status.restart_count > 0)
+        let statuses = [
+            pod.container_statuses,
+            pod.init_container_statuses,
+            pod.ephemeral_container_statuses,
+        ];
+        let status = statuses
+            .into_iter()
+            .flatten()
+            .find(|status| status.name == self.container.name);
+        let Some(status) =
+            status.filter(|status| status.state.waiting.is_none() || status.restart_count > 0)
         else {
             return Ok(End::Later);
         };
@@ -174,7 +186,11 @@ impl Follower {
             return self.read_to_end(Which::Current).await;
         }
         let end = self.read(Which::Current).await?;
-        Ok(if end == End::Stopped { End::Stopped } else { End::Later })
+        Ok(if end == End::Stopped {
+            End::Stopped
+        } else {
+            End::Later
+        })
     }
 
     /// Reads the log of a container that has ended. The log is complete only if a response contains
@@ -199,26 +215,48 @@ impl Follower {
     async fn open(&self, parameters: &str) -> Result<Lines, Problem> {
         let _turn = self.begins.acquire().await;
         let (pod, container) = (self.container.path(), escape(&self.container.name));
-        self.api.stream(&format!("{pod}/log?container={container}&timestamps=true{parameters}")).await
+        self.api
+            .stream(&format!(
+                "{pod}/log?container={container}&timestamps=true{parameters}"
+            ))
+            .await
     }
 
     /// Requests the log from the position on.
     async fn resume(&mut self, which: Which) -> Result<Lines, Problem> {
-        let parameter = if which == Which::Previous { "&previous=true" } else { "&follow=true" };
+        let parameter = if which == Which::Previous {
+            "&previous=true"
+        } else {
+            "&follow=true"
+        };
         let Some(position) = self.position.filter(|position| position.nth > 0) else {
             return self.open(parameter).await;
         };
         if !is_set_back(position.last_ns, position.max_ns, now_ns()) {
-            return self.open(&format!("{parameter}&sinceTime={}", escape(&position.since()))).await;
+            return self
+                .open(&format!(
+                    "{parameter}&sinceTime={}",
+                    escape(&position.since())
+                ))
+                .await;
         }
         // Times say nothing about the order of lines. If the last line was rotated away, all that are left are new.
-        let mut lines = self.open(if which == Which::Previous { parameter } else { "" }).await?;
+        let mut lines = self
+            .open(if which == Which::Previous {
+                parameter
+            } else {
+                ""
+            })
+            .await?;
         let mut is_there = false;
         while !is_there && let Some(line) = lines.next().await? {
             is_there = split(&line).is_some_and(|(time_ns, _)| time_ns == position.last_ns);
         }
         if !is_there {
-            self.position = Some(Position { restarts: position.restarts, ..Position::default() });
+            self.position = Some(Position {
+                restarts: position.restarts,
+                ..Position::default()
+            });
         }
         self.open(parameter).await
     }
@@ -226,15 +264,29 @@ impl Follower {
     /// Reads one log until its stream ends.
     async fn read(&mut self, which: Which) -> Result<End, Problem> {
         let stop = self.reader.stop.clone();
-        let Some(lines) = stop.run_until_cancelled(self.resume(which)).await else { return Ok(End::Stopped) };
+        let Some(lines) = stop.run_until_cancelled(self.resume(which)).await else {
+            return Ok(End::Stopped);
+        };
         let (lines, behind) = (lines?, self.position.unwrap_or_default());
         self.reader.tell(None).await;
-        let (queue, labels) = (LineQueue::new(self.reader.key), self.labels.borrow().clone());
-        let mut response = Response { lines, skip: Skip::until(behind), queue, behind, labels };
+        let (queue, labels) = (
+            LineQueue::new(self.reader.key),
+            self.labels.borrow().clone(),
+        );
+        let mut response = Response {
+            lines,
+            skip: Skip::until(behind),
+            queue,
+            behind,
+            labels,
+        };
         let end = loop {
             let (patience, asked) = (self.silence.patience(), Instant::now());
             let held_until = response.queue.deadline();
-            let next = tokio::time::timeout_at(held_until.unwrap_or(asked + patience), response.lines.next());
+            let next = tokio::time::timeout_at(
+                held_until.unwrap_or(asked + patience),
+                response.lines.next(),
+            );
             let mut is_whole = true;
             match stop.run_until_cancelled(next).await {
                 None => break End::Stopped,
@@ -256,7 +308,11 @@ impl Follower {
                     break End::Later;
                 }
             }
-            let release = if self.repeats.is_empty() { Release::Finished } else { Release::All };
+            let release = if self.repeats.is_empty() {
+                Release::Finished
+            } else {
+                Release::All
+            };
             if !self.deliver(&mut response.queue, release).await {
                 return Ok(End::Stopped);
             }
@@ -265,7 +321,11 @@ impl Follower {
             }
         };
         // The log of a deleted pod cannot be read again.
-        Ok(if self.deliver(&mut response.queue, Release::All).await { end } else { End::Stopped })
+        Ok(if self.deliver(&mut response.queue, Release::All).await {
+            end
+        } else {
+            End::Stopped
+        })
     }
 
     fn note_break(&self, problem: &Problem) {
@@ -283,7 +343,13 @@ impl Follower {
     /// Adds this line to the queue, together with the lines that are already available. If the batch must be identical to
     /// an earlier one, the function waits until it has the same number of lines. Returns false if the stream has broken off.
     async fn gather(&self, first: Bytes, response: &mut Response) -> bool {
-        let Response { lines, skip, queue, behind, labels } = response;
+        let Response {
+            lines,
+            skip,
+            queue,
+            behind,
+            labels,
+        } = response;
         let wanted = self.repeats.front().map(|lines| *lines as usize);
         let deadline = Instant::now() + REPEAT_PATIENCE;
         // The receivers have already seen the lines that precede later batches.
@@ -301,7 +367,9 @@ impl Follower {
                     queue.push(labels, time_ns, text);
                     queue.mark(*behind);
                 }
-                Some((time_ns, text)) if is_new_to_them => queue.push_earlier(labels, time_ns, text),
+                Some((time_ns, text)) if is_new_to_them => {
+                    queue.push_earlier(labels, time_ns, text)
+                }
                 Some((time_ns, _)) => queue.skip(time_ns),
             }
             if wanted.map_or(queue.is_full(), |wanted| queue.len() >= wanted) {
@@ -326,7 +394,9 @@ impl Follower {
 
     /// Delivers the next batch, if there is one. Returns false if the follower was stopped before the batch was accepted.
     async fn deliver(&mut self, queue: &mut LineQueue<Position>, release: Release) -> bool {
-        let Some(mut batch) = queue.take(&self.reader.fanout, release) else { return true };
+        let Some(mut batch) = queue.take(&self.reader.fanout, release) else {
+            return true;
+        };
         batch.origin = self.period.map(|period| Origin {
             component: self.reader.component.clone(),
             key: self.reader.key,
@@ -350,7 +420,11 @@ impl Follower {
 
 /// Returns true if the API gives this member the pod and the log of a container.
 pub(super) async fn can_read(api: &Api, container: &Container) -> bool {
-    let log = format!("{}/log?container={}&tailLines=0", container.path(), escape(&container.name));
+    let log = format!(
+        "{}/log?container={}&tailLines=0",
+        container.path(),
+        escape(&container.name)
+    );
     api.get::<Pod>(&container.path()).await.is_ok() && api.stream(&log).await.is_ok()
 }
 
@@ -358,7 +432,10 @@ pub(super) async fn can_read(api: &Api, container: &Container) -> bool {
 fn split(line: &Bytes) -> Option<(i64, Bytes)> {
     let end = memchr::memchr(b' ', line).unwrap_or(line.len());
     let time: jiff::Timestamp = std::str::from_utf8(&line[..end]).ok()?.parse().ok()?;
-    Some((i64::try_from(time.as_nanosecond()).ok()?, line.slice((end + 1).min(line.len())..)))
+    Some((
+        i64::try_from(time.as_nanosecond()).ok()?,
+        line.slice((end + 1).min(line.len())..),
+    ))
 }
 
 #[cfg(test)]
@@ -370,13 +447,32 @@ mod tests {
         let check = |line: &'static str, expected: Option<(i64, &str)>| {
             let found = split(&Bytes::from_static(line.as_bytes()));
             let found = found.map(|(time, text)| (time, String::from_utf8(text.to_vec()).unwrap()));
-            assert_eq!(found, expected.map(|(time, text)| (time, text.to_owned())), "{line}");
+            assert_eq!(
+                found,
+                expected.map(|(time, text)| (time, text.to_owned())),
+                "{line}"
+            );
         };
-        check("2023-11-14T22:13:20.000000001Z a  b", Some((1_700_000_000_000_000_001, "a  b")));
-        check("2023-11-14T23:13:20.5+01:00 a", Some((1_700_000_000_500_000_000, "a")));
-        check("2023-11-14T22:13:20Z ", Some((1_700_000_000_000_000_000, "")));
-        check("2023-11-14T22:13:20Z", Some((1_700_000_000_000_000_000, "")));
-        check("unable to retrieve container logs for containerd://abc", None);
+        check(
+            "2023-11-14T22:13:20.000000001Z a  b",
+            Some((1_700_000_000_000_000_001, "a  b")),
+        );
+        check(
+            "2023-11-14T23:13:20.5+01:00 a",
+            Some((1_700_000_000_500_000_000, "a")),
+        );
+        check(
+            "2023-11-14T22:13:20Z ",
+            Some((1_700_000_000_000_000_000, "")),
+        );
+        check(
+            "2023-11-14T22:13:20Z",
+            Some((1_700_000_000_000_000_000, "")),
+        );
+        check(
+            "unable to retrieve container logs for containerd://abc",
+            None,
+        );
         check("", None);
     }
 }

@@ -28,12 +28,21 @@ impl Position {
     /// Returns the position after all lines until this time.
     pub(super) fn at(time_ns: i64) -> Self {
         // The number of restarts is set when the container is known; no earlier log is read.
-        Position { last_ns: time_ns, nth: 1, max_ns: time_ns, restarts: u32::MAX }
+        Position {
+            last_ns: time_ns,
+            nth: 1,
+            max_ns: time_ns,
+            restarts: u32::MAX,
+        }
     }
 
     /// Moves the position after another line.
     pub(super) fn take(&mut self, time_ns: i64) {
-        self.nth = if time_ns == self.last_ns { self.nth + 1 } else { 1 };
+        self.nth = if time_ns == self.last_ns {
+            self.nth + 1
+        } else {
+            1
+        };
         self.last_ns = time_ns;
         self.max_ns = self.max_ns.max(time_ns);
     }
@@ -83,12 +92,17 @@ pub(super) struct Skip {
 impl Skip {
     pub(super) fn until(position: Position) -> Self {
         // If no line was read before, there is nothing to skip.
-        Skip { until: Some(position).filter(|position| position.nth > 0), seen: 0 }
+        Skip {
+            until: Some(position).filter(|position| position.nth > 0),
+            seen: 0,
+        }
     }
 
     /// Returns true if the line was already read.
     pub(super) fn skips(&mut self, time_ns: i64) -> bool {
-        let Some(until) = self.until else { return false };
+        let Some(until) = self.until else {
+            return false;
+        };
         if time_ns > until.max_ns {
             // The last line that was read no longer exists, because the log was rotated.
             self.until = None;
@@ -112,7 +126,11 @@ mod tests {
         let mut position = Position::default();
         taken.iter().for_each(|time| position.take(*time));
         let mut skip = Skip::until(position);
-        let found: Vec<i64> = there.iter().copied().filter(|time| !skip.skips(*time)).collect();
+        let found: Vec<i64> = there
+            .iter()
+            .copied()
+            .filter(|time| !skip.skips(*time))
+            .collect();
         assert_eq!(found, new, "{taken:?} {there:?}");
     }
 
@@ -134,7 +152,10 @@ mod tests {
 
     #[test]
     fn a_position_says_its_second_and_survives_the_way() {
-        let mut position = Position { restarts: 3, ..Position::default() };
+        let mut position = Position {
+            restarts: 3,
+            ..Position::default()
+        };
         position.take(1_700_000_000_999_999_999);
         assert_eq!(position.since(), "2023-11-14T22:13:20Z");
         assert_eq!(Position::decode(&position.encode(7)), Some((position, 7)));

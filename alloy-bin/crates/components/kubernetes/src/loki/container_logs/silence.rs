@@ -26,14 +26,18 @@ impl Silence {
     /// Returns the time to wait for the next line. It doubles with each stream that stays silent,
     /// so a log that has ended causes few requests.
     pub(super) fn patience(&self) -> Duration {
-        let usual = self.mean.map_or(LONGEST, |mean| mean.saturating_mul(PAUSES));
+        let usual = self
+            .mean
+            .map_or(LONGEST, |mean| mean.saturating_mul(PAUSES));
         usual.max(self.waited).clamp(SHORTEST, LONGEST)
     }
 
     /// Records that a line came after this time.
     pub(super) fn heard(&mut self, after: Duration) {
         let pause = std::mem::take(&mut self.waited).saturating_add(after);
-        self.mean = Some(self.mean.map_or(pause, |mean| (mean.saturating_mul(7).saturating_add(pause)) / 8));
+        self.mean = Some(self.mean.map_or(pause, |mean| {
+            (mean.saturating_mul(7).saturating_add(pause)) / 8
+        }));
     }
 
     /// Records that no line came within this time.
@@ -50,8 +54,14 @@ mod tests {
     fn the_more_often_lines_come_the_sooner_a_silent_stream_is_opened_again() {
         let check = |pauses: &[u64], expected: u64| {
             let mut silence = Silence::default();
-            pauses.iter().for_each(|pause| silence.heard(Duration::from_secs(*pause)));
-            assert_eq!(silence.patience(), Duration::from_secs(expected), "{pauses:?}");
+            pauses
+                .iter()
+                .for_each(|pause| silence.heard(Duration::from_secs(*pause)));
+            assert_eq!(
+                silence.patience(),
+                Duration::from_secs(expected),
+                "{pauses:?}"
+            );
         };
         check(&[], 600);
         check(&[0, 0, 0], 10);

@@ -24,27 +24,40 @@ impl Container {
     /// Returns the container, or `None` if the target does not identify one.
     fn new(target: &Target, job: &str, keeps_discovered_labels: bool) -> Option<Self> {
         let value = |own: &str, found: &str| {
-            let either = target.get(own).filter(|value| !value.is_empty()).or_else(|| target.get(found));
+            let either = target
+                .get(own)
+                .filter(|value| !value.is_empty())
+                .or_else(|| target.get(found));
             either.unwrap_or_default().to_owned()
         };
         let namespace = value("__pod_namespace__", "__meta_kubernetes_namespace");
         let pod = value("__pod_name__", "__meta_kubernetes_pod_name");
-        let name = value("__pod_container_name__", "__meta_kubernetes_pod_container_name");
+        let name = value(
+            "__pod_container_name__",
+            "__meta_kubernetes_pod_container_name",
+        );
         let uid = value("__pod_uid__", "__meta_kubernetes_pod_uid");
         if [&namespace, &pod, &name].iter().any(|part| part.is_empty()) {
             return None;
         }
         let instance = format!("{namespace}/{pod}:{name}");
         let defaults = [("instance", instance.as_str()), ("job", job)];
-        let defaults =
-            defaults.into_iter().filter(|(name, _)| target.get(name).unwrap_or_default().is_empty());
+        let defaults = defaults
+            .into_iter()
+            .filter(|(name, _)| target.get(name).unwrap_or_default().is_empty());
         let discovered = target
             .0
             .iter()
             .filter(|(name, _)| keeps_discovered_labels && name.starts_with("__meta_kubernetes_"));
         let discovered = discovered.map(|(name, value)| (name.as_str(), value.as_str()));
         let labels = Labels::new(target.public_labels().chain(defaults).chain(discovered));
-        Some(Container { namespace, pod, name, uid, labels })
+        Some(Container {
+            namespace,
+            pod,
+            name,
+            uid,
+            labels,
+        })
     }
 
     /// Returns the key, which determines the owner. Labels are not part of it, because members of
@@ -65,7 +78,11 @@ impl Container {
 
     /// Returns the path of the pod in the API.
     pub(super) fn path(&self) -> String {
-        format!("/api/v1/namespaces/{}/pods/{}", escape(&self.namespace), escape(&self.pod))
+        format!(
+            "/api/v1/namespaces/{}/pods/{}",
+            escape(&self.namespace),
+            escape(&self.pod)
+        )
     }
 }
 
@@ -92,11 +109,19 @@ mod tests {
     fn arguments(targets: Vec<Target>) -> Arguments {
         let text = serde_json::json!({"targets": [], "forward_to": []});
         let arguments = alloy_config::decode_foreign(text.as_object().unwrap(), &[]).unwrap();
-        Arguments { targets, ..arguments }
+        Arguments {
+            targets,
+            ..arguments
+        }
     }
 
     fn target(pairs: &[(&str, &str)]) -> Target {
-        Target(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
+        Target(
+            pairs
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
+        )
     }
 
     #[test]
@@ -115,13 +140,22 @@ mod tests {
             ("__pod_container_name__", "side"),
             ("__pod_uid__", "u"),
         ]);
-        let found = containers(&arguments(vec![one, other, own, target(&[("a", "b")])]), "id");
-        let labels: Vec<String> = found.values().map(|container| format!("{:?}", container.labels)).collect();
+        let found = containers(
+            &arguments(vec![one, other, own, target(&[("a", "b")])]),
+            "id",
+        );
+        let labels: Vec<String> = found
+            .values()
+            .map(|container| format!("{:?}", container.labels))
+            .collect();
         assert_eq!(found.len(), 2, "{labels:?}");
         assert!(
             labels.contains(&r#"{app="a", instance="shop/web-0:web", job="id"}"#.to_owned()),
             "{labels:?}"
         );
-        assert!(labels.contains(&r#"{instance="shop/web-0:side", job="id"}"#.to_owned()), "{labels:?}");
+        assert!(
+            labels.contains(&r#"{instance="shop/web-0:side", job="id"}"#.to_owned()),
+            "{labels:?}"
+        );
     }
 }

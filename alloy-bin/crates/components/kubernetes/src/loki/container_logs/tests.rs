@@ -25,8 +25,12 @@ fn follow(url: &str, position: Option<Position>) -> Following {
         ("__pod_container_name__", "c"),
         ("__pod_uid__", "u"),
     ];
-    let target =
-        Target(target.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+    let target = Target(
+        target
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+    );
     let arguments = Arguments {
         targets: vec![target],
         forward_to: Vec::new(),
@@ -81,13 +85,29 @@ async fn a_log_is_read_on_at_the_line_over_ends_of_streams_and_of_containers() {
     let path = "/api/v1/namespaces/n/pods/p";
     let server = Scripted::start([
         (path, 200, pod(0)),
-        ("/log?container=c&timestamps=true&follow=true", 200, lines(&[(1, 5), (2, 6), (3, 6)])),
+        (
+            "/log?container=c&timestamps=true&follow=true",
+            200,
+            lines(&[(1, 5), (2, 6), (3, 6)]),
+        ),
         (path, 200, pod(0)),
-        (since, 200, lines(&[(1, 5), (2, 6), (3, 6), (4, 6)]) + "the kubelet cannot go on"),
+        (
+            since,
+            200,
+            lines(&[(1, 5), (2, 6), (3, 6), (4, 6)]) + "the kubelet cannot go on",
+        ),
         // The container has written another line and was restarted.
         (path, 200, pod(1)),
-        ("previous=true&sinceTime=", 200, lines(&[(1, 5), (2, 6), (3, 6), (4, 6), (5, 7)])),
-        ("previous=true&sinceTime=", 200, lines(&[(1, 5), (2, 6), (3, 6), (4, 6), (5, 7)])),
+        (
+            "previous=true&sinceTime=",
+            200,
+            lines(&[(1, 5), (2, 6), (3, 6), (4, 6), (5, 7)]),
+        ),
+        (
+            "previous=true&sinceTime=",
+            200,
+            lines(&[(1, 5), (2, 6), (3, 6), (4, 6), (5, 7)]),
+        ),
         ("follow=true&sinceTime=", 200, lines(&[(6, 8)])),
         (path, 200, pod(1)),
         (since, 503, "later".to_owned()),
@@ -103,7 +123,15 @@ async fn a_log_is_read_on_at_the_line_over_ends_of_streams_and_of_containers() {
     stop.cancel();
     let position = follower.await.unwrap();
     let last_ns = 1_700_000_000_000_000_009;
-    assert_eq!(position, Some(Position { last_ns, nth: 1, max_ns: last_ns, restarts: 1 }));
+    assert_eq!(
+        position,
+        Some(Position {
+            last_ns,
+            nth: 1,
+            max_ns: last_ns,
+            restarts: 1
+        })
+    );
     let mut troubles = Vec::new();
     while let Ok(event) = heard.try_recv() {
         if let (_, Event::Trouble(Some(error))) = event {
@@ -149,8 +177,11 @@ async fn breaking_off(exchanges: Vec<Exchange>) -> (String, tokio::task::JoinHan
 #[tokio::test]
 async fn a_stream_that_breaks_off_is_no_end_of_a_log() {
     let path = "/api/v1/namespaces/n/pods/p";
-    let finished =
-        |restarts| pod(restarts).replace("Running", "Succeeded").replace(r#"{"running""#, r#"{"terminated""#);
+    let finished = |restarts| {
+        pod(restarts)
+            .replace("Running", "Succeeded")
+            .replace(r#"{"running""#, r#"{"terminated""#)
+    };
     let all = lines(&[(1, 5), (2, 6), (3, 7), (4, 8)]);
     let (first, second) = (lines(&[(1, 5), (2, 6)]), lines(&[(1, 5), (2, 6), (3, 7)]));
     let next = lines(&[(5, 9), (6, 10)]);
@@ -159,13 +190,21 @@ async fn a_stream_that_breaks_off_is_no_end_of_a_log() {
         ("follow=true", first, false),
         // The container has crashed. The rest of its log is requested until it was read completely.
         (path, finished(1), true),
-        ("previous=true&sinceTime=", second.clone() + "2023-11-14T22:13:20.00", false),
+        (
+            "previous=true&sinceTime=",
+            second.clone() + "2023-11-14T22:13:20.00",
+            false,
+        ),
         (path, finished(1), true),
         // The response of the kubelet was interrupted, but the API server ends its own response
         // normally.
         ("previous=true&sinceTime=", all.clone(), true),
         ("previous=true&sinceTime=", all, true),
-        ("follow=true&sinceTime=", next[..next.len() / 2].to_owned(), false),
+        (
+            "follow=true&sinceTime=",
+            next[..next.len() / 2].to_owned(),
+            false,
+        ),
         (path, finished(1), true),
         ("follow=true&sinceTime=", next.clone(), true),
         ("follow=true&sinceTime=", next, true),
@@ -175,7 +214,10 @@ async fn a_stream_that_breaks_off_is_no_end_of_a_log() {
     let taken = receiver.lines(6).await;
     let expected: Vec<String> = (1..=6).map(|number| format!("line {number}")).collect();
     assert_eq!(taken, expected);
-    let mistakes = tokio::time::timeout(PATIENCE, server).await.expect("all was asked for").unwrap();
+    let mistakes = tokio::time::timeout(PATIENCE, server)
+        .await
+        .expect("all was asked for")
+        .unwrap();
     assert_eq!(mistakes, [""; 0]);
     stop.cancel();
     follower.await.unwrap();
@@ -186,12 +228,26 @@ async fn after_a_restart_receivers_are_shown_the_lines_before_the_first_new_one(
     let (path, second) = ("/api/v1/namespaces/n/pods/p", 1_700_000_000_000_000_000);
     let server = Scripted::start([
         (path, 200, pod(0)),
-        ("follow=true&sinceTime=", 200, lines(&[(1, 5), (2, 6), (3, 7)])),
+        (
+            "follow=true&sinceTime=",
+            200,
+            lines(&[(1, 5), (2, 6), (3, 7)]),
+        ),
     ]);
     let server = server.await.unwrap();
-    let position = Position { last_ns: second + 6, nth: 1, max_ns: second + 6, restarts: 0 };
+    let position = Position {
+        last_ns: second + 6,
+        nth: 1,
+        max_ns: second + 6,
+        restarts: 0,
+    };
     let (stop, _heard, receiver, follower) = follow(&server.url(), Some(position));
-    assert_eq!(receiver.lines(1).await, ["line 3"], "{:?}", server.mistakes());
+    assert_eq!(
+        receiver.lines(1).await,
+        ["line 3"],
+        "{:?}",
+        server.mistakes()
+    );
     assert_eq!(receiver.earlier(), ["line 1", "line 2"]);
     stop.cancel();
     follower.await.unwrap();

@@ -80,28 +80,52 @@ pub(super) fn batch<'e>(
     for event in events {
         if !event.involved_object.name.is_empty() {
             let entry = LogEntry::new(event.time_ns(), event.line(shape.is_json));
-            streams.entry(&event.involved_object.namespace).or_default().push(entry);
+            streams
+                .entry(&event.involved_object.namespace)
+                .or_default()
+                .push(entry);
         }
     }
     let taken_ns = alloy_system::now_ns();
     let stream = |(namespace, entries)| {
-        let labels = Labels::new([("namespace", namespace), ("job", shape.job.as_str()), ("instance", id)]);
+        let labels = Labels::new([
+            ("namespace", namespace),
+            ("job", shape.job.as_str()),
+            ("instance", id),
+        ]);
         LogStream { labels, entries }
     };
-    LogBatch { streams: streams.into_iter().map(stream).collect(), lane, taken_ns, origin: None }
+    LogBatch {
+        streams: streams.into_iter().map(stream).collect(),
+        lane,
+        taken_ns,
+        origin: None,
+    }
 }
 
 impl Event {
     /// Returns the time of the last occurrence.
     fn time_ns(&self) -> i64 {
-        let Event { last_timestamp, event_time, .. } = self;
+        let Event {
+            last_timestamp,
+            event_time,
+            ..
+        } = self;
         let times = [last_timestamp, event_time].into_iter().flatten();
-        let parsed = times.filter_map(|time| time.parse::<jiff::Timestamp>().ok()).next();
-        parsed.and_then(|time| i64::try_from(time.as_nanosecond()).ok()).unwrap_or_default()
+        let parsed = times
+            .filter_map(|time| time.parse::<jiff::Timestamp>().ok())
+            .next();
+        parsed
+            .and_then(|time| i64::try_from(time.as_nanosecond()).ok())
+            .unwrap_or_default()
     }
 
     fn line(&self, is_json: bool) -> String {
-        let Event { source, involved_object: object, .. } = self;
+        let Event {
+            source,
+            involved_object: object,
+            ..
+        } = self;
         let texts = [
             ("name", &object.name),
             ("kind", &object.kind),
@@ -127,7 +151,9 @@ impl Event {
             fields.insert("msg", json!(message));
             return serde_json::to_string(&fields).expect("text is always JSON");
         }
-        let mut line: String = texts.map(|(name, value)| format!("{name}={value} ")).collect();
+        let mut line: String = texts
+            .map(|(name, value)| format!("{name}={value} "))
+            .collect();
         if count != 0 {
             line.push_str(&format!("count={count} "));
         }
@@ -152,10 +178,27 @@ mod tests {
         let mut event: Event = serde_json::from_str(text).unwrap();
         std::mem::take(&mut event.meta().resource_version);
         let check = |is_json: bool, expected: &str| {
-            let batch = batch(&Shape { is_json, job: "j".to_owned() }, "id", 1, [&event]);
+            let batch = batch(
+                &Shape {
+                    is_json,
+                    job: "j".to_owned(),
+                },
+                "id",
+                1,
+                [&event],
+            );
             let stream = &batch.streams[0];
-            assert_eq!(format!("{:?}", stream.labels), r#"{instance="id", job="j", namespace="shop"}"#);
-            assert_eq!(stream.entries, [LogEntry::new(1_700_000_000_000_000_000, expected.to_owned())]);
+            assert_eq!(
+                format!("{:?}", stream.labels),
+                r#"{instance="id", job="j", namespace="shop"}"#
+            );
+            assert_eq!(
+                stream.entries,
+                [LogEntry::new(
+                    1_700_000_000_000_000_000,
+                    expected.to_owned()
+                )]
+            );
         };
         check(
             false,

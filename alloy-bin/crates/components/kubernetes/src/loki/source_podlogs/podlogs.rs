@@ -47,7 +47,8 @@ impl Spec {
         let mut fields = Fields::new("spec", spec)?;
         let spec = Spec {
             pods: LabelSelector::optional(&mut fields, "selector")?.unwrap_or_default(),
-            namespaces: LabelSelector::optional(&mut fields, "namespaceSelector")?.unwrap_or_default(),
+            namespaces: LabelSelector::optional(&mut fields, "namespaceSelector")?
+                .unwrap_or_default(),
             rules: relabeling_rules(&mut fields, "relabelings")?,
         };
         match fields.unknown().next() {
@@ -61,21 +62,28 @@ impl Spec {
 pub(super) fn targets(all: &[&PodLogs], pods: &Sources, namespaces: &Store<Namespace>) -> Selected {
     let mut selected = Selected::default();
     for podlogs in all {
-        let Meta { namespace, name, .. } = &podlogs.metadata;
+        let Meta {
+            namespace, name, ..
+        } = &podlogs.metadata;
         match Spec::read(&podlogs.spec) {
             Ok(spec) => {
                 let found = pods.select(|namespace, labels| {
                     let namespace = namespaces.get(namespace);
                     spec.pods.selects(labels)
-                        && namespace
-                            .is_some_and(|namespace| spec.namespaces.selects(&namespace.metadata.labels))
+                        && namespace.is_some_and(|namespace| {
+                            spec.namespaces.selects(&namespace.metadata.labels)
+                        })
                 });
                 let own = own_labels(&podlogs.metadata);
-                selected
-                    .targets
-                    .extend(found.into_iter().filter_map(|target| container(target, &own, &spec.rules)));
+                selected.targets.extend(
+                    found
+                        .into_iter()
+                        .filter_map(|target| container(target, &own, &spec.rules)),
+                );
             }
-            Err(problem) => selected.problems.push(format!("{namespace}/{name}: {problem}")),
+            Err(problem) => selected
+                .problems
+                .push(format!("{namespace}/{name}: {problem}")),
         }
     }
     selected.targets.dedup();
@@ -102,11 +110,17 @@ fn own_labels(meta: &Meta) -> Vec<(String, String)> {
 /// Returns the target of a container after relabelling, or `None` if a rule drops it.
 fn container(target: Target, own: &[(String, String)], rules: &Rules) -> Option<Target> {
     // A container has a target for each of its ports, but only one log.
-    let is_of_port =
-        |name: &str| name == "__address__" || name.starts_with("__meta_kubernetes_pod_container_port_");
+    let is_of_port = |name: &str| {
+        name == "__address__" || name.starts_with("__meta_kubernetes_pod_container_port_")
+    };
     let mut labels = target.0;
     labels.retain(|name, _| !is_of_port(name));
-    let get = |name: &str| labels.get(&format!("__meta_kubernetes_{name}")).cloned().unwrap_or_default();
+    let get = |name: &str| {
+        labels
+            .get(&format!("__meta_kubernetes_{name}"))
+            .cloned()
+            .unwrap_or_default()
+    };
     let container = get("pod_container_name");
     let places = [
         ("__pod_namespace__", get("namespace")),
@@ -116,14 +130,26 @@ fn container(target: Target, own: &[(String, String)], rules: &Rules) -> Option<
     ];
     labels.extend(places.map(|(name, value)| (name.to_owned(), value)));
     labels.extend(own.iter().cloned());
-    let mut set = LabelSet::new(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut set = LabelSet::new(
+        labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
     if !rules.apply(&mut set) {
         return None;
     }
     if set.get("job").is_empty() {
-        let value = |at: usize| own.get(at).map(|(_, value)| value.as_str()).unwrap_or_default();
+        let value = |at: usize| {
+            own.get(at)
+                .map(|(_, value)| value.as_str())
+                .unwrap_or_default()
+        };
         set.set("job", format!("{}/{}:{container}", value(0), value(1)));
     }
     let pairs = set.into_pairs().into_iter();
-    Some(Target(pairs.map(|(name, value)| (name.into_owned(), value.into_owned())).collect()))
+    Some(Target(
+        pairs
+            .map(|(name, value)| (name.into_owned(), value.into_owned()))
+            .collect(),
+    ))
 }

@@ -14,21 +14,34 @@ use super::*;
 struct Objects;
 
 impl Handler for Objects {
-    async fn handle(&self, _: SocketAddr, request: Request<Incoming>) -> Result<Response<Answer>, HangUp> {
-        if request.uri().query().unwrap_or_default().contains("watch=true") {
+    async fn handle(
+        &self,
+        _: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Answer>, HangUp> {
+        if request
+            .uri()
+            .query()
+            .unwrap_or_default()
+            .contains("watch=true")
+        {
             return std::future::pending().await;
         }
         let pod = |name: &str, namespace: &str, app: &str| {
             let ports = json!([{"containerPort": 80}, {"containerPort": 81}]);
-            let meta = json!({"name": name, "namespace": namespace, "uid": name, "labels": {"app": app}});
-            let spec =
-                json!({"nodeName": "n1", "containers": [{"name": "main", "ports": ports}, {"name": "side"}]});
+            let meta =
+                json!({"name": name, "namespace": namespace, "uid": name, "labels": {"app": app}});
+            let spec = json!({"nodeName": "n1", "containers": [{"name": "main", "ports": ports}, {"name": "side"}]});
             json!({"metadata": meta, "spec": spec, "status": {"podIP": "10.0.0.1", "phase": "Running"}})
         };
         let podlogs = |name: &str, spec: serde_json::Value| json!({"metadata": {"name": name, "namespace": "ops", "labels": {"team": "a"}}, "spec": spec});
         let items = match request.uri().path() {
             "/api/v1/pods" => {
-                vec![pod("web", "shop", "web"), pod("db", "shop", "db"), pod("web2", "test", "web")]
+                vec![
+                    pod("web", "shop", "web"),
+                    pod("db", "shop", "db"),
+                    pod("web2", "test", "web"),
+                ]
             }
             "/api/v1/namespaces" => vec![
                 json!({"metadata": {"name": "shop", "labels": {"env": "prod"}}}),
@@ -47,7 +60,10 @@ impl Handler for Objects {
                         ],
                     }),
                 ),
-                podlogs("bad", json!({"selector": {"matchExpressions": [{"key": "a", "operator": "Like"}]}})),
+                podlogs(
+                    "bad",
+                    json!({"selector": {"matchExpressions": [{"key": "a", "operator": "Like"}]}}),
+                ),
                 podlogs(
                     "all",
                     json!({"selector": {}, "namespaceSelector": {"matchLabels": {"env": "test"}}}),
@@ -55,16 +71,25 @@ impl Handler for Objects {
             ],
             _ => return Ok(answer(404, "")),
         };
-        Ok(answer(200, json!({"metadata": {"resourceVersion": "1"}, "items": items}).to_string()))
+        Ok(answer(
+            200,
+            json!({"metadata": {"resourceVersion": "1"}, "items": items}).to_string(),
+        ))
     }
 }
 
 async fn selected(more: serde_json::Value) -> (usize, Selected) {
-    let server = Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Objects)).await.unwrap();
+    let server = Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Objects))
+        .await
+        .unwrap();
     let mut fields =
         json!({"forward_to": [], "client": {"api_server": format!("http://{}", server.address())}});
-    fields.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    let arguments: Arguments = decode_foreign(fields.as_object().unwrap(), &["match_labels"]).unwrap();
+    fields
+        .as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
+    let arguments: Arguments =
+        decode_foreign(fields.as_object().unwrap(), &["match_labels"]).unwrap();
     let watched = Watched::new(&arguments, "id").unwrap();
     let mut changes = Api::shared(&arguments.access).unwrap().changes();
     let wait = async {
@@ -72,7 +97,9 @@ async fn selected(more: serde_json::Value) -> (usize, Selected) {
             changes.changed().await.unwrap();
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), wait).await.expect("the lists are read");
+    tokio::time::timeout(Duration::from_secs(60), wait)
+        .await
+        .expect("the lists are read");
     watched.select(&arguments.namespaces)
 }
 
@@ -83,8 +110,14 @@ async fn resources_select_containers_and_label_them() {
         .targets
         .iter()
         .map(|target| {
-            ["__pod_namespace__", "__pod_name__", "__pod_container_name__", "job", "team"]
-                .map(|name| target.get(name).unwrap_or_default())
+            [
+                "__pod_namespace__",
+                "__pod_name__",
+                "__pod_container_name__",
+                "job",
+                "team",
+            ]
+            .map(|name| target.get(name).unwrap_or_default())
         })
         .collect();
     assert_eq!(
@@ -95,14 +128,16 @@ async fn resources_select_containers_and_label_them() {
             ["shop", "web", "main", "ops/web:main", "a"],
         ]
     );
-    let expected = "ops/bad: selector.matchExpressions: \"Like\" is none of In, NotIn, Exists, DoesNotExist";
+    let expected =
+        "ops/bad: selector.matchExpressions: \"Like\" is none of In, NotIn, Exists, DoesNotExist";
     assert_eq!(selected.problems, [expected]);
     assert_eq!(count, 3);
 }
 
 #[tokio::test]
 async fn the_namespaces_of_resources_can_be_selected() {
-    let (count, selected) = selected(json!({"namespace_selector": {"match_labels": {"logs": "no"}}})).await;
+    let (count, selected) =
+        selected(json!({"namespace_selector": {"match_labels": {"logs": "no"}}})).await;
     assert_eq!((count, selected.targets.len()), (0, 0));
 }
 
@@ -110,14 +145,25 @@ async fn the_namespaces_of_resources_can_be_selected() {
 fn lines_before_the_start_are_left_out_if_the_arguments_say_so() {
     let decode = |more: serde_json::Value| -> Arguments {
         let mut fields = json!({"forward_to": [], "client": {"api_server": "http://127.0.0.1:1"}});
-        fields.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        fields
+            .as_object_mut()
+            .unwrap()
+            .extend(more.as_object().unwrap().clone());
         decode_foreign(fields.as_object().unwrap(), &[]).unwrap()
     };
     assert_eq!(of_source(&decode(json!({})), Vec::new(), 5).since_ns, None);
-    assert_eq!(of_source(&decode(json!({"tail_from_end": true})), Vec::new(), 5).since_ns, Some(5));
-    assert_eq!(decode(json!({"node_filter": {"node_name": "n1"}})).node, None);
     assert_eq!(
-        decode(json!({"node_filter": {"enabled": true, "node_name": "n1"}})).node.as_deref(),
+        of_source(&decode(json!({"tail_from_end": true})), Vec::new(), 5).since_ns,
+        Some(5)
+    );
+    assert_eq!(
+        decode(json!({"node_filter": {"node_name": "n1"}})).node,
+        None
+    );
+    assert_eq!(
+        decode(json!({"node_filter": {"enabled": true, "node_name": "n1"}}))
+            .node
+            .as_deref(),
         Some("n1")
     );
 }

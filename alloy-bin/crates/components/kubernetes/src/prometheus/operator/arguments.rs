@@ -40,12 +40,18 @@ struct Defaults {
 
 impl<M: Monitors> Decode for Arguments<M> {
     fn decode(body: &mut Body<'_>) -> Self {
-        let roles = [("endpoints", Role::Endpoints), ("endpointslice", Role::EndpointSlice)];
+        let roles = [
+            ("endpoints", Role::Endpoints),
+            ("endpointslice", Role::EndpointSlice),
+        ];
         let (mut role, mut allows_files) = (Role::Pod, false);
         if M::KIND == Kind::Service {
             let name: Value = body.optional("kubernetes_role", "endpoints".into());
             role = ConversionError::one_of(&name, &roles).unwrap_or_else(|_| {
-                body.error_at("kubernetes_role", "must be \"endpoints\" or \"endpointslice\"");
+                body.error_at(
+                    "kubernetes_role",
+                    "must be \"endpoints\" or \"endpointslice\"",
+                );
                 Role::Endpoints
             });
             allows_files = body.optional("allow_arbitrary_file_access", false);
@@ -55,7 +61,9 @@ impl<M: Monitors> Decode for Arguments<M> {
             access: body.block("client").unwrap_or_default(),
             forward_to: body.required("forward_to"),
             namespaces: body.optional("namespaces", Vec::new()),
-            selector: selector.map(|selector| selector.to_string()).unwrap_or_default(),
+            selector: selector
+                .map(|selector| selector.to_string())
+                .unwrap_or_default(),
             sync_timeout: body.optional("informer_sync_timeout", Duration::from_secs(60)),
             role,
             allows_files,
@@ -71,7 +79,8 @@ impl Decode for Selector {
     fn decode(body: &mut Body<'_>) -> Self {
         let labels: BTreeMap<String, String> = body.optional("match_labels", BTreeMap::new());
         let expressions = body.blocks_of(&["match_expression"], |_, body| {
-            let (key, operator): (String, String) = (body.required("key"), body.required("operator"));
+            let (key, operator): (String, String) =
+                (body.required("key"), body.required("operator"));
             let requirement = Requirement::new(key, &operator, body.optional("values", Vec::new()));
             requirement.map_err(|problem| body.error(problem)).ok()
         });
@@ -94,12 +103,19 @@ impl Decode for Defaults {
             }
         }
         let mut others = Map::new();
-        for name in ["scrape_native_histograms", "scrape_classic_histograms", "honor_metadata"] {
+        for name in [
+            "scrape_native_histograms",
+            "scrape_classic_histograms",
+            "honor_metadata",
+        ] {
             others.insert(name.to_owned(), body.optional(name, false).into());
         }
         for (name, word) in [
             ("default_sample_limit", "sample_limit"),
-            ("native_histogram_bucket_limit", "native_histogram_bucket_limit"),
+            (
+                "native_histogram_bucket_limit",
+                "native_histogram_bucket_limit",
+            ),
         ] {
             others.insert(word.to_owned(), body.optional(name, 0_u64).into());
         }
@@ -107,7 +123,11 @@ impl Decode for Defaults {
         others.insert(name.to_owned(), body.optional(name, 0.0).into());
         // Zero means that the value is not set, as in Alloy.
         let set = |duration: Duration, default| {
-            if duration.is_zero() { Duration::from_secs(default) } else { duration }
+            if duration.is_zero() {
+                Duration::from_secs(default)
+            } else {
+                duration
+            }
         };
         Defaults {
             interval: set(body.optional("default_scrape_interval", Duration::ZERO), 60),
@@ -126,13 +146,24 @@ impl<M> Arguments<M> {
     /// Adds the defaults to a scrape configuration. The default timeout is never longer than the
     /// interval.
     pub(super) fn fill(&self, config: &mut Map<String, Json>) {
-        let Defaults { interval, timeout, others } = &self.defaults;
-        let own =
-            config.get("scrape_interval").and_then(Json::as_str).and_then(duration).unwrap_or(*interval);
+        let Defaults {
+            interval,
+            timeout,
+            others,
+        } = &self.defaults;
+        let own = config
+            .get("scrape_interval")
+            .and_then(Json::as_str)
+            .and_then(duration)
+            .unwrap_or(*interval);
         let timeout = own.min(*timeout);
         let paces = [("scrape_interval", own), ("scrape_timeout", timeout)];
-        let paces = paces
-            .map(|(name, duration)| (name.to_owned(), Json::from(format!("{}ms", duration.as_millis()))));
+        let paces = paces.map(|(name, duration)| {
+            (
+                name.to_owned(),
+                Json::from(format!("{}ms", duration.as_millis())),
+            )
+        });
         for (name, value) in others.clone().into_iter().chain(paces) {
             config.entry(name).or_insert(value);
         }

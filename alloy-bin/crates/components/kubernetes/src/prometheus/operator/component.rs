@@ -158,7 +158,10 @@ impl<M: Monitors> Operator<M> {
 
     fn show(&self, state: &mut State<M>) {
         let problems = state.problems();
-        for problem in problems.iter().filter(|problem| !state.shown.contains(*problem)) {
+        for problem in problems
+            .iter()
+            .filter(|problem| !state.shown.contains(*problem))
+        {
             tracing::warn!(
                 component_id = &*self.id,
                 problem,
@@ -168,11 +171,21 @@ impl<M: Monitors> Operator<M> {
         self.monitors.store(state.monitors(), Relaxed);
         self.problems.store(problems.len(), Relaxed);
         let troubles = state.troubles();
-        let shown: Vec<&str> = problems.iter().take(PROBLEMS_SHOWN).map(String::as_str).collect();
+        let shown: Vec<&str> = problems
+            .iter()
+            .take(PROBLEMS_SHOWN)
+            .map(String::as_str)
+            .collect();
         let text = [
-            (!troubles.is_empty()).then(|| format!("targets may be out of date: {}", troubles.join("; "))),
-            (!problems.is_empty())
-                .then(|| format!("{} problems with monitors: {}", problems.len(), shown.join("; "))),
+            (!troubles.is_empty())
+                .then(|| format!("targets may be out of date: {}", troubles.join("; "))),
+            (!problems.is_empty()).then(|| {
+                format!(
+                    "{} problems with monitors: {}",
+                    problems.len(),
+                    shown.join("; ")
+                )
+            }),
         ];
         let text: Vec<String> = text.into_iter().flatten().collect();
         if text.is_empty() {

@@ -16,7 +16,11 @@ pub(super) struct Reader<'a> {
 
 impl Reader<'_> {
     /// Reads all credentials and connection settings of an endpoint.
-    pub(super) fn read(&self, endpoint: &mut Fields, config: &mut Map<String, Json>) -> Result<(), String> {
+    pub(super) fn read(
+        &self,
+        endpoint: &mut Fields,
+        config: &mut Map<String, Json>,
+    ) -> Result<(), String> {
         self.connection(endpoint, config)?;
         if let Some(file) = endpoint.take("bearerTokenFile").filter(|file| file != "") {
             self.check_file(endpoint, "bearerTokenFile")?;
@@ -24,7 +28,10 @@ impl Reader<'_> {
         }
         let token: Option<Reference> = endpoint.read("bearerTokenSecret")?;
         if let Some(token) = token.filter(|token| !token.name.is_empty()) {
-            config.insert("bearer_token".to_owned(), self.secrets.secret(self.namespace, &token)?.into());
+            config.insert(
+                "bearer_token".to_owned(),
+                self.secrets.secret(self.namespace, &token)?.into(),
+            );
         }
         if let Some(mut fields) = endpoint.object("basicAuth")? {
             let mut basic = Map::new();
@@ -38,7 +45,11 @@ impl Reader<'_> {
         if let Some(mut fields) = endpoint.object("authorization")? {
             let mut authorization = Map::new();
             let kind = fields.read_or::<String>("type")?;
-            let kind = if kind.trim().is_empty() { "Bearer".to_owned() } else { kind.trim().to_owned() };
+            let kind = if kind.trim().is_empty() {
+                "Bearer".to_owned()
+            } else {
+                kind.trim().to_owned()
+            };
             authorization.insert("type".to_owned(), kind.into());
             if let Some(text) = self.secret(&mut fields, "credentials")? {
                 authorization.insert("credentials".to_owned(), text);
@@ -51,14 +62,19 @@ impl Reader<'_> {
             let id = self.secrets.either(self.namespace, &id)?;
             oauth2.insert(
                 "client_id".to_owned(),
-                id.ok_or_else(|| fields.error("clientId", "is missing"))?.into(),
+                id.ok_or_else(|| fields.error("clientId", "is missing"))?
+                    .into(),
             );
             if let Some(text) = self.secret(&mut fields, "clientSecret")? {
                 oauth2.insert("client_secret".to_owned(), text);
             }
             fields.pass(
                 &mut oauth2,
-                &[("tokenUrl", "token_url"), ("scopes", "scopes"), ("endpointParams", "endpoint_params")],
+                &[
+                    ("tokenUrl", "token_url"),
+                    ("scopes", "scopes"),
+                    ("endpointParams", "endpoint_params"),
+                ],
             );
             self.connection(&mut fields, &mut oauth2)?;
             config.insert("oauth2".to_owned(), finished(fields, oauth2)?);
@@ -75,13 +91,19 @@ impl Reader<'_> {
         if let Some(mut fields) = fields.object("tlsConfig")? {
             let mut tls = Map::new();
             for name in ["ca", "cert"] {
-                let text = self.secrets.either(self.namespace, &fields.read_or(name)?)?;
+                let text = self
+                    .secrets
+                    .either(self.namespace, &fields.read_or(name)?)?;
                 tls.extend(text.map(|text| (name.to_owned(), text.into())));
             }
             if let Some(text) = self.secret(&mut fields, "keySecret")? {
                 tls.insert("key".to_owned(), text);
             }
-            for (name, other) in [("caFile", "ca_file"), ("certFile", "cert_file"), ("keyFile", "key_file")] {
+            for (name, other) in [
+                ("caFile", "ca_file"),
+                ("certFile", "cert_file"),
+                ("keyFile", "key_file"),
+            ] {
                 if let Some(file) = fields.take(name).filter(|file| file != "") {
                     self.check_file(&fields, name)?;
                     tls.insert(other.to_owned(), file);
@@ -101,7 +123,9 @@ impl Reader<'_> {
             for name in headers.unknown().collect::<Vec<_>>() {
                 let name = name.rsplit('.').next().unwrap_or_default().to_owned();
                 let references: Vec<Reference> = headers.read_or(&name)?;
-                let texts = references.iter().map(|reference| self.secrets.secret(self.namespace, reference));
+                let texts = references
+                    .iter()
+                    .map(|reference| self.secrets.secret(self.namespace, reference));
                 values.insert(name, texts.collect::<Result<Vec<_>, _>>()?.into());
             }
             config.insert("proxy_connect_header".to_owned(), values.into());
@@ -124,10 +148,10 @@ impl Reader<'_> {
     fn check_file(&self, fields: &Fields, name: &str) -> Result<(), String> {
         match self.allows_files {
             true => Ok(()),
-            false => {
-                Err(fields
-                    .error(name, "files of the agent may be named with allow_arbitrary_file_access only"))
-            }
+            false => Err(fields.error(
+                name,
+                "files of the agent may be named with allow_arbitrary_file_access only",
+            )),
         }
     }
 }

@@ -13,7 +13,10 @@ impl Fields {
     /// Wraps the fields of an object. `inside` is the path to the object, for error messages.
     pub(crate) fn new(inside: &str, object: &Json) -> Result<Self, String> {
         match object {
-            Json::Object(fields) => Ok(Fields { inside: inside.to_owned(), rest: fields.clone() }),
+            Json::Object(fields) => Ok(Fields {
+                inside: inside.to_owned(),
+                rest: fields.clone(),
+            }),
             _ => Err(format!("{inside}: is no object")),
         }
     }
@@ -31,19 +34,26 @@ impl Fields {
     /// Removes a field and converts its value to this type.
     pub(crate) fn read<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, String> {
         let value = self.take(name);
-        value.map(|value| serde_json::from_value(value).map_err(|error| self.error(name, error))).transpose()
+        value
+            .map(|value| serde_json::from_value(value).map_err(|error| self.error(name, error)))
+            .transpose()
     }
 
     /// Removes a field and converts its value to this type. A missing field has the type's default
     /// value.
-    pub(crate) fn read_or<T: DeserializeOwned + Default>(&mut self, name: &str) -> Result<T, String> {
+    pub(crate) fn read_or<T: DeserializeOwned + Default>(
+        &mut self,
+        name: &str,
+    ) -> Result<T, String> {
         Ok(self.read(name)?.unwrap_or_default())
     }
 
     /// Removes a field that contains an object, and returns the fields of that object.
     pub(crate) fn object(&mut self, name: &str) -> Result<Option<Fields>, String> {
         let place = self.place(name);
-        self.take(name).map(|object| Fields::new(&place, &object)).transpose()
+        self.take(name)
+            .map(|object| Fields::new(&place, &object))
+            .transpose()
     }
 
     /// Moves fields to a configuration, where they get other names.
@@ -61,7 +71,11 @@ impl Fields {
     }
 
     fn place(&self, name: &str) -> String {
-        if self.inside.is_empty() { name.to_owned() } else { format!("{}.{name}", self.inside) }
+        if self.inside.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{}.{name}", self.inside)
+        }
     }
 
     /// Returns the paths of the fields that were not read.

@@ -55,7 +55,9 @@ impl Polled {
     /// Checks the arguments, and makes a finding of them.
     pub(super) fn checked(kind: PolledKind, config: Map<String, Json>) -> Result<Finding, String> {
         match kind {
-            PolledKind::Http => decode_foreign::<http::Arguments>(&config, &super::job::MAPS).map(drop),
+            PolledKind::Http => {
+                decode_foreign::<http::Arguments>(&config, &super::job::MAPS).map(drop)
+            }
             PolledKind::Dns => decode_foreign::<dns::Arguments>(&config, &[]).map(drop),
         }
         .map_err(|problems| problems.join("; "))?;

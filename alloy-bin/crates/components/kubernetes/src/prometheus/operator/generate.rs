@@ -24,7 +24,10 @@ pub(super) struct Common {
 impl Common {
     pub(super) fn read(kind: Kind, role: Role, monitor: &mut Fields) -> Result<Self, String> {
         let config = limits(monitor)?;
-        let role = match (kind, monitor.read_or::<String>("serviceDiscoveryRole")?.as_str()) {
+        let role = match (
+            kind,
+            monitor.read_or::<String>("serviceDiscoveryRole")?.as_str(),
+        ) {
             (Kind::Service, "Endpoints") => Role::Endpoints,
             (Kind::Service, "EndpointSlice") => Role::EndpointSlice,
             _ => role,
@@ -47,14 +50,23 @@ impl Common {
         endpoint: &mut Fields,
         credentials: &Reader<'_>,
     ) -> Result<Map<String, Json>, String> {
-        let kind = if self.kind == Kind::Service { "serviceMonitor" } else { "podMonitor" };
+        let kind = if self.kind == Kind::Service {
+            "serviceMonitor"
+        } else {
+            "podMonitor"
+        };
         let mut config = self.config.clone();
-        config
-            .insert("job_name".to_owned(), format!("{kind}/{}/{}/{index}", meta.namespace, meta.name).into());
+        config.insert(
+            "job_name".to_owned(),
+            format!("{kind}/{}/{}/{index}", meta.namespace, meta.name).into(),
+        );
         let honors: bool = endpoint.read_or("honorLabels")?;
         config.insert("honor_labels".to_owned(), honors.into());
-        let names =
-            [("interval", "scrape_interval"), ("scrapeTimeout", "scrape_timeout"), ("path", "metrics_path")];
+        let names = [
+            ("interval", "scrape_interval"),
+            ("scrapeTimeout", "scrape_timeout"),
+            ("path", "metrics_path"),
+        ];
         texts(endpoint, &mut config, &names)?;
         let names = [
             ("honorTimestamps", "honor_timestamps"),
@@ -81,21 +93,28 @@ impl Common {
         let mut rules = vec![first_rule()];
         let filters = endpoint.read::<bool>("filterRunning")?.unwrap_or(true);
         let running = json!({"action": "drop", "source_labels": ["__meta_kubernetes_pod_phase"], "regex": "(Failed|Succeeded)"});
-        let keep =
-            |label: &str, regex: &Json| json!({"action": "keep", "source_labels": [label], "regex": regex});
+        let keep = |label: &str, regex: &Json| json!({"action": "keep", "source_labels": [label], "regex": regex});
         let label = |from: &str, to: &str| json!({"source_labels": [format!("__meta_kubernetes_{from}")], "target_label": to});
         let port: String = endpoint.read_or("port")?;
-        let number = endpoint.take("portNumber").filter(|number| self.kind == Kind::Pod && *number != 0);
-        let target = endpoint.take("targetPort").filter(|target| *target != 0 && *target != "");
+        let number = endpoint
+            .take("portNumber")
+            .filter(|number| self.kind == Kind::Pod && *number != 0);
+        let target = endpoint
+            .take("targetPort")
+            .filter(|target| *target != 0 && *target != "");
         let by_container = |port: &Json| {
             let what = if port.is_string() { "name" } else { "number" };
-            keep(&format!("__meta_kubernetes_pod_container_port_{what}"), port)
+            keep(
+                &format!("__meta_kubernetes_pod_container_port_{what}"),
+                port,
+            )
         };
         let by_port = match (self.kind, port.as_str()) {
             (_, "") => number.as_ref().or(target.as_ref()).map(by_container),
-            (Kind::Service, port) => {
-                Some(keep(&format!("__meta_kubernetes_{}_port_name", self.prefix()), &port.into()))
-            }
+            (Kind::Service, port) => Some(keep(
+                &format!("__meta_kubernetes_{}_port_name", self.prefix()),
+                &port.into(),
+            )),
             (_, port) => Some(by_container(&port.into())),
         };
         match self.kind {
@@ -109,19 +128,36 @@ impl Common {
                         "replacement": "${1}", "target_label": to,
                     }));
                 }
-                rules.extend([label("namespace", "namespace"), label("service_name", "service")]);
-                rules.extend([label("pod_name", "pod"), label("pod_container_name", "container")]);
+                rules.extend([
+                    label("namespace", "namespace"),
+                    label("service_name", "service"),
+                ]);
+                rules.extend([
+                    label("pod_name", "pod"),
+                    label("pod_container_name", "container"),
+                ]);
                 rules.extend(filters.then_some(running));
-                rules.extend(self.target_labels.iter().map(|name| copied("service", name, name)));
+                rules.extend(
+                    self.target_labels
+                        .iter()
+                        .map(|name| copied("service", name, name)),
+                );
             }
             _ => {
                 rules.extend(filters.then_some(running));
                 rules.extend(by_port);
                 rules.push(label("namespace", "namespace"));
-                rules.extend([label("pod_container_name", "container"), label("pod_name", "pod")]);
+                rules.extend([
+                    label("pod_container_name", "container"),
+                    label("pod_name", "pod"),
+                ]);
             }
         }
-        rules.extend(self.pod_target_labels.iter().map(|name| copied("pod", name, name)));
+        rules.extend(
+            self.pod_target_labels
+                .iter()
+                .map(|name| copied("pod", name, name)),
+        );
         let of = match self.kind {
             Kind::Service => {
                 rules.push(json!({
@@ -149,7 +185,11 @@ impl Common {
 
     /// Returns the prefix of the discovery labels for addresses.
     fn prefix(&self) -> &'static str {
-        if self.role == Role::EndpointSlice { "endpointslice" } else { "endpoint" }
+        if self.role == Role::EndpointSlice {
+            "endpointslice"
+        } else {
+            "endpoint"
+        }
     }
 }
 
@@ -163,9 +203,18 @@ pub(super) fn limits(monitor: &mut Fields) -> Result<Map<String, Json>, String> 
         ("labelNameLengthLimit", "label_name_length_limit"),
         ("labelValueLengthLimit", "label_value_length_limit"),
         ("scrapeNativeHistograms", "scrape_native_histograms"),
-        ("scrapeClassicHistograms", "always_scrape_classic_histograms"),
-        ("convertClassicHistogramsToNHCB", "convert_classic_histograms_to_nhcb"),
-        ("nativeHistogramBucketLimit", "native_histogram_bucket_limit"),
+        (
+            "scrapeClassicHistograms",
+            "always_scrape_classic_histograms",
+        ),
+        (
+            "convertClassicHistogramsToNHCB",
+            "convert_classic_histograms_to_nhcb",
+        ),
+        (
+            "nativeHistogramBucketLimit",
+            "native_histogram_bucket_limit",
+        ),
         ("fallbackScrapeProtocol", "fallback_scrape_protocol"),
         ("bodySizeLimit", "body_size_limit"),
     ];
@@ -173,7 +222,10 @@ pub(super) fn limits(monitor: &mut Fields) -> Result<Map<String, Json>, String> 
     if let Some(factor) = monitor.take("nativeHistogramMinBucketFactor") {
         let factor = quantity(&factor)
             .ok_or_else(|| monitor.error("nativeHistogramMinBucketFactor", "is no number"))?;
-        config.insert("native_histogram_min_bucket_factor".to_owned(), factor.into());
+        config.insert(
+            "native_histogram_min_bucket_factor".to_owned(),
+            factor.into(),
+        );
     }
     let protocols: Vec<String> = monitor.read_or("scrapeProtocols")?;
     if !protocols.is_empty() {
@@ -205,7 +257,10 @@ pub(super) fn texts(
 
 /// Reads a scheme in any case of letters.
 pub(super) fn scheme(from: &mut Fields, config: &mut Map<String, Json>) -> Result<(), String> {
-    if let Some(scheme) = from.read::<String>("scheme")?.filter(|scheme| !scheme.is_empty()) {
+    if let Some(scheme) = from
+        .read::<String>("scheme")?
+        .filter(|scheme| !scheme.is_empty())
+    {
         config.insert("scheme".to_owned(), scheme.to_lowercase().into());
     }
     Ok(())
@@ -239,9 +294,13 @@ pub(super) fn relabelings(endpoint: &mut Fields, name: &str) -> Result<Vec<Json>
         fields.pass(&mut config, &names);
         // Empty values count as missing, except for the separator and the replacement.
         let is_empty = |value: &Json| *value == "" || *value == 0 || *value == json!([]);
-        config
-            .retain(|name, value| ["separator", "replacement"].contains(&name.as_str()) || !is_empty(value));
-        if let Some(action) = fields.read::<String>("action")?.filter(|action| !action.is_empty()) {
+        config.retain(|name, value| {
+            ["separator", "replacement"].contains(&name.as_str()) || !is_empty(value)
+        });
+        if let Some(action) = fields
+            .read::<String>("action")?
+            .filter(|action| !action.is_empty())
+        {
             config.insert("action".to_owned(), action.to_lowercase().into());
         }
         match fields.unknown().next() {

@@ -45,7 +45,10 @@ pub(super) type PacedTarget = (Spec, Pace, Option<Arc<str>>);
 
 /// Settings that have different names in Prometheus and in `prometheus.scrape`.
 const RENAMED: [(&str, &str); 2] = [
-    ("always_scrape_classic_histograms", "scrape_classic_histograms"),
+    (
+        "always_scrape_classic_histograms",
+        "scrape_classic_histograms",
+    ),
     ("fallback_scrape_protocol", "scrape_fallback_protocol"),
 ];
 const RENAMED_TLS: [(&str, &str); 3] = [("ca", "ca_pem"), ("cert", "cert_pem"), ("key", "key_pem")];
@@ -53,7 +56,11 @@ const RENAMED_TLS: [(&str, &str); 3] = [("ca", "ca_pem"), ("cert", "cert_pem"), 
 pub(super) const MAPS: [&str; 3] = ["params", "endpoint_params", "proxy_connect_header"];
 
 /// Returns the jobs of a monitor.
-pub(super) fn jobs<M: Monitors>(monitor: &Monitor<M>, arguments: &Arguments<M>, secrets: &Secrets) -> Made {
+pub(super) fn jobs<M: Monitors>(
+    monitor: &Monitor<M>,
+    arguments: &Arguments<M>,
+    secrets: &Secrets,
+) -> Made {
     let mut made = Made::default();
     if let Err(problem) = made.read(monitor, arguments, secrets) {
         made.jobs.clear();
@@ -74,20 +81,31 @@ impl Made {
             return Err("spec is no object".to_owned());
         }
         let mut fields = Fields::new("", &monitor.spec)?;
-        let credentials =
-            Reader { secrets, namespace: &meta.namespace, allows_files: arguments.allows_files };
+        let credentials = Reader {
+            secrets,
+            namespace: &meta.namespace,
+            allows_files: arguments.allows_files,
+        };
         match M::KIND {
-            Kind::Service => self.endpoints("endpoints", monitor, &mut fields, arguments, &credentials)?,
-            Kind::Pod => {
-                self.endpoints("podMetricsEndpoints", monitor, &mut fields, arguments, &credentials)?
+            Kind::Service => {
+                self.endpoints("endpoints", monitor, &mut fields, arguments, &credentials)?
             }
+            Kind::Pod => self.endpoints(
+                "podMetricsEndpoints",
+                monitor,
+                &mut fields,
+                arguments,
+                &credentials,
+            )?,
             Kind::Probe => {
                 let generated = probe::generate(meta, &mut fields, &credentials)?;
                 self.add("", Ok(generated), arguments);
             }
             Kind::ScrapeConfig => {
                 let common = scrape_config::Common::read(meta, &mut fields, &credentials)?;
-                for (place, generated) in common.jobs(&mut fields, &credentials, &arguments.access)? {
+                for (place, generated) in
+                    common.jobs(&mut fields, &credentials, &arguments.access)?
+                {
                     self.add(&place, generated, arguments);
                 }
             }
@@ -110,16 +128,26 @@ impl Made {
         let selector = Selector::read(fields)?;
         let namespaces = namespaces(fields, meta)?;
         let mut attach = fields.object("attachMetadata")?;
-        let with_node = attach.as_mut().map(|attach| attach.read_or("node")).transpose()?.unwrap_or(false);
+        let with_node = attach
+            .as_mut()
+            .map(|attach| attach.read_or("node"))
+            .transpose()?
+            .unwrap_or(false);
         let endpoints: Vec<Json> = fields.read_or(name)?;
         // Selectors work in the same way with each mechanism.
         fields.take("selectorMechanism");
-        let selection = Selection { namespaces, role: common.role, with_node, selector };
+        let selection = Selection {
+            namespaces,
+            role: common.role,
+            with_node,
+            selector,
+        };
         for (index, endpoint) in endpoints.iter().enumerate() {
             let place = format!("{name}[{index}]");
             let generated = Fields::new("", endpoint).and_then(|mut fields| {
                 let config = common.generate(meta, index, &mut fields, credentials)?;
-                self.unknown.extend(fields.unknown().map(|name| format!("{place}.{name}")));
+                self.unknown
+                    .extend(fields.unknown().map(|name| format!("{place}.{name}")));
                 Ok((config, Finding::Selected(selection.clone())))
             });
             self.add(&place, generated, arguments);
@@ -138,7 +166,12 @@ impl Made {
         let job = generated.and_then(|(config, finding)| {
             let name = config["job_name"].as_str().unwrap_or_default().to_owned();
             let (rules, options) = understood(config, arguments)?;
-            Ok(Job { name, finding, rules, options })
+            Ok(Job {
+                name,
+                finding,
+                rules,
+                options,
+            })
         });
         match job {
             Ok(job) => self.jobs.push(job),
@@ -162,7 +195,9 @@ pub(crate) fn relabeling_rules(from: &mut Fields, name: &str) -> Result<Rules, S
     let rules = generate::relabelings(from, name)?;
     let listed = (!rules.is_empty()).then(|| ("rule".to_owned(), Json::from(rules)));
     let decoded = decode_foreign::<Listed>(&listed.into_iter().collect(), &[]);
-    decoded.map(|listed| listed.0).map_err(|problems| format!("{name}: {}", problems.join("; ")))
+    decoded
+        .map(|listed| listed.0)
+        .map_err(|problems| format!("{name}: {}", problems.join("; ")))
 }
 
 /// Converts a scrape configuration to the arguments of `prometheus.scrape`, and decodes them.
@@ -171,15 +206,20 @@ fn understood<M>(
     arguments: &Arguments<M>,
 ) -> Result<(Rules, Options), String> {
     let mut rules = |name: &str| {
-        let listed = config.remove(name).map(|listed| ("rule".to_owned(), listed));
+        let listed = config
+            .remove(name)
+            .map(|listed| ("rule".to_owned(), listed));
         let decoded = decode_foreign::<Listed>(&listed.into_iter().collect(), &[]);
-        decoded.map(|listed| listed.0).map_err(|problems| format!("{name}: {}", problems.join("; ")))
+        decoded
+            .map(|listed| listed.0)
+            .map_err(|problems| format!("{name}: {}", problems.join("; ")))
     };
     let (targets, series) = (rules("relabel_configs")?, rules("metric_relabel_configs")?);
     understood_connection(&mut config)?;
     rename(&mut config, &RENAMED);
     arguments.fill(&mut config);
-    let mut options: Options = decode_foreign(&config, &MAPS).map_err(|problems| problems.join("; "))?;
+    let mut options: Options =
+        decode_foreign(&config, &MAPS).map_err(|problems| problems.join("; "))?;
     options.settings.rules = SeriesRules::new(series);
     Ok((targets, options))
 }
@@ -189,12 +229,15 @@ pub(super) fn understood_connection(config: &mut Map<String, Json>) -> Result<()
     for name in ["scrape_interval", "scrape_timeout", "refresh_interval"] {
         if let Some(text) = config.get_mut(name) {
             let duration = text.as_str().and_then(duration);
-            let duration = duration.ok_or_else(|| format!("{name}: {text} is no duration such as 1m30s"))?;
+            let duration =
+                duration.ok_or_else(|| format!("{name}: {text} is no duration such as 1m30s"))?;
             *text = format!("{}ms", duration.as_millis()).into();
         }
     }
     for place in ["tls_config", "oauth2"] {
-        let Some(Json::Object(fields)) = config.get_mut(place) else { continue };
+        let Some(Json::Object(fields)) = config.get_mut(place) else {
+            continue;
+        };
         match fields.get_mut("tls_config") {
             Some(Json::Object(inner)) => rename(inner, &RENAMED_TLS),
             _ => rename(fields, &RENAMED_TLS),
@@ -228,7 +271,10 @@ impl Job {
         let mut defaults = vec![
             ("job".to_owned(), self.name.clone()),
             ("__scheme__".to_owned(), std::mem::take(&mut common.scheme)),
-            ("__metrics_path__".to_owned(), std::mem::take(&mut common.path)),
+            (
+                "__metrics_path__".to_owned(),
+                std::mem::take(&mut common.path),
+            ),
             ("__scrape_interval__".to_owned(), written(pace.interval)),
             ("__scrape_timeout__".to_owned(), written(pace.timeout)),
         ];
@@ -243,7 +289,11 @@ impl Job {
             for (name, value) in &defaults {
                 labels.entry(name.clone()).or_insert_with(|| value.clone());
             }
-            let mut set = LabelSet::new(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+            let mut set = LabelSet::new(
+                labels
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.as_str())),
+            );
             if !first.apply(&mut set) || !self.rules.apply(&mut set) {
                 continue;
             }
@@ -251,11 +301,20 @@ impl Job {
                 (!name.starts_with("__meta_")).then(|| (name.into_owned(), value.into_owned()))
             };
             let pairs = set.into_pairs();
-            let zone = zone_labels
-                .zone(|wanted| pairs.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value));
+            let zone = zone_labels.zone(|wanted| {
+                pairs
+                    .iter()
+                    .find(|(name, _)| name == wanted)
+                    .map(|(_, value)| &**value)
+            });
             let mut target = Target(pairs.into_iter().filter_map(own).collect());
             // The parameter is not part of the target's key, unless a rule has changed it.
-            for (name, values) in self.options.params.iter().filter(|(_, values)| values.len() > 1) {
+            for (name, values) in self
+                .options
+                .params
+                .iter()
+                .filter(|(_, values)| values.len() > 1)
+            {
                 let label = format!("__param_{name}");
                 if target.get(&label) == values.first().map(String::as_str) {
                     target.0.remove(&label);

@@ -82,18 +82,29 @@ impl Requirement {
             "NotIn" => Relation::NotIn,
             "Exists" => Relation::Exists,
             "DoesNotExist" => Relation::DoesNotExist,
-            other => return Err(format!("{other:?} is none of In, NotIn, Exists, DoesNotExist")),
+            other => {
+                return Err(format!(
+                    "{other:?} is none of In, NotIn, Exists, DoesNotExist"
+                ));
+            }
         };
         let needs_values = matches!(operator, Relation::In | Relation::NotIn);
         if needs_values == values.is_empty() {
-            return Err(format!("{key}: In and NotIn need values, the others have none"));
+            return Err(format!(
+                "{key}: In and NotIn need values, the others have none"
+            ));
         }
-        Ok(Requirement { key, operator, values })
+        Ok(Requirement {
+            key,
+            operator,
+            values,
+        })
     }
 
     fn is_met(&self, labels: &BTreeMap<Box<str>, Box<str>>) -> bool {
         let value = labels.get(self.key.as_str());
-        let is_among = || value.is_some_and(|value| self.values.iter().any(|wanted| **wanted == **value));
+        let is_among =
+            || value.is_some_and(|value| self.values.iter().any(|wanted| **wanted == **value));
         match self.operator {
             Relation::In => is_among(),
             Relation::NotIn => !is_among(),
@@ -120,26 +131,35 @@ impl Selector {
     /// Creates a selector that requires these labels and all other requirements.
     pub(super) fn new(labels: BTreeMap<String, String>, others: Vec<Requirement>) -> Self {
         let exact = labels.into_iter();
-        let exact =
-            exact.map(|(key, value)| Requirement { key, operator: Relation::In, values: vec![value] });
+        let exact = exact.map(|(key, value)| Requirement {
+            key,
+            operator: Relation::In,
+            values: vec![value],
+        });
         Selector(exact.chain(others).collect())
     }
 
     /// Reads the selector of a monitor. An empty one selects everything.
     pub(super) fn read(monitor: &mut Fields) -> Result<Self, String> {
-        Selector::optional(monitor, "selector")?.ok_or_else(|| monitor.error("selector", "is missing"))
+        Selector::optional(monitor, "selector")?
+            .ok_or_else(|| monitor.error("selector", "is missing"))
     }
 
     /// Reads the selector in a field, if there is one.
     pub(crate) fn optional(from: &mut Fields, name: &str) -> Result<Option<Self>, String> {
-        let Some(mut fields) = from.object(name)? else { return Ok(None) };
+        let Some(mut fields) = from.object(name)? else {
+            return Ok(None);
+        };
         let labels = fields.read_or("matchLabels")?;
         let mut others = Vec::new();
         for expression in fields.read_or::<Vec<Json>>("matchExpressions")? {
             let mut fields = Fields::new(&format!("{name}.matchExpressions"), &expression)?;
             let operator: String = fields.read_or("operator")?;
-            let requirement = Requirement::new(fields.read_or("key")?, &operator, fields.read_or("values")?);
-            others.push(requirement.map_err(|problem| format!("{name}.matchExpressions: {problem}"))?);
+            let requirement =
+                Requirement::new(fields.read_or("key")?, &operator, fields.read_or("values")?);
+            others.push(
+                requirement.map_err(|problem| format!("{name}.matchExpressions: {problem}"))?,
+            );
         }
         Ok(Some(Selector::new(labels, others)))
     }

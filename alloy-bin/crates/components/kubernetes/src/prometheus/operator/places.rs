@@ -49,19 +49,24 @@ impl Places {
                 _ => None,
             })
         };
-        let named: BTreeSet<&String> =
-            selections().flat_map(|selection| selection.namespaces.iter().flatten()).collect();
-        let many =
-            named.len() > NAMESPACES_MAX || selections().any(|selection| selection.namespaces.is_none());
+        let named: BTreeSet<&String> = selections()
+            .flat_map(|selection| selection.namespaces.iter().flatten())
+            .collect();
+        let many = named.len() > NAMESPACES_MAX
+            || selections().any(|selection| selection.namespaces.is_none());
         self.is_whole = many && reads_all;
-        let wanted: BTreeSet<Place> = selections().flat_map(|selection| self.places(selection)).collect();
+        let wanted: BTreeSet<Place> = selections()
+            .flat_map(|selection| self.places(selection))
+            .collect();
         // What is no longer needed is dropped only at the end, so that watches which both need
         // continue.
         let before = std::mem::take(self);
         self.is_whole = before.is_whole;
         for place in wanted {
             let known = before.selected.get(&place).cloned().map(Ok);
-            if let Some(sources) = noted(known.unwrap_or_else(|| sources_at(&place, access, id)), id) {
+            if let Some(sources) =
+                noted(known.unwrap_or_else(|| sources_at(&place, access, id)), id)
+            {
                 self.selected.insert(place, sources);
             }
         }
@@ -75,11 +80,15 @@ impl Places {
                 Finding::Polled(polled) if self.listing(polled).is_none() => {
                     let api = api.clone();
                     let new = || {
-                        polled.start(move || api.handle_change()).map(Arc::new).map_err(anyhow::Error::msg)
+                        polled
+                            .start(move || api.handle_change())
+                            .map(Arc::new)
+                            .map_err(anyhow::Error::msg)
                     };
                     let known = before.listing(polled).cloned().map(Ok);
                     let listing = noted(known.unwrap_or_else(new), id);
-                    self.polled.extend(listing.map(|listing| (polled.clone(), listing)));
+                    self.polled
+                        .extend(listing.map(|listing| (polled.clone(), listing)));
                 }
                 _ => {}
             }
@@ -87,14 +96,27 @@ impl Places {
     }
 
     fn sources(&self, wanted: &Arc<Wanted>) -> Option<&Arc<Sources>> {
-        self.discovered.iter().find(|sources| sources.wanted == *wanted)
+        self.discovered
+            .iter()
+            .find(|sources| sources.wanted == *wanted)
     }
 
     fn listing(&self, polled: &Arc<Polled>) -> Option<&Arc<Listing>> {
-        self.polled.iter().find(|(known, _)| known == polled).map(|(_, listing)| listing)
+        self.polled
+            .iter()
+            .find(|(known, _)| known == polled)
+            .map(|(_, listing)| listing)
     }
 
-    fn places(&self, Selection { namespaces, role, with_node, .. }: &Selection) -> Vec<Place> {
+    fn places(
+        &self,
+        Selection {
+            namespaces,
+            role,
+            with_node,
+            ..
+        }: &Selection,
+    ) -> Vec<Place> {
         let place = |namespace: &str| (*role, *with_node, namespace.to_owned());
         match namespaces {
             Some(names) if !self.is_whole => names.iter().map(|name| place(name)).collect(),
@@ -104,14 +126,30 @@ impl Places {
 
     /// Returns true if all origins are known.
     pub(super) fn are_complete(&self) -> bool {
-        self.selected.values().chain(&self.discovered).all(|sources| sources.are_complete())
-            && self.polled.iter().all(|(_, listing)| listing.generation() > 0)
+        self.selected
+            .values()
+            .chain(&self.discovered)
+            .all(|sources| sources.are_complete())
+            && self
+                .polled
+                .iter()
+                .all(|(_, listing)| listing.generation() > 0)
     }
 
     /// Returns the reasons why targets may be out of date.
     pub(super) fn troubles(&self) -> Vec<String> {
-        let sources = self.selected.values().chain(&self.discovered).flat_map(|sources| sources.troubles());
-        sources.chain(self.polled.iter().flat_map(|(_, listing)| listing.troubles())).collect()
+        let sources = self
+            .selected
+            .values()
+            .chain(&self.discovered)
+            .flat_map(|sources| sources.troubles());
+        sources
+            .chain(
+                self.polled
+                    .iter()
+                    .flat_map(|(_, listing)| listing.troubles()),
+            )
+            .collect()
     }
 
     /// Returns the targets of a job, or `None` while they are unknown.
@@ -119,13 +157,18 @@ impl Places {
         match finding {
             Finding::Listed(targets) => Some((0, Box::new(|| targets.clone()))),
             Finding::Discovered(wanted) => {
-                let sources = self.sources(wanted).filter(|sources| sources.are_complete())?;
+                let sources = self
+                    .sources(wanted)
+                    .filter(|sources| sources.are_complete())?;
                 Some((sources.number(), Box::new(|| sources.select(|_, _| true))))
             }
             Finding::Polled(polled) => {
                 let listing = self.listing(polled)?;
                 listing.targets()?;
-                Some((listing.generation(), Box::new(|| listing.targets().unwrap_or_default())))
+                Some((
+                    listing.generation(),
+                    Box::new(|| listing.targets().unwrap_or_default()),
+                ))
             }
             Finding::Selected(selection) => self.select(selection),
         }
@@ -135,13 +178,23 @@ impl Places {
         let places = self.places(selection);
         let sources: Option<Vec<&Arc<Sources>>> = places
             .iter()
-            .map(|place| self.selected.get(place).filter(|sources| sources.are_complete()))
+            .map(|place| {
+                self.selected
+                    .get(place)
+                    .filter(|sources| sources.are_complete())
+            })
             .collect();
         let sources = sources?;
         let number = sources.iter().map(|sources| sources.number()).sum();
-        let Selection { namespaces, selector, .. } = selection;
+        let Selection {
+            namespaces,
+            selector,
+            ..
+        } = selection;
         let is_wanted = |namespace: &str| {
-            namespaces.as_ref().is_none_or(|names| names.iter().any(|name| name == namespace))
+            namespaces
+                .as_ref()
+                .is_none_or(|names| names.iter().any(|name| name == namespace))
         };
         let targets = move || {
             let selected = |sources: &&Arc<Sources>| {
@@ -153,14 +206,25 @@ impl Places {
     }
 }
 
-fn sources_at((role, node, namespace): &Place, access: &Access, id: &str) -> anyhow::Result<Arc<Sources>> {
-    let names = if namespace.is_empty() { Vec::new() } else { vec![namespace.clone()] };
+fn sources_at(
+    (role, node, namespace): &Place,
+    access: &Access,
+    id: &str,
+) -> anyhow::Result<Arc<Sources>> {
+    let names = if namespace.is_empty() {
+        Vec::new()
+    } else {
+        vec![namespace.clone()]
+    };
     let wanted = Wanted {
         access: access.clone(),
         role: *role,
         namespaces: Namespaces { own: false, names },
         selectors: Vec::new(),
-        attach: Attach { node: *node, namespace: false },
+        attach: Attach {
+            node: *node,
+            namespace: false,
+        },
         all_nodes: true,
     };
     Sources::new(&Arc::new(wanted), id).map(Arc::new)
@@ -168,6 +232,12 @@ fn sources_at((role, node, namespace): &Place, access: &Access, id: &str) -> any
 
 /// Logs an error.
 fn noted<T>(result: anyhow::Result<T>, id: &str) -> Option<T> {
-    let note = |error| tracing::error!(component_id = id, error = format!("{error:#}"), "cannot watch");
+    let note = |error| {
+        tracing::error!(
+            component_id = id,
+            error = format!("{error:#}"),
+            "cannot watch"
+        )
+    };
     result.map_err(note).ok()
 }

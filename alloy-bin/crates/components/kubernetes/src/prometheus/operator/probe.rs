@@ -22,21 +22,36 @@ pub(super) fn generate(
     credentials: &Reader<'_>,
 ) -> Result<(Map<String, Json>, Finding), String> {
     let mut config = limits(probe)?;
-    config.insert("job_name".to_owned(), format!("probe/{}/{}", meta.namespace, meta.name).into());
+    config.insert(
+        "job_name".to_owned(),
+        format!("probe/{}/{}", meta.namespace, meta.name).into(),
+    );
     config.insert("honor_timestamps".to_owned(), true.into());
     let mut prober = probe.object("prober")?.ok_or("prober: is missing")?;
     let address: String = prober.read_or("url")?;
     if address.is_empty() {
         return Err("prober.url: is missing".to_owned());
     }
-    let path = prober.read::<String>("path")?.filter(|path| !path.is_empty());
-    config.insert("metrics_path".to_owned(), path.unwrap_or_else(|| PATH.to_owned()).into());
+    let path = prober
+        .read::<String>("path")?
+        .filter(|path| !path.is_empty());
+    config.insert(
+        "metrics_path".to_owned(),
+        path.unwrap_or_else(|| PATH.to_owned()).into(),
+    );
     scheme(&mut prober, &mut config)?;
     credentials.connection(&mut prober, &mut config)?;
     if let Some(place) = prober.unknown().next() {
         return Err(format!("{place}: is not supported here"));
     }
-    texts(probe, &mut config, &[("interval", "scrape_interval"), ("scrapeTimeout", "scrape_timeout")])?;
+    texts(
+        probe,
+        &mut config,
+        &[
+            ("interval", "scrape_interval"),
+            ("scrapeTimeout", "scrape_timeout"),
+        ],
+    )?;
     let params = params(probe)?;
     if !params.is_empty() {
         config.insert("params".to_owned(), json!(params));
@@ -48,7 +63,13 @@ pub(super) fn generate(
     }
     let finding = targets(meta, probe, &address, &mut rules)?;
     config.insert("relabel_configs".to_owned(), rules.into());
-    probe.pass(&mut config, &[("followRedirects", "follow_redirects"), ("enableHttp2", "enable_http2")]);
+    probe.pass(
+        &mut config,
+        &[
+            ("followRedirects", "follow_redirects"),
+            ("enableHttp2", "enable_http2"),
+        ],
+    );
     credentials.read(probe, &mut config)?;
     let rules = relabelings(probe, "metricRelabelings")?;
     if !rules.is_empty() {
@@ -71,7 +92,12 @@ fn params(probe: &mut Fields) -> Result<BTreeMap<String, Vec<String>>, String> {
     Ok(params)
 }
 
-fn targets(meta: &Meta, probe: &mut Fields, prober: &str, rules: &mut Vec<Json>) -> Result<Finding, String> {
+fn targets(
+    meta: &Meta,
+    probe: &mut Fields,
+    prober: &str,
+    rules: &mut Vec<Json>,
+) -> Result<Finding, String> {
     let mut targets = probe.object("targets")?.ok_or("targets: is missing")?;
     let to_prober = [
         json!({"source_labels": ["__param_target"], "target_label": "instance"}),
@@ -80,13 +106,17 @@ fn targets(meta: &Meta, probe: &mut Fields, prober: &str, rules: &mut Vec<Json>)
     // The list takes precedence over ingresses.
     if let Some(mut list) = targets.object("staticConfig")? {
         let mut labels: BTreeMap<String, String> = list.read_or("labels")?;
-        labels.entry("namespace".to_owned()).or_insert_with(|| meta.namespace.to_string());
+        labels
+            .entry("namespace".to_owned())
+            .or_insert_with(|| meta.namespace.to_string());
         rules.push(json!({"source_labels": ["__address__"], "target_label": "__param_target"}));
         rules.extend(to_prober);
         rules.extend(relabelings(&mut list, "relabelingConfigs")?);
         return Ok(Finding::Listed(listed(list.read_or("static")?, &labels)));
     }
-    let mut ingress = targets.object("ingress")?.ok_or("targets: has neither staticConfig nor ingress")?;
+    let mut ingress = targets
+        .object("ingress")?
+        .ok_or("targets: has neither staticConfig nor ingress")?;
     let selector = match ingress.has("selector") {
         true => Selector::read(&mut ingress)?,
         false => Selector::new(BTreeMap::new(), Vec::new()),
@@ -107,5 +137,10 @@ fn targets(meta: &Meta, probe: &mut Fields, prober: &str, rules: &mut Vec<Json>)
     rules.extend(to_prober);
     rules.extend(relabelings(&mut ingress, "relabelingConfigs")?);
     let namespaces = namespaces(&mut ingress, meta)?;
-    Ok(Finding::Selected(Selection { namespaces, role: Role::Ingress, with_node: false, selector }))
+    Ok(Finding::Selected(Selection {
+        namespaces,
+        role: Role::Ingress,
+        with_node: false,
+        selector,
+    }))
 }

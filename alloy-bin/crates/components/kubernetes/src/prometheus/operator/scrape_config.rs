@@ -27,7 +27,11 @@ pub(super) type Generated = (String, Result<(Map<String, Json>, Finding), String
 const REFRESH: &str = "30s";
 
 impl Common {
-    pub(super) fn read(meta: &Meta, fields: &mut Fields, credentials: &Reader<'_>) -> Result<Self, String> {
+    pub(super) fn read(
+        meta: &Meta,
+        fields: &mut Fields,
+        credentials: &Reader<'_>,
+    ) -> Result<Self, String> {
         let mut config = limits(fields)?;
         let names = [
             ("honorTimestamps", "honor_timestamps"),
@@ -61,7 +65,10 @@ impl Common {
         if !rules.is_empty() {
             config.insert("metric_relabel_configs".to_owned(), rules.into());
         }
-        Ok(Common { name: format!("scrapeConfig/{}/{}", meta.namespace, meta.name), config })
+        Ok(Common {
+            name: format!("scrapeConfig/{}/{}", meta.namespace, meta.name),
+            config,
+        })
     }
 
     /// Returns the jobs of the resource. `access` is the component's access to the API.
@@ -88,18 +95,30 @@ impl Common {
                         _ => objects(&mut origin, credentials, access),
                     };
                     match origin.unknown().next() {
-                        Some(place) if found.is_ok() => Err(format!("{place}: is not supported here")),
+                        Some(place) if found.is_ok() => {
+                            Err(format!("{place}: is not supported here"))
+                        }
                         _ => found,
                     }
                 });
                 let mut config = self.config.clone();
-                config.insert("job_name".to_owned(), format!("{}/{kind}/{index}", self.name).into());
+                config.insert(
+                    "job_name".to_owned(),
+                    format!("{}/{kind}/{index}", self.name).into(),
+                );
                 jobs.push((place, found.map(|found| (config, found))));
             }
         }
-        for name in fields.unknown().filter(|name| name.ends_with("SDConfigs")).collect::<Vec<_>>() {
+        for name in fields
+            .unknown()
+            .filter(|name| name.ends_with("SDConfigs"))
+            .collect::<Vec<_>>()
+        {
             fields.take(&name);
-            jobs.push((name, Err("this kind of discovery is not supported here".to_owned())));
+            jobs.push((
+                name,
+                Err("this kind of discovery is not supported here".to_owned()),
+            ));
         }
         Ok(jobs)
     }
@@ -114,7 +133,11 @@ fn http(http: &mut Fields, credentials: &Reader<'_>) -> Result<Finding, String> 
     let mut config = Map::new();
     http.pass(
         &mut config,
-        &[("url", "url"), ("followRedirects", "follow_redirects"), ("enableHTTP2", "enable_http2")],
+        &[
+            ("url", "url"),
+            ("followRedirects", "follow_redirects"),
+            ("enableHTTP2", "enable_http2"),
+        ],
     );
     refresh(http, &mut config)?;
     credentials.read(http, &mut config)?;
@@ -124,20 +147,32 @@ fn http(http: &mut Fields, credentials: &Reader<'_>) -> Result<Finding, String> 
 
 fn dns(dns: &mut Fields) -> Result<Finding, String> {
     let mut config = Map::new();
-    dns.pass(&mut config, &[("names", "names"), ("type", "type"), ("port", "port")]);
+    dns.pass(
+        &mut config,
+        &[("names", "names"), ("type", "type"), ("port", "port")],
+    );
     refresh(dns, &mut config)?;
     understood_connection(&mut config)?;
     Polled::checked(PolledKind::Dns, config)
 }
 
 fn refresh(fields: &mut Fields, config: &mut Map<String, Json>) -> Result<(), String> {
-    let interval = fields.read::<String>("refreshInterval")?.filter(|interval| !interval.is_empty());
-    config.insert("refresh_interval".to_owned(), interval.unwrap_or_else(|| REFRESH.to_owned()).into());
+    let interval = fields
+        .read::<String>("refreshInterval")?
+        .filter(|interval| !interval.is_empty());
+    config.insert(
+        "refresh_interval".to_owned(),
+        interval.unwrap_or_else(|| REFRESH.to_owned()).into(),
+    );
     Ok(())
 }
 
 /// Reads a discovery of objects. Without an API server of its own, it uses that of the component.
-fn objects(objects: &mut Fields, credentials: &Reader<'_>, access: &Access) -> Result<Finding, String> {
+fn objects(
+    objects: &mut Fields,
+    credentials: &Reader<'_>,
+    access: &Access,
+) -> Result<Finding, String> {
     let mut config = Map::new();
     let role: String = objects.read_or("role")?;
     config.insert("role".to_owned(), role.to_lowercase().into());
@@ -159,7 +194,11 @@ fn objects(objects: &mut Fields, credentials: &Reader<'_>, access: &Access) -> R
     }
     let mut selectors: Vec<Json> = objects.read_or("selectors")?;
     for selector in &mut selectors {
-        if let Some(role) = selector.get("role").and_then(Json::as_str).map(str::to_lowercase) {
+        if let Some(role) = selector
+            .get("role")
+            .and_then(Json::as_str)
+            .map(str::to_lowercase)
+        {
             selector["role"] = role.into();
         }
     }
@@ -170,6 +209,14 @@ fn objects(objects: &mut Fields, credentials: &Reader<'_>, access: &Access) -> R
     understood_connection(&mut config)?;
     let is_ours = !config.contains_key("api_server");
     let wanted: Wanted = decode_foreign(&config, &MAPS).map_err(|problems| problems.join("; "))?;
-    let access = if is_ours { access.clone() } else { wanted.access };
-    Ok(Finding::Discovered(Arc::new(Wanted { access, all_nodes: true, ..wanted })))
+    let access = if is_ours {
+        access.clone()
+    } else {
+        wanted.access
+    };
+    Ok(Finding::Discovered(Arc::new(Wanted {
+        access,
+        all_nodes: true,
+        ..wanted
+    })))
 }

@@ -63,17 +63,28 @@ impl Secrets {
         reference: &EitherReference,
     ) -> Result<Option<String>, String> {
         let EitherReference { secret, config_map } = reference;
-        let secret = secret.as_ref().map(|reference| self.value(DataKind::Secret, namespace, reference));
+        let secret = secret
+            .as_ref()
+            .map(|reference| self.value(DataKind::Secret, namespace, reference));
         let config_map = config_map.as_ref();
-        let config_map = config_map.map(|reference| self.value(DataKind::ConfigMap, namespace, reference));
+        let config_map =
+            config_map.map(|reference| self.value(DataKind::ConfigMap, namespace, reference));
         secret.or(config_map).transpose()
     }
 
-    fn value(&self, kind: DataKind, namespace: &str, reference: &Reference) -> Result<String, String> {
+    fn value(
+        &self,
+        kind: DataKind,
+        namespace: &str,
+        reference: &Reference,
+    ) -> Result<String, String> {
         let Reference { name, key } = reference;
         let place = (kind, namespace.to_owned(), name.clone());
         let known = self.known.get(&place);
-        self.wanted.lock().expect("no code panics while holding it").insert(place);
+        self.wanted
+            .lock()
+            .expect("no code panics while holding it")
+            .insert(place);
         let kind = kind.plural();
         let content = match known.map(|known| &known.content) {
             None => return Err(format!("{kind} {namespace}/{name}: is not read yet")),
@@ -87,13 +98,20 @@ impl Secrets {
     /// Clears the list of needed objects before all monitors are evaluated again. The next refresh
     /// removes the objects that are no longer needed.
     pub(super) fn begin_anew(&mut self) {
-        self.wanted.get_mut().expect("no code panics while holding it").clear();
+        self.wanted
+            .get_mut()
+            .expect("no code panics while holding it")
+            .clear();
     }
 
     /// Reads the needed objects that are unknown or out of date. Returns true if anything has
     /// changed.
     pub(super) async fn refresh(&mut self, api: &Api) -> bool {
-        let wanted = self.wanted.get_mut().expect("no code panics while holding it").clone();
+        let wanted = self
+            .wanted
+            .get_mut()
+            .expect("no code panics while holding it")
+            .clone();
         self.known.retain(|place, _| wanted.contains(place));
         let (mut has_changed, mut is_away) = (false, false);
         for place in wanted {
@@ -107,18 +125,36 @@ impl Secrets {
                 true => Err(("the API server does not answer".to_owned(), true)),
                 false => {
                     let late = |_| Err(("the API server does not answer".to_owned(), true));
-                    tokio::time::timeout(PATIENCE, read(api, &place)).await.unwrap_or_else(late)
+                    tokio::time::timeout(PATIENCE, read(api, &place))
+                        .await
+                        .unwrap_or_else(late)
                 }
             };
             is_away |= matches!(content, Err((_, true)));
             // Known content stays valid while the server can't be reached.
             let content = match (content, before) {
-                (Err((_, true)), Some(CachedContents { content: Ok(content), .. })) => Ok(content.clone()),
+                (
+                    Err((_, true)),
+                    Some(CachedContents {
+                        content: Ok(content),
+                        ..
+                    }),
+                ) => Ok(content.clone()),
                 (content, _) => content.map_err(|(problem, _)| problem),
             };
             has_changed |= before.is_none_or(|known| known.content != content);
-            let again = if content.is_ok() && !is_away { AGAIN } else { AGAIN_IF_MISSING };
-            self.known.insert(place, CachedContents { content, until: Instant::now() + again });
+            let again = if content.is_ok() && !is_away {
+                AGAIN
+            } else {
+                AGAIN_IF_MISSING
+            };
+            self.known.insert(
+                place,
+                CachedContents {
+                    content,
+                    until: Instant::now() + again,
+                },
+            );
         }
         has_changed
     }
@@ -133,10 +169,13 @@ impl Secrets {
 /// problem.
 async fn read(api: &Api, place: &Place) -> Result<BTreeMap<String, Secret>, (String, bool)> {
     let (kind, namespace, name) = place;
-    let contents = Contents::get(api, *kind, namespace, name).await.map_err(|problem: Problem| {
-        let is_of_the_way = problem.code().is_none_or(|code| code >= 500 || code == 429);
-        (problem.to_string(), is_of_the_way)
-    })?;
+    let contents =
+        Contents::get(api, *kind, namespace, name)
+            .await
+            .map_err(|problem: Problem| {
+                let is_of_the_way = problem.code().is_none_or(|code| code >= 500 || code == 429);
+                (problem.to_string(), is_of_the_way)
+            })?;
     Ok(contents.texts(*kind))
 }
 
@@ -147,11 +186,22 @@ impl Secrets {
         let mut secrets = Secrets::default();
         for kind in [DataKind::Secret, DataKind::ConfigMap] {
             for object in table[kind.plural()].as_array().into_iter().flatten() {
-                let contents: Contents = serde_json::from_value(object.clone()).expect("it has data");
-                let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default().to_owned();
+                let contents: Contents =
+                    serde_json::from_value(object.clone()).expect("it has data");
+                let text = |name: &str| {
+                    object["metadata"][name]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned()
+                };
                 let until = Instant::now() + AGAIN;
-                let known = CachedContents { content: Ok(contents.texts(kind)), until };
-                secrets.known.insert((kind, text("namespace"), text("name")), known);
+                let known = CachedContents {
+                    content: Ok(contents.texts(kind)),
+                    until,
+                };
+                secrets
+                    .known
+                    .insert((kind, text("namespace"), text("name")), known);
             }
         }
         secrets
@@ -169,7 +219,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_was_read_stays_good_while_nobody_can_be_asked_and_no_longer() {
-        let content = |password: &str| format!(r#"{{"data": {{"p": "{}"}}}}"#, STANDARD.encode(password));
+        let content =
+            |password: &str| format!(r#"{{"data": {{"p": "{}"}}}}"#, STANDARD.encode(password));
         let gone = r#"{"code": 404, "message": "not found"}"#.to_owned();
         // Special characters in a name are escaped, so the path can't lead to another resource.
         let path = "/api/v1/namespaces/shop/secrets/a%2F..%2Fb";
@@ -182,21 +233,53 @@ mod tests {
         let server = Scripted::start(lines).await.unwrap();
         let api = Api::shared(&Access::at(&server.url())).unwrap();
         let mut secrets = Secrets::default();
-        let reference = |key: &str| Reference { name: "a/../b".to_owned(), key: key.to_owned() };
-        let is_due = |secrets: &mut Secrets| {
-            secrets.known.values_mut().for_each(|known| known.until = Instant::now());
+        let reference = |key: &str| Reference {
+            name: "a/../b".to_owned(),
+            key: key.to_owned(),
         };
-        assert!(secrets.secret("shop", &reference("p")).unwrap_err().ends_with("is not read yet"));
+        let is_due = |secrets: &mut Secrets| {
+            secrets
+                .known
+                .values_mut()
+                .for_each(|known| known.until = Instant::now());
+        };
+        assert!(
+            secrets
+                .secret("shop", &reference("p"))
+                .unwrap_err()
+                .ends_with("is not read yet")
+        );
         assert!(secrets.refresh(&api).await);
-        assert_eq!(secrets.secret("shop", &reference("p")), Ok("first".to_owned()));
-        assert!(secrets.secret("shop", &reference("q")).unwrap_err().ends_with("has no key \"q\""));
-        assert!(!secrets.refresh(&api).await, "it is not asked for again so soon");
-        for (has_changed, expected) in [(false, Some("first")), (true, Some("second")), (true, None)] {
+        assert_eq!(
+            secrets.secret("shop", &reference("p")),
+            Ok("first".to_owned())
+        );
+        assert!(
+            secrets
+                .secret("shop", &reference("q"))
+                .unwrap_err()
+                .ends_with("has no key \"q\"")
+        );
+        assert!(
+            !secrets.refresh(&api).await,
+            "it is not asked for again so soon"
+        );
+        for (has_changed, expected) in
+            [(false, Some("first")), (true, Some("second")), (true, None)]
+        {
             is_due(&mut secrets);
             assert_eq!(secrets.refresh(&api).await, has_changed);
-            assert_eq!(secrets.secret("shop", &reference("p")).ok().as_deref(), expected);
+            assert_eq!(
+                secrets.secret("shop", &reference("p")).ok().as_deref(),
+                expected
+            );
         }
-        assert!(secrets.secret("shop", &reference("p")).unwrap_err().contains("not found"));
+        assert!(
+            secrets
+                .secret("shop", &reference("p"))
+                .unwrap_err()
+                .contains("not found")
+        );
         secrets.begin_anew();
         assert!(!secrets.refresh(&api).await);
         assert_eq!(secrets.until(), None, "what nobody asks for is forgotten");

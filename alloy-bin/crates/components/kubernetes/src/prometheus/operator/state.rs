@@ -64,10 +64,21 @@ impl<M: Monitors> State<M> {
         let api = Api::shared(&arguments.access)?;
         // An empty name means all namespaces, as in Alloy.
         let is_all = arguments.namespaces.iter().all(String::is_empty);
-        let namespaces = if is_all { vec![String::new()] } else { arguments.namespaces.clone() };
+        let namespaces = if is_all {
+            vec![String::new()]
+        } else {
+            arguments.namespaces.clone()
+        };
         let store = |namespace: String| {
             let (labels, fields) = (arguments.selector.clone(), String::new());
-            (namespace.clone(), api.store(Selection { namespace, labels, fields }))
+            (
+                namespace.clone(),
+                api.store(Selection {
+                    namespace,
+                    labels,
+                    fields,
+                }),
+            )
         };
         let state = State {
             stores: namespaces.into_iter().map(store).collect(),
@@ -83,17 +94,36 @@ impl<M: Monitors> State<M> {
             places: Places::default(),
             found: HashMap::new(),
         };
-        let Some(before) = before else { return Ok(state) };
-        let State { has_begun, shown, number, places, found, .. } = before;
+        let Some(before) = before else {
+            return Ok(state);
+        };
+        let State {
+            has_begun,
+            shown,
+            number,
+            places,
+            found,
+            ..
+        } = before;
         let is_same = before.arguments.access == state.arguments.access;
         let places = if is_same { places } else { Places::default() };
-        Ok(State { has_begun, shown, number, places, found, ..state })
+        Ok(State {
+            has_begun,
+            shown,
+            number,
+            places,
+            found,
+            ..state
+        })
     }
 
     /// Creates the jobs of new and changed monitors. If Secrets may have changed, the jobs of all
     /// monitors are created again.
     pub(super) async fn make(&mut self) {
-        let is_due = self.secrets.until().is_some_and(|until| until <= Instant::now());
+        let is_due = self
+            .secrets
+            .until()
+            .is_some_and(|until| until <= Instant::now());
         self.make_now(is_due);
         // A monitor may refer to several Secrets, but reading it stops at the first one that is
         // unknown. Therefore this is repeated until nothing changes.
@@ -108,7 +138,9 @@ impl<M: Monitors> State<M> {
         }
         let mut before = std::mem::take(&mut self.made);
         for (key, monitor) in self.stores.values().flat_map(|store| store.all()) {
-            let known = before.remove(&key).filter(|jobs| !anew && Arc::ptr_eq(&jobs.monitor, &monitor));
+            let known = before
+                .remove(&key)
+                .filter(|jobs| !anew && Arc::ptr_eq(&jobs.monitor, &monitor));
             let jobs = known.unwrap_or_else(|| {
                 self.number += 1;
                 let made = jobs(&monitor, &self.arguments, &self.secrets);
@@ -120,7 +152,11 @@ impl<M: Monitors> State<M> {
                         "fields of a monitor are not known here and change nothing"
                     );
                 }
-                Jobs { monitor, number: self.number, made }
+                Jobs {
+                    monitor,
+                    number: self.number,
+                    made,
+                }
             });
             self.made.insert(key, jobs);
         }
@@ -128,7 +164,14 @@ impl<M: Monitors> State<M> {
 
     /// Watches the origins of the jobs' targets, and no others.
     pub(super) fn watch(&mut self, id: &str) {
-        let State { made, places, arguments, api, stores, .. } = self;
+        let State {
+            made,
+            places,
+            arguments,
+            api,
+            stores,
+            ..
+        } = self;
         let jobs: Vec<&Job> = made.values().flat_map(|jobs| &jobs.made.jobs).collect();
         places.watch(&jobs, &arguments.access, api, stores.contains_key(""), id);
     }
@@ -154,7 +197,10 @@ impl<M: Monitors> State<M> {
         // If the monitors of a namespace are currently unknown, the targets of this namespace are
         // kept.
         let stays = |found: &JobResult| {
-            let store = self.stores.get("").or_else(|| self.stores.get(&*found.namespace));
+            let store = self
+                .stores
+                .get("")
+                .or_else(|| self.stores.get(&*found.namespace));
             store.is_some_and(|store| !store.is_complete())
         };
         let (stay, gone): (HashMap<_, _>, HashMap<_, _>) =
@@ -173,30 +219,56 @@ impl<M: Monitors> State<M> {
         old: Option<JobResult>,
         zone_labels: &ZoneLabels,
     ) -> (Option<JobResult>, bool) {
-        let Some((number, targets)) = self.places.find(&job.finding) else { return (old, false) };
+        let Some((number, targets)) = self.places.find(&job.finding) else {
+            return (old, false);
+        };
         let made_of = (jobs.number, number);
         if old.as_ref().is_some_and(|old| old.made_of == made_of) {
             return (old, false);
         }
-        let Arguments { rules, clustering, .. } = &*self.arguments;
-        let (targets, problems) = job.targets(rules, targets(), &clustering.excluded_labels, zone_labels);
-        let zones = targets.iter().filter_map(|(key, (_, _, zone))| Some((*key, zone.clone()?))).collect();
+        let Arguments {
+            rules, clustering, ..
+        } = &*self.arguments;
+        let (targets, problems) =
+            job.targets(rules, targets(), &clustering.excluded_labels, zone_labels);
+        let zones = targets
+            .iter()
+            .filter_map(|(key, (_, _, zone))| Some((*key, zone.clone()?)))
+            .collect();
         let count = targets.len();
         let mut ways = HashMap::new();
         let targets = targets.into_iter().map(|(key, (spec, pace, _))| {
             let way = ways.entry(pace).or_insert_with(|| {
                 let before = old.as_ref().and_then(|old| old.ways.get(&pace));
                 let settings = job.options.settings_for(count, pace);
-                Arc::new(Way::new(settings, self.receivers.clone(), before.map(|way| &**way)))
+                Arc::new(Way::new(
+                    settings,
+                    self.receivers.clone(),
+                    before.map(|way| &**way),
+                ))
             });
             (key, (Arc::new(spec), way.clone()))
         });
         let targets = targets.collect();
         let problem = problems.first().map(|first| {
-            format!("{}: {} targets cannot be scraped; the first: {first}", job.name, problems.len())
+            format!(
+                "{}: {} targets cannot be scraped; the first: {first}",
+                job.name,
+                problems.len()
+            )
         });
         let namespace = jobs.monitor.metadata.namespace.clone();
-        (Some(JobResult { namespace, made_of, targets, zones, ways, problem }), true)
+        (
+            Some(JobResult {
+                namespace,
+                made_of,
+                targets,
+                zones,
+                ways,
+                problem,
+            }),
+            true,
+        )
     }
 
     /// Returns the plan with all targets.
@@ -213,16 +285,28 @@ impl<M: Monitors> State<M> {
 
     /// Returns the zones of the targets that have one.
     pub(super) fn zones(&self) -> Vec<(u64, Arc<str>)> {
-        self.found.values().flat_map(|found| &found.zones).cloned().collect()
+        self.found
+            .values()
+            .flat_map(|found| &found.zones)
+            .cloned()
+            .collect()
     }
 
     /// Returns the problems of monitors and of the targets that they select.
     pub(super) fn problems(&self) -> Vec<String> {
         let made = self.made.iter();
         let made = made.flat_map(|(key, jobs)| {
-            jobs.made.problems.iter().map(move |problem| format!("{key}: {problem}"))
+            jobs.made
+                .problems
+                .iter()
+                .map(move |problem| format!("{key}: {problem}"))
         });
-        made.chain(self.found.values().filter_map(|found| found.problem.clone())).collect()
+        made.chain(
+            self.found
+                .values()
+                .filter_map(|found| found.problem.clone()),
+        )
+        .collect()
     }
 
     pub(super) fn monitors(&self) -> usize {
@@ -231,8 +315,10 @@ impl<M: Monitors> State<M> {
 
     /// Returns the reasons why monitors or targets may be out of date.
     pub(super) fn troubles(&self) -> Vec<String> {
-        let stores =
-            self.stores.values().filter_map(|store| Some(format!("{}: {}", M::PLURAL, store.trouble()?)));
+        let stores = self
+            .stores
+            .values()
+            .filter_map(|store| Some(format!("{}: {}", M::PLURAL, store.trouble()?)));
         let mut troubles: Vec<String> = stores.chain(self.places.troubles()).collect();
         troubles.sort_unstable();
         troubles.dedup();

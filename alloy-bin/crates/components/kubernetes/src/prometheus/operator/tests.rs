@@ -37,7 +37,9 @@ fn generated(plural: &str, monitor: &Json, credentials: &Reader<'_>) -> Vec<Map<
         "probes" => return vec![probe::generate(&meta, &mut spec, credentials).unwrap().0],
         _ => {
             let common = scrape_config::Common::read(&meta, &mut spec, credentials).unwrap();
-            let jobs = common.jobs(&mut spec, credentials, &Access::default()).unwrap();
+            let jobs = common
+                .jobs(&mut spec, credentials, &Access::default())
+                .unwrap();
             let config = |(_, generated): (String, Generated)| {
                 let (mut config, _) = generated.unwrap();
                 config.remove("job_name");
@@ -52,8 +54,15 @@ fn generated(plural: &str, monitor: &Json, credentials: &Reader<'_>) -> Vec<Map<
     let all: Vec<Json> = spec.read_or(endpoints).unwrap();
     let generate = |(index, endpoint): (usize, &Json)| {
         let mut endpoint = Fields::new("", endpoint).unwrap();
-        let config = common.generate(&meta, index, &mut endpoint, credentials).unwrap();
-        assert_eq!(endpoint.unknown().collect::<Vec<_>>(), [""; 0], "{} {index}", meta.name);
+        let config = common
+            .generate(&meta, index, &mut endpoint, credentials)
+            .unwrap();
+        assert_eq!(
+            endpoint.unknown().collect::<Vec<_>>(),
+            [""; 0],
+            "{} {index}",
+            meta.name
+        );
         config
     };
     all.iter().enumerate().map(generate).collect()
@@ -63,7 +72,11 @@ fn generated(plural: &str, monitor: &Json, credentials: &Reader<'_>) -> Vec<Map<
 fn a_monitor_becomes_what_the_operator_makes_of_it() {
     let table: Json = serde_json::from_str(include_str!("table.json")).expect("the table is JSON");
     let secrets = Secrets::of(&table);
-    let credentials = Reader { secrets: &secrets, namespace: "shop", allows_files: false };
+    let credentials = Reader {
+        secrets: &secrets,
+        namespace: "shop",
+        allows_files: false,
+    };
     let mut compared = 0;
     for row in table["rows"].as_array().expect("rows") {
         let (plural, monitor) = (row["plural"].as_str().expect("a kind"), &row["monitor"]);
@@ -72,14 +85,21 @@ fn a_monitor_becomes_what_the_operator_makes_of_it() {
         let generated = generated(plural, monitor, &credentials);
         if plural == "scrapeconfigs" {
             // The operator makes one job, whatever the origins of the targets are.
-            expected[0].as_object_mut().expect("a job").remove("job_name");
+            expected[0]
+                .as_object_mut()
+                .expect("a job")
+                .remove("job_name");
             expected = vec![expected[0].clone(); generated.len()];
         }
         assert_eq!(generated.len(), expected.len(), "{name}");
         for (index, (config, expected)) in generated.iter().zip(&expected).enumerate() {
             let expected = expected.as_object().expect("a job");
             for field in config.keys().chain(expected.keys()) {
-                assert_eq!(config.get(field), expected.get(field), "{name} {index} {field}");
+                assert_eq!(
+                    config.get(field),
+                    expected.get(field),
+                    "{name} {index} {field}"
+                );
             }
             compared += 1;
         }
@@ -92,10 +112,14 @@ fn a_monitor_becomes_what_the_operator_makes_of_it() {
         };
         let problems: Vec<&str> = made.problems.iter().map(String::as_str).collect();
         // The certificates in the table are not valid ones.
-        let expected: &[&str] =
-            if name == "credentials" { &["endpoints[6]: tls_config.ca_pem: "] } else { &[] };
+        let expected: &[&str] = if name == "credentials" {
+            &["endpoints[6]: tls_config.ca_pem: "]
+        } else {
+            &[]
+        };
         assert!(
-            problems.len() == expected.len() && problems.iter().zip(expected).all(|(a, b)| a.starts_with(b)),
+            problems.len() == expected.len()
+                && problems.iter().zip(expected).all(|(a, b)| a.starts_with(b)),
             "{name}: {problems:?}",
         );
         assert_eq!(made.unknown, [""; 0], "{name}");
@@ -121,32 +145,67 @@ fn what_is_wrong_is_named_and_the_rest_goes_on() {
     let check = |endpoint: Json, problem: &str| {
         let spec = json!({"selector": {}, "endpoints": [{"port": "a"}, endpoint]});
         let made = service_monitor(spec, json!({}));
-        assert_eq!((made.jobs.len(), made.problems.len()), (1, 1), "{problem}: {:?}", made.problems);
+        assert_eq!(
+            (made.jobs.len(), made.problems.len()),
+            (1, 1),
+            "{problem}: {:?}",
+            made.problems
+        );
         assert!(
             made.problems[0].starts_with("endpoints[1]") && made.problems[0].contains(problem),
             "{:?}",
             made.problems
         );
     };
-    check(json!({"interval": "often"}), "scrape_interval: \"often\" is no duration");
-    check(json!({"interval": "1s", "scrapeTimeout": "2s"}), "not longer than scrape_interval");
-    check(json!({"relabelings": [{"regex": "(", "targetLabel": "a"}]}), "relabel_configs: ");
-    check(json!({"relabelings": [{"target_label": "a"}]}), "relabelings[0].target_label: is not known here");
-    check(json!({"metricRelabelings": [{"action": "fly"}]}), "metric_relabel_configs: ");
-    check(json!({"basicAuth": {"username": {"name": "none", "key": "x"}}}), "secrets shop/none");
+    check(
+        json!({"interval": "often"}),
+        "scrape_interval: \"often\" is no duration",
+    );
+    check(
+        json!({"interval": "1s", "scrapeTimeout": "2s"}),
+        "not longer than scrape_interval",
+    );
+    check(
+        json!({"relabelings": [{"regex": "(", "targetLabel": "a"}]}),
+        "relabel_configs: ",
+    );
+    check(
+        json!({"relabelings": [{"target_label": "a"}]}),
+        "relabelings[0].target_label: is not known here",
+    );
+    check(
+        json!({"metricRelabelings": [{"action": "fly"}]}),
+        "metric_relabel_configs: ",
+    );
+    check(
+        json!({"basicAuth": {"username": {"name": "none", "key": "x"}}}),
+        "secrets shop/none",
+    );
     check(json!({"tlsConfig": {"maxVersion": "TLS12"}}), "max_version");
-    check(json!({"tlsConfig": {"caFile": "/ca"}}), "allow_arbitrary_file_access");
-    check(json!({"bearerTokenFile": "/token"}), "allow_arbitrary_file_access");
+    check(
+        json!({"tlsConfig": {"caFile": "/ca"}}),
+        "allow_arbitrary_file_access",
+    );
+    check(
+        json!({"bearerTokenFile": "/token"}),
+        "allow_arbitrary_file_access",
+    );
     check(json!({"scheme": "ftp"}), "\"http\" or \"https\"");
     check(json!(5), "is no object");
 
     let check = |spec: Json, problem: &str| {
         let made = service_monitor(spec, json!({}));
-        assert_eq!((made.jobs.len(), made.problems.as_slice()), (0, [problem.to_owned()].as_slice()));
+        assert_eq!(
+            (made.jobs.len(), made.problems.as_slice()),
+            (0, [problem.to_owned()].as_slice())
+        );
     };
     check(json!(null), "spec is no object");
     check(json!({"endpoints": []}), "selector: is missing");
-    check(json!({"selector": {}, "scrapeClass": "x"}), "scrapeClass: scrape classes are not supported here");
+    check(
+        json!({"selector": {}, "scrapeClass": "x"}),
+        "scrapeClass: scrape classes are not supported here",
+    );
     let wrong = json!({"matchExpressions": [{"key": "a", "operator": "Like"}]});
     check(
         json!({"selector": wrong}),
@@ -159,7 +218,10 @@ fn what_is_wrong_is_named_and_the_rest_goes_on() {
     );
     let (jobs, mut unknown) = (made.jobs.len(), made.unknown);
     unknown.sort();
-    assert_eq!((jobs, unknown), (1, vec!["endpoints[0].new".to_owned(), "other".to_owned()]));
+    assert_eq!(
+        (jobs, unknown),
+        (1, vec!["endpoints[0].new".to_owned(), "other".to_owned()])
+    );
 }
 
 #[test]
@@ -167,8 +229,11 @@ fn what_a_monitor_leaves_open_is_as_the_block_says() {
     let check = |spec: Json, arguments: Json, expected: (u64, u64, usize)| {
         let made = service_monitor(spec, arguments);
         let settings = &made.jobs[0].options.settings;
-        let found =
-            (settings.interval.as_secs(), settings.limits.timeout.as_secs(), settings.policy.sample_limit);
+        let found = (
+            settings.interval.as_secs(),
+            settings.limits.timeout.as_secs(),
+            settings.policy.sample_limit,
+        );
         assert_eq!(found, expected);
     };
     let plain = json!({"selector": {}, "endpoints": [{}]});
@@ -185,11 +250,16 @@ fn targets<M: Monitors>(spec: Json) -> Vec<(String, String)> {
     assert_eq!(made.problems, [""; 0]);
     let mut found = Vec::new();
     for job in &made.jobs {
-        let Finding::Listed(targets) = &job.finding else { panic!("the targets are listed") };
-        let (targets, problems) = job.targets(&Rules::default(), targets.clone(), &[], &Default::default());
+        let Finding::Listed(targets) = &job.finding else {
+            panic!("the targets are listed")
+        };
+        let (targets, problems) =
+            job.targets(&Rules::default(), targets.clone(), &[], &Default::default());
         assert_eq!(problems, [""; 0]);
         found.extend(
-            targets.into_values().map(|(spec, ..)| (spec.name.to_string(), format!("{:?}", spec.labels))),
+            targets
+                .into_values()
+                .map(|(spec, ..)| (spec.name.to_string(), format!("{:?}", spec.labels))),
         );
     }
     found.sort();
@@ -204,36 +274,65 @@ fn a_prober_is_asked_about_each_address_of_a_probe() {
     }));
     let url = |address: &str| format!("http://prober:9115/probe?module=tcp&target={address}");
     let labels = |address: &str| {
-        let pairs = [("instance", address), ("job", "probed"), ("namespace", "shop"), ("team", "web")];
+        let pairs = [
+            ("instance", address),
+            ("job", "probed"),
+            ("namespace", "shop"),
+            ("team", "web"),
+        ];
         let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         format!("{:?}", alloy_scraping::TargetLabels::new(pairs))
     };
     let expected = [
         (url("b%3A80"), labels("b:80")),
-        (url("https%3A%2F%2Fa.example%2Fx%3Fy"), labels("https://a.example/x?y")),
+        (
+            url("https%3A%2F%2Fa.example%2Fx%3Fy"),
+            labels("https://a.example/x?y"),
+        ),
     ];
     assert_eq!(found, expected);
     let check = |spec: Json, problem: &str| {
         let monitor = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": spec});
         let made = made::<Probes>(&monitor, json!({}), &Secrets::default());
-        assert_eq!((made.jobs.len(), made.problems.as_slice()), (0, [problem.to_owned()].as_slice()));
+        assert_eq!(
+            (made.jobs.len(), made.problems.as_slice()),
+            (0, [problem.to_owned()].as_slice())
+        );
     };
     check(json!({}), "prober: is missing");
     check(json!({"prober": {}}), "prober.url: is missing");
     check(json!({"prober": {"url": "a"}}), "targets: is missing");
-    check(json!({"prober": {"url": "a"}, "targets": {}}), "targets: has neither staticConfig nor ingress");
-    check(json!({"prober": {"url": "a", "new": 1}}), "prober.new: is not supported here");
+    check(
+        json!({"prober": {"url": "a"}, "targets": {}}),
+        "targets: has neither staticConfig nor ingress",
+    );
+    check(
+        json!({"prober": {"url": "a", "new": 1}}),
+        "prober.new: is not supported here",
+    );
 }
 
 #[test]
 fn each_origin_of_a_scrape_config_is_a_job_of_its_own() {
-    let lists =
-        json!([{"targets": ["a:1", "b:1"], "labels": {"job": "own", "instance": "x"}}, {"targets": ["c:1"]}]);
+    let lists = json!([{"targets": ["a:1", "b:1"], "labels": {"job": "own", "instance": "x"}}, {"targets": ["c:1"]}]);
     let found = targets::<ScrapeConfigs>(json!({"staticConfigs": lists}));
     let names: Vec<&str> = found.iter().map(|(name, _)| name.as_str()).collect();
-    assert_eq!(names, ["http://a:1/metrics", "http://b:1/metrics", "http://c:1/metrics"]);
-    assert!(found[0].1.contains("own") && found[0].1.contains('x'), "{found:?}");
-    assert!(found[2].1.contains("scrapeConfig/shop/web/static/1"), "{found:?}");
+    assert_eq!(
+        names,
+        [
+            "http://a:1/metrics",
+            "http://b:1/metrics",
+            "http://c:1/metrics"
+        ]
+    );
+    assert!(
+        found[0].1.contains("own") && found[0].1.contains('x'),
+        "{found:?}"
+    );
+    assert!(
+        found[2].1.contains("scrapeConfig/shop/web/static/1"),
+        "{found:?}"
+    );
 
     let spec = json!({
         "staticConfigs": [{"targets": ["a:1"]}, {"targets": 5}],
@@ -283,19 +382,31 @@ fn targets_are_made_as_prometheus_makes_them() {
             ("__meta_kubernetes_service_name", "front"),
             ("__meta_kubernetes_pod_name", pod),
         ];
-        Target(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+        Target(
+            labels
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        )
     });
     let rules = {
         let mut fields = arguments.as_object().cloned().unwrap_or_default();
         fields.insert("forward_to".to_owned(), json!([]));
-        decode_foreign::<super::arguments::Arguments<ServiceMonitors>>(&fields, &[]).unwrap().rules
+        decode_foreign::<super::arguments::Arguments<ServiceMonitors>>(&fields, &[])
+            .unwrap()
+            .rules
     };
     let (targets, problems) = job.targets(&rules, found.to_vec(), &[], &Default::default());
     assert_eq!(problems.len(), 1, "{problems:?}");
-    let mut paces: Vec<u64> = targets.values().map(|(_, pace, _)| pace.interval.as_secs()).collect();
+    let mut paces: Vec<u64> = targets
+        .values()
+        .map(|(_, pace, _)| pace.interval.as_secs())
+        .collect();
     paces.sort_unstable();
     assert_eq!(paces, [30, 60]);
-    let (spec, ..) = targets.values().find(|(_, pace, _)| pace.interval.as_secs() == 30).unwrap();
+    let (spec, ..) = targets
+        .values()
+        .find(|(_, pace, _)| pace.interval.as_secs() == 30)
+        .unwrap();
     assert_eq!(&*spec.name, "http://10.0.0.1:80/m?a=1&a=2&b=3");
     let expected = [
         ("copy", "component"),
@@ -307,8 +418,9 @@ fn targets_are_made_as_prometheus_makes_them() {
         ("pod", "web"),
         ("service", "front"),
     ];
-    let expected =
-        alloy_scraping::TargetLabels::new(expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let expected = alloy_scraping::TargetLabels::new(
+        expected.map(|(name, value)| (name.to_owned(), value.to_owned())),
+    );
     assert_eq!(spec.labels, expected);
 }
 
@@ -317,7 +429,8 @@ fn selectors_select_as_kubernetes_does() {
     let labels: BTreeMap<Box<str>, Box<str>> =
         [("app".into(), "web".into()), ("x/y".into(), "1.2".into())].into();
     let check = |selector: Json, expected: bool| {
-        let selector = Selector::read(&mut Fields::new("", &json!({"selector": selector})).unwrap()).unwrap();
+        let selector =
+            Selector::read(&mut Fields::new("", &json!({"selector": selector})).unwrap()).unwrap();
         assert_eq!(selector.selects(&labels), expected, "{selector}");
     };
     let expression = |operator: &str, key: &str, values: &[&str]| json!({"matchExpressions": [{"key": key, "operator": operator, "values": values}]});
@@ -337,7 +450,11 @@ fn selectors_select_as_kubernetes_does() {
 #[test]
 fn durations_are_prometheus() {
     let check = |text: &str, seconds: Option<u64>| {
-        assert_eq!(duration(text).map(|found| found.as_secs()), seconds, "{text}");
+        assert_eq!(
+            duration(text).map(|found| found.as_secs()),
+            seconds,
+            "{text}"
+        );
     };
     check("1m30s", Some(90));
     check("1d", Some(86_400));

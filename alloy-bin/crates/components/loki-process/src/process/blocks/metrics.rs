@@ -12,24 +12,30 @@ const PREFIX: &str = "loki_process_custom_";
 /// The time after which series that do not change are removed, unless the block has another one.
 const IDLE: Duration = Duration::from_mins(5);
 /// The buckets of a histogram whose list is empty, as in Prometheus' client library.
-const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+const BUCKETS: [f64; 11] = [
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
+];
 
 pub(super) fn metrics(body: &mut Body<'_>) -> Vec<Arc<Metric>> {
-    body.blocks_of(&["metric.counter", "metric.gauge", "metric.histogram"], |kind, body| {
-        let metric = metric(kind, body);
-        let reason = check(&metric);
-        if let Some(reason) = reason {
-            body.error(format!("{kind}: {reason}"));
-        }
-        Arc::new(metric)
-    })
+    body.blocks_of(
+        &["metric.counter", "metric.gauge", "metric.histogram"],
+        |kind, body| {
+            let metric = metric(kind, body);
+            let reason = check(&metric);
+            if let Some(reason) = reason {
+                body.error(format!("{kind}: {reason}"));
+            }
+            Arc::new(metric)
+        },
+    )
 }
 
 fn metric(kind: &str, body: &mut Body<'_>) -> Metric {
     let some = |text: String| (!text.is_empty()).then_some(text);
     let name: String = body.required("name");
     let help = text(body, "description");
-    let prefix = some(body.optional("prefix", PREFIX.to_owned())).unwrap_or_else(|| PREFIX.to_owned());
+    let prefix =
+        some(body.optional("prefix", PREFIX.to_owned())).unwrap_or_else(|| PREFIX.to_owned());
     let source = some(text(body, "source")).unwrap_or_else(|| name.clone());
     let value = some(text(body, "value"));
     let idle = body.optional("max_idle_duration", IDLE);
@@ -38,10 +44,21 @@ fn metric(kind: &str, body: &mut Body<'_>) -> Metric {
         "metric.gauge" => Measure::Gauge(body.required("action")),
         _ => {
             let buckets: Vec<f64> = body.required("buckets");
-            Measure::Histogram(if buckets.is_empty() { BUCKETS.to_vec() } else { buckets })
+            Measure::Histogram(if buckets.is_empty() {
+                BUCKETS.to_vec()
+            } else {
+                buckets
+            })
         }
     };
-    Metric { name: prefix + &name, help, source, value, idle, measure }
+    Metric {
+        name: prefix + &name,
+        help,
+        source,
+        value,
+        idle,
+        measure,
+    }
 }
 
 fn counter(body: &mut Body<'_>, has_value: bool) -> Measure {
@@ -56,8 +73,7 @@ fn counter(body: &mut Body<'_>, has_value: bool) -> Measure {
         (CounterAction::Add, true, true) => Measure::Bytes,
         (_, false, false) => Measure::Counter(action),
         (CounterAction::Add, true, false) => {
-            let message =
-                "match_all with action \"add\" has nothing to add; set count_entry_bytes or \"inc\"";
+            let message = "match_all with action \"add\" has nothing to add; set count_entry_bytes or \"inc\"";
             body.error_at("action", message);
             Measure::Lines
         }
@@ -72,7 +88,8 @@ fn counter(body: &mut Body<'_>, has_value: bool) -> Measure {
 /// Returns what is wrong with a metric.
 fn check(metric: &Metric) -> Option<String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | ':');
-    let is_name = metric.name.chars().all(is_word) && !metric.name.starts_with(|c: char| c.is_ascii_digit());
+    let is_name =
+        metric.name.chars().all(is_word) && !metric.name.starts_with(|c: char| c.is_ascii_digit());
     if !is_name {
         return Some(format!("{:?} is no name of a metric", metric.name));
     }
@@ -89,7 +106,10 @@ fn check(metric: &Metric) -> Option<String> {
 
 impl FromValue for CounterAction {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(value, &[("inc", CounterAction::Inc), ("add", CounterAction::Add)])
+        ConversionError::one_of(
+            value,
+            &[("inc", CounterAction::Inc), ("add", CounterAction::Add)],
+        )
     }
 }
 

@@ -61,9 +61,17 @@ fn database(record: &Document) -> Vec<u8> {
     let network = u32::from_be_bytes([1, 2, 3, 0]);
     let mut out = Vec::new();
     for node in 0..NODES {
-        let next = if node + 1 == NODES { NODES + 16 } else { node + 1 };
+        let next = if node + 1 == NODES {
+            NODES + 16
+        } else {
+            node + 1
+        };
         let is_right = network >> (31 - node) & 1 == 1;
-        for child in if is_right { [NODES, next] } else { [next, NODES] } {
+        for child in if is_right {
+            [NODES, next]
+        } else {
+            [next, NODES]
+        } {
             out.extend(&child.to_be_bytes()[1..]);
         }
     }
@@ -89,7 +97,10 @@ fn addresses_are_found_and_others_have_no_values() {
     });
     let reader = Arc::new(GeoDatabase::from_source(database(&record)).unwrap());
     let check = |kind: GeoKind, lookups: &[(&str, &str)], address: &str, expected: &str| {
-        let lookups = lookups.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+        let lookups = lookups
+            .iter()
+            .map(|(name, text)| ((*name).to_owned(), (*text).to_owned()))
+            .collect();
         let stage = GeoIp::new("x.mmdb".to_owned(), "ip".to_owned(), kind, lookups).unwrap();
         assert!(stage.database.set(reader.clone()).is_ok());
         let names = [
@@ -107,16 +118,43 @@ fn addresses_are_found_and_others_have_no_values() {
             Stage::Labels(labels, LabelSource::default()),
         ]);
         let entries = vec![LogEntry::new(1, address.to_owned())];
-        let streams = vec![LogStream { labels: Labels::new([("a", "b")]), entries }];
-        let made = pipeline.process(&LogBatch { streams, ..LogBatch::default() }).batch;
-        assert_eq!(made.streams[0].labels.as_ref().to_string(), expected, "{address}");
+        let streams = vec![LogStream {
+            labels: Labels::new([("a", "b")]),
+            entries,
+        }];
+        let made = pipeline
+            .process(&LogBatch {
+                streams,
+                ..LogBatch::default()
+            })
+            .batch;
+        assert_eq!(
+            made.streams[0].labels.as_ref().to_string(),
+            expected,
+            "{address}"
+        );
     };
     let city = "{a=\"b\", geoip_city_name=\"Berlin\", geoip_country_code=\"DE\", geoip_location_latitude=\"52.5\", \
                 geoip_subdivision_code=\"BE\"}";
     check(GeoKind::City, &[], "1.2.3.4", city);
-    check(GeoKind::Country, &[], "1.2.3.4", "{a=\"b\", geoip_country_code=\"DE\"}");
-    check(GeoKind::Asn, &[], "1.2.3.4", "{a=\"b\", geoip_autonomous_system_number=\"64512\"}");
-    check(GeoKind::Custom, &[("own", "city.names.de")], "1.2.3.4", "{a=\"b\", own=\"Berlin\"}");
+    check(
+        GeoKind::Country,
+        &[],
+        "1.2.3.4",
+        "{a=\"b\", geoip_country_code=\"DE\"}",
+    );
+    check(
+        GeoKind::Asn,
+        &[],
+        "1.2.3.4",
+        "{a=\"b\", geoip_autonomous_system_number=\"64512\"}",
+    );
+    check(
+        GeoKind::Custom,
+        &[("own", "city.names.de")],
+        "1.2.3.4",
+        "{a=\"b\", own=\"Berlin\"}",
+    );
     check(GeoKind::City, &[], "1.2.4.4", "{a=\"b\"}");
     check(GeoKind::City, &[], "no address", "{a=\"b\"}");
 }

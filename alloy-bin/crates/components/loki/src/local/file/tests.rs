@@ -4,7 +4,12 @@ use super::*;
 
 fn arguments(filename: &Path, is_secret: bool) -> Arguments {
     let poll_frequency = Duration::from_secs(3600);
-    Arguments { filename: filename.to_owned(), is_secret, poll_frequency, is_notified: true }
+    Arguments {
+        filename: filename.to_owned(),
+        is_secret,
+        poll_frequency,
+        is_notified: true,
+    }
 }
 
 #[tokio::test]
@@ -14,7 +19,10 @@ async fn a_text_is_read_as_people_save_it() {
     let check = async |bytes: &[u8], text: &str, secret: &str| {
         std::fs::write(&path, bytes).unwrap();
         for (is_secret, expected) in [(false, text), (true, secret)] {
-            let value = File::default().read(&arguments(&path, is_secret)).await.unwrap();
+            let value = File::default()
+                .read(&arguments(&path, is_secret))
+                .await
+                .unwrap();
             assert_eq!(value, text_value(expected, is_secret), "{bytes:?}");
         }
     };
@@ -30,7 +38,10 @@ async fn what_is_no_text_file_is_refused_with_its_name() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     let check = async |expected: &str| {
-        let error = File::default().read(&arguments(&path, false)).await.expect_err(expected);
+        let error = File::default()
+            .read(&arguments(&path, false))
+            .await
+            .expect_err(expected);
         let error = format!("{error:#}");
         assert_eq!(error, format!("cannot read {}: {expected}", path.display()));
     };
@@ -60,7 +71,8 @@ async fn changes_of_the_file_and_of_links_to_it_are_noticed() {
     assert_eq!(read().await, "one".into());
     std::os::unix::fs::symlink("2", path("new")).unwrap();
     std::fs::rename(path("new"), path("now")).unwrap();
-    let changed = async || tokio::time::timeout(Duration::from_secs(20), file.changed(&arguments)).await;
+    let changed =
+        async || tokio::time::timeout(Duration::from_secs(20), file.changed(&arguments)).await;
     changed().await.expect("a notice of the link");
     assert_eq!(read().await, "two".into());
     std::fs::write(path("2").join("text"), "three").unwrap();

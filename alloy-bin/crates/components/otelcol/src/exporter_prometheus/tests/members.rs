@@ -29,24 +29,41 @@ impl Member {
         let script = Arc::new(Script::default());
         let mut arguments: Arguments = crate::test_tools::decode("forward_to = []").expect("valid");
         arguments.now.next = Fanout::new(vec![script.clone() as MetricsReceiver]);
-        let shared = Shared::new(&joined.ownership, "component".into(), Arc::new(Bridge::new(arguments)));
+        let shared = Shared::new(
+            &joined.ownership,
+            "component".into(),
+            Arc::new(Bridge::new(arguments)),
+        );
         let (following, stop) = (shared.clone(), stop.clone());
         tokio::spawn(async move { following.follow(&stop).await });
         joined.ownership.activate().await;
-        Member { ownership: joined.ownership, script, shared }
+        Member {
+            ownership: joined.ownership,
+            script,
+            shared,
+        }
     }
 
     fn knows_the_other(&self) -> bool {
         let mut page = Page::default();
         self.shared.collect(&mut page);
-        let active = self.ownership.peers().iter().filter(|peer| peer.phase == "active").count();
+        let active = self
+            .ownership
+            .peers()
+            .iter()
+            .filter(|peer| peer.phase == "active")
+            .count();
         active == 2 && page.render().contains("kind=\"sharing\"} 2")
     }
 
     /// Returns the values of the resource "two" that this member has written since the last call.
     fn written(&self) -> Vec<f64> {
         let taken = std::mem::take(&mut *self.script.taken.lock().unwrap());
-        taken.into_iter().filter(|(job, _)| job == "two").map(|(_, value)| value).collect()
+        taken
+            .into_iter()
+            .filter(|(job, _)| job == "two")
+            .map(|(_, value)| value)
+            .collect()
     }
 }
 
@@ -60,21 +77,41 @@ async fn another_member_writes_for_an_owner_without_room_and_the_sender_learns_i
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), meeting).await.expect("the members meet");
+    tokio::time::timeout(Duration::from_secs(30), meeting)
+        .await
+        .expect("the members meet");
     for member in [&one, &two] {
         let message = message(1);
         member.shared.consume(&message).await.expect("it is taken");
-        assert_eq!(message.dropped.so_far(), (2, "a point has no time".to_owned()));
+        assert_eq!(
+            message.dropped.so_far(),
+            (2, "a point has no time".to_owned())
+        );
     }
     let written = [one.written(), two.written()];
-    let (owner, other) = if written[1].is_empty() { (&one, &two) } else { (&two, &one) };
-    assert_eq!(written.concat(), [0.0, 1.0, 1.0], "the repeated message counts once");
+    let (owner, other) = if written[1].is_empty() {
+        (&one, &two)
+    } else {
+        (&two, &one)
+    };
+    assert_eq!(
+        written.concat(),
+        [0.0, 1.0, 1.0],
+        "the repeated message counts once"
+    );
 
     *owner.script.refuses.lock().unwrap() = true;
-    owner.shared.consume(&message(2)).await.expect("the other member takes it");
+    owner
+        .shared
+        .consume(&message(2))
+        .await
+        .expect("the other member takes it");
     assert_eq!((owner.written(), other.written()), (vec![], vec![0.0, 1.0]));
 
     *other.script.refuses.lock().unwrap() = true;
-    assert!(matches!(owner.shared.consume(&message(3)).await, Err(ConsumeError::Full { .. })));
+    assert!(matches!(
+        owner.shared.consume(&message(3)).await,
+        Err(ConsumeError::Full { .. })
+    ));
     stop.cancel();
 }

@@ -17,7 +17,10 @@ struct Blocks {
 impl alloy_config::Decode for Blocks {
     fn decode(body: &mut alloy_config::Body<'_>) -> Self {
         let client = body.required_block::<Client>("client").0;
-        Blocks { client, common: Common::read(body) }
+        Blocks {
+            client,
+            common: Common::read(body),
+        }
     }
 }
 
@@ -36,7 +39,12 @@ struct Running {
 }
 
 /// Starts an exporter that sends to the receiver and has its log in the folder.
-fn exporter(receiver: &Receiver, dialect: Dialect, client: &str, folder: &std::path::Path) -> Running {
+fn exporter(
+    receiver: &Receiver,
+    dialect: Dialect,
+    client: &str,
+    folder: &std::path::Path,
+) -> Running {
     let text = format!(
         "client {{\nendpoint = \"x\"\n{client}\n}}\nretry_on_failure {{\ninitial_interval = \"20ms\"\nmax_interval = \"40ms\"\n}}\n\
          sending_queue {{\nnum_consumers = 1\nbatch {{\nflush_timeout = \"20ms\"\nmax_size = 100\n}}\n}}\nwal {{\nsegment_bytes = \"1MiB\"\nmax_bytes = \"8MiB\"\n}}"
@@ -45,8 +53,15 @@ fn exporter(receiver: &Receiver, dialect: Dialect, client: &str, folder: &std::p
     let url = |signal: Signal| {
         let url = match dialect {
             Dialect::OtlpGrpc => {
-                let service = ["metrics.v1.MetricsService", "logs.v1.LogsService", "trace.v1.TraceService"];
-                format!("{}/opentelemetry.proto.collector.{}/Export", receiver.grpc, service[signal as usize])
+                let service = [
+                    "metrics.v1.MetricsService",
+                    "logs.v1.LogsService",
+                    "trace.v1.TraceService",
+                ];
+                format!(
+                    "{}/opentelemetry.proto.collector.{}/Export",
+                    receiver.grpc, service[signal as usize]
+                )
             }
             _ => format!("{}/v1/{}", receiver.http, signal.name()),
         };
@@ -59,13 +74,18 @@ fn exporter(receiver: &Receiver, dialect: Dialect, client: &str, folder: &std::p
         timeout: PATIENCE,
         balance: None,
     };
-    let exporter = Exporter::open(&blocks.common, &destination, "exporter".into(), folder).expect("a log");
+    let exporter =
+        Exporter::open(&blocks.common, &destination, "exporter".into(), folder).expect("a log");
     let (exporter, stop) = (Arc::new(exporter), CancellationToken::new());
     let task = tokio::spawn({
         let (exporter, stop) = (exporter.clone(), stop.clone());
         async move { exporter.run(stop).await }
     });
-    Running { exporter, stop, task }
+    Running {
+        exporter,
+        stop,
+        task,
+    }
 }
 
 impl Running {
@@ -82,9 +102,13 @@ impl Running {
 }
 
 fn logs(lines: std::ops::Range<usize>) -> OtlpBatch {
-    let records: Vec<String> =
-        lines.map(|line| format!(r#"{{"body":{{"stringValue":"line {line} of all"}}}}"#)).collect();
-    let text = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}]}}]}}]}}"#, records.join(","));
+    let records: Vec<String> = lines
+        .map(|line| format!(r#"{{"body":{{"stringValue":"line {line} of all"}}}}"#))
+        .collect();
+    let text = format!(
+        r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}]}}]}}]}}"#,
+        records.join(",")
+    );
     alloy_otlp_core::otlp_from_json(Signal::Logs, text.as_bytes(), 64 << 20).expect("valid")
 }
 
@@ -103,12 +127,17 @@ fn arrived(receiver: &Receiver) -> Vec<String> {
 
 /// Returns the value of a counter for the signal `logs`.
 fn count(page: &str, name: &str) -> u64 {
-    let line = page.lines().find(|line| line.starts_with(name) && line.contains("signal=\"logs\""));
-    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
+    let line = page
+        .lines()
+        .find(|line| line.starts_with(name) && line.contains("signal=\"logs\""));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok())
+        .unwrap_or(0)
 }
 
 fn expected(lines: std::ops::Range<usize>) -> Vec<String> {
-    let mut all: Vec<String> = lines.map(|line| format!("\"line {line} of all\"")).collect();
+    let mut all: Vec<String> = lines
+        .map(|line| format!("\"line {line} of all\""))
+        .collect();
     all.sort();
     all
 }
@@ -117,17 +146,44 @@ fn expected(lines: std::ops::Range<usize>) -> Vec<String> {
 async fn every_compression_arrives_over_both_protocols() {
     for dialect in [Dialect::OtlpHttp, Dialect::OtlpGrpc] {
         for compression in ["gzip", "zstd", "snappy", "none"] {
-            let (receiver, folder) = (receiver("", "").await, tempfile::tempdir().expect("a folder"));
-            let running =
-                exporter(&receiver, dialect, &format!("compression = \"{compression}\""), folder.path());
+            let (receiver, folder) = (
+                receiver("", "").await,
+                tempfile::tempdir().expect("a folder"),
+            );
+            let running = exporter(
+                &receiver,
+                dialect,
+                &format!("compression = \"{compression}\""),
+                folder.path(),
+            );
             for start in [0, 10, 20] {
-                running.exporter.consume(&logs(start..start + 10)).await.expect("room");
+                running
+                    .exporter
+                    .consume(&logs(start..start + 10))
+                    .await
+                    .expect("room");
             }
             // This message is larger than a request may be, so it is split.
-            running.exporter.consume(&logs(30..330)).await.expect("room");
+            running
+                .exporter
+                .consume(&logs(30..330))
+                .await
+                .expect("room");
             until_async(compression, [], || arrived(&receiver).len() >= 330).await;
-            assert_eq!(arrived(&receiver), expected(0..330), "{dialect:?} {compression}");
-            assert!(receiver.script.taken.lock().unwrap().iter().all(|batch| batch.items <= 100));
+            assert_eq!(
+                arrived(&receiver),
+                expected(0..330),
+                "{dialect:?} {compression}"
+            );
+            assert!(
+                receiver
+                    .script
+                    .taken
+                    .lock()
+                    .unwrap()
+                    .iter()
+                    .all(|batch| batch.items <= 100)
+            );
             running.end().await;
         }
     }
@@ -136,13 +192,23 @@ async fn every_compression_arrives_over_both_protocols() {
 #[tokio::test]
 async fn what_is_refused_for_now_is_sent_again_and_what_is_left_after_a_restart() {
     for dialect in [Dialect::OtlpHttp, Dialect::OtlpGrpc] {
-        let (receiver, folder) = (receiver("", "").await, tempfile::tempdir().expect("a folder"));
-        *receiver.script.refusal.lock().unwrap() =
-            Some(ConsumeError::Closed { by: "a".into(), reason: "b".into() });
+        let (receiver, folder) = (
+            receiver("", "").await,
+            tempfile::tempdir().expect("a folder"),
+        );
+        *receiver.script.refusal.lock().unwrap() = Some(ConsumeError::Closed {
+            by: "a".into(),
+            reason: "b".into(),
+        });
         let running = exporter(&receiver, dialect, "", folder.path());
         running.exporter.consume(&logs(0..10)).await.expect("room");
-        until_async("a try", [], || count(&running.page(), "alloy_otelcol_exporter_retried_items_total") > 0)
-            .await;
+        until_async("a try", [], || {
+            count(
+                &running.page(),
+                "alloy_otelcol_exporter_retried_items_total",
+            ) > 0
+        })
+        .await;
         // The exporter retries for a limited time while it stops, and leaves the remaining data in
         // the log.
         running.end().await;
@@ -157,7 +223,10 @@ async fn what_is_refused_for_now_is_sent_again_and_what_is_left_after_a_restart(
 #[tokio::test]
 async fn what_an_endpoint_will_never_take_is_counted() {
     for dialect in [Dialect::OtlpHttp, Dialect::OtlpGrpc] {
-        let (receiver, folder) = (receiver("", "").await, tempfile::tempdir().expect("a folder"));
+        let (receiver, folder) = (
+            receiver("", "").await,
+            tempfile::tempdir().expect("a folder"),
+        );
         *receiver.script.drops.lock().unwrap() = 3;
         let running = exporter(&receiver, dialect, "", folder.path());
         running.exporter.consume(&logs(0..10)).await.expect("room");
@@ -166,8 +235,16 @@ async fn what_an_endpoint_will_never_take_is_counted() {
         })
         .await;
         let page = running.page();
-        assert_eq!(count(&page, "otelcol_exporter_sent_log_records_total"), 7, "{page}");
-        assert_eq!(count(&page, "otelcol_exporter_send_failed_log_records_total"), 3, "{page}");
+        assert_eq!(
+            count(&page, "otelcol_exporter_sent_log_records_total"),
+            7,
+            "{page}"
+        );
+        assert_eq!(
+            count(&page, "otelcol_exporter_send_failed_log_records_total"),
+            3,
+            "{page}"
+        );
         running.end().await;
     }
 }
@@ -178,11 +255,13 @@ fn identity() -> [String; 3] {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
     let mut parameters = CertificateParams::new(Vec::new()).expect("no names");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority =
-        CertifiedIssuer::self_signed(parameters, KeyPair::generate().expect("a key")).expect("a certificate");
+    let authority = CertifiedIssuer::self_signed(parameters, KeyPair::generate().expect("a key"))
+        .expect("a certificate");
     let key = KeyPair::generate().expect("a key");
     let parameters = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("an address");
-    let certificate = parameters.signed_by(&key, &authority).expect("a certificate");
+    let certificate = parameters
+        .signed_by(&key, &authority)
+        .expect("a certificate");
     [authority.pem(), certificate.pem(), key.serialize_pem()]
 }
 
@@ -194,16 +273,24 @@ async fn both_ends_know_each_other_by_their_certificates() {
         server[1], server[2], client[0]
     );
     let of = |[_, certificate, key]: &[String; 3]| {
-        format!("tls {{\nca_pem = {:?}\ncert_pem = {certificate:?}\nkey_pem = {key:?}\n}}", server[0])
+        format!(
+            "tls {{\nca_pem = {:?}\ncert_pem = {certificate:?}\nkey_pem = {key:?}\n}}",
+            server[0]
+        )
     };
     for dialect in [Dialect::OtlpHttp, Dialect::OtlpGrpc] {
         let receiver = receiver(&tls, &tls).await;
-        let (folder, other) =
-            (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let (folder, other) = (
+            tempfile::tempdir().expect("a folder"),
+            tempfile::tempdir().expect("a folder"),
+        );
         let unknown = exporter(&receiver, dialect, &of(&stranger), other.path());
         unknown.exporter.consume(&logs(10..20)).await.expect("room");
         until_async("the stranger is turned away", [], || {
-            count(&unknown.page(), "alloy_otelcol_exporter_retried_items_total") > 0
+            count(
+                &unknown.page(),
+                "alloy_otelcol_exporter_retried_items_total",
+            ) > 0
         })
         .await;
         let known = exporter(&receiver, dialect, &of(&client), folder.path());

@@ -40,7 +40,10 @@ async fn requests_that_would_take_too_much_memory_together_are_told_to_come_agai
     let mut waiting = Vec::new();
     for _ in 0..2 {
         let mut stream = open(&receiver).await;
-        stream.write_all(head(part.len() + 1).as_bytes()).await.expect("open");
+        stream
+            .write_all(head(part.len() + 1).as_bytes())
+            .await
+            .expect("open");
         stream.write_all(&part).await.expect("open");
         waiting.push(stream);
     }
@@ -48,8 +51,11 @@ async fn requests_that_would_take_too_much_memory_together_are_told_to_come_agai
         let mut page = alloy_formats::telemetry::Page::default();
         receiver.ingest.collect(&mut page);
         let text = page.render();
-        let line = text.lines().find(|line| line.starts_with("alloy_otelcol_receiver_request_bytes "));
-        line.and_then(|line| line.rsplit(' ').next()?.parse::<usize>().ok()).expect("a figure")
+        let line = text
+            .lines()
+            .find(|line| line.starts_with("alloy_otelcol_receiver_request_bytes "));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<usize>().ok())
+            .expect("a figure")
     };
     until_async("both are read", [], || held() >= 2 * part.len()).await;
     let third = post(&receiver, &[PROTOBUF], part.clone()).await;
@@ -57,7 +63,13 @@ async fn requests_that_would_take_too_much_memory_together_are_told_to_come_agai
     assert_eq!(third.head.headers()["retry-after"], "1");
     drop(waiting);
     until_async("the memory is given back", [], || held() == 0).await;
-    assert_eq!(post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status(), 200);
+    assert_eq!(
+        post(&receiver, &[PROTOBUF], LOGS_PROTOBUF)
+            .await
+            .head
+            .status(),
+        200
+    );
 }
 
 #[tokio::test]
@@ -67,11 +79,21 @@ async fn what_is_under_way_when_it_stops_is_answered_and_nobody_comes_in_then() 
     *receiver.script.holds.lock().unwrap() = Some(release.clone());
     let grpc = tokio::spawn({
         let receiver = receiver.clone();
-        async move { call(&receiver, &[], 0, LOGS_PROTOBUF).await.code().to_owned() }
+        async move {
+            call(&receiver, &[], 0, LOGS_PROTOBUF)
+                .await
+                .code()
+                .to_owned()
+        }
     });
     let http = tokio::spawn({
         let receiver = receiver.clone();
-        async move { post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status() }
+        async move {
+            post(&receiver, &[PROTOBUF], LOGS_PROTOBUF)
+                .await
+                .head
+                .status()
+        }
     });
     let batch = alloy_otlp_core::check_otlp(Signal::Logs, LOGS_PROTOBUF.into()).expect("valid");
     let both = 2 * (2 * batch.body.len() + alloy_otlp_core::expanded_otlp_bytes(&batch));
@@ -79,7 +101,8 @@ async fn what_is_under_way_when_it_stops_is_answered_and_nobody_comes_in_then() 
         Arc::strong_count(&receiver.script) > 2 && {
             let mut page = alloy_formats::telemetry::Page::default();
             receiver.ingest.collect(&mut page);
-            page.render().contains(&format!("alloy_otelcol_receiver_request_bytes {both}\n"))
+            page.render()
+                .contains(&format!("alloy_otelcol_receiver_request_bytes {both}\n"))
         }
     })
     .await;
@@ -92,7 +115,9 @@ async fn what_is_under_way_when_it_stops_is_answered_and_nobody_comes_in_then() 
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), refused).await.expect("it stops listening");
+    tokio::time::timeout(Duration::from_secs(20), refused)
+        .await
+        .expect("it stops listening");
     release.cancel();
     assert_eq!(grpc.await.expect("an answer"), "0");
     assert_eq!(http.await.expect("an answer"), 200);
@@ -107,8 +132,25 @@ async fn a_client_without_credentials_is_a_stranger() {
     })
     .await;
     let credentials = ("authorization", "Basic dTpw");
-    assert_eq!(post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status(), 401);
-    assert_eq!(post(&receiver, &[PROTOBUF, credentials], LOGS_PROTOBUF).await.head.status(), 200);
+    assert_eq!(
+        post(&receiver, &[PROTOBUF], LOGS_PROTOBUF)
+            .await
+            .head
+            .status(),
+        401
+    );
+    assert_eq!(
+        post(&receiver, &[PROTOBUF, credentials], LOGS_PROTOBUF)
+            .await
+            .head
+            .status(),
+        200
+    );
     assert_eq!(call(&receiver, &[], 0, LOGS_PROTOBUF).await.code(), "16");
-    assert_eq!(call(&receiver, &[credentials], 0, LOGS_PROTOBUF).await.code(), "0");
+    assert_eq!(
+        call(&receiver, &[credentials], 0, LOGS_PROTOBUF)
+            .await
+            .code(),
+        "0"
+    );
 }

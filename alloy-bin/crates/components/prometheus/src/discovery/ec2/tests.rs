@@ -13,7 +13,10 @@ type Script = Arc<Mutex<(VecDeque<(u16, &'static str)>, Vec<String>)>>;
 
 /// Starts a server that answers from a script, and records the bodies of the requests.
 async fn ec2(answers: impl IntoIterator<Item = (u16, &'static str)>) -> (String, Script) {
-    async fn answer(State(script): State<Script>, body: String) -> (::http::StatusCode, &'static str) {
+    async fn answer(
+        State(script): State<Script>,
+        body: String,
+    ) -> (::http::StatusCode, &'static str) {
         let mut script = script.lock().unwrap();
         script.1.push(body);
         let (status, text) = script.0.pop_front().expect("an expected request");
@@ -29,9 +32,14 @@ async fn ec2(answers: impl IntoIterator<Item = (u16, &'static str)>) -> (String,
 
 fn arguments(more: Json) -> Result<Arc<Arguments>, String> {
     let mut fields = json!({"region": "eu-west-1", "access_key": "AKID", "secret_key": "s"});
-    fields.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    fields
+        .as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
     let decoded = decode_foreign(fields.as_object().unwrap(), &[]);
-    decoded.map(Arc::new).map_err(|problems| format!("{problems:?}"))
+    decoded
+        .map(Arc::new)
+        .map_err(|problems| format!("{problems:?}"))
 }
 
 async fn look(ec2: &Ec2, arguments: &Arc<Arguments>) -> Result<Vec<Target>, String> {
@@ -79,7 +87,8 @@ const LAST: &str = "<DescribeInstancesResponse><reservationSet><item><instancesS
 #[tokio::test]
 async fn all_pages_become_targets_with_prometheuss_labels() {
     let (url, script) = ec2([(200, ZONES), (200, FIRST), (200, LAST), (200, LAST)]).await;
-    let filter = json!([{"name": "tag:env", "values": ["a b", "c"]}, {"name": "vpc-id", "values": ["v"]}]);
+    let filter =
+        json!([{"name": "tag:env", "values": ["a b", "c"]}, {"name": "vpc-id", "values": ["v"]}]);
     let arguments = arguments(json!({"endpoint": url, "port": 9100, "filter": filter})).unwrap();
     let discovery = Ec2::default();
     let targets = look(&discovery, &arguments).await.unwrap();
@@ -116,7 +125,11 @@ async fn all_pages_become_targets_with_prometheuss_labels() {
             "vpc_id=vpc-1",
         ]
     );
-    assert_eq!(targets.len(), 2, "an instance without an address is no target");
+    assert_eq!(
+        targets.len(),
+        2,
+        "an instance without an address is no target"
+    );
     assert_eq!(targets[1].get("__address__"), Some("[2001:db8::3]:9100"));
 
     look(&discovery, &arguments).await.unwrap();
@@ -139,15 +152,28 @@ async fn all_pages_become_targets_with_prometheuss_labels() {
 async fn a_refusal_is_shown_and_zones_are_not_needed() {
     const REFUSED: &str = "<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You are not authorized\
                            </Message></Error></Errors></Response>";
-    let (url, _) =
-        ec2([(403, REFUSED), (200, LAST), (403, REFUSED), (403, REFUSED), (403, "<a"), (200, "<a")]).await;
+    let (url, _) = ec2([
+        (403, REFUSED),
+        (200, LAST),
+        (403, REFUSED),
+        (403, REFUSED),
+        (403, "<a"),
+        (200, "<a"),
+    ])
+    .await;
     let arguments = arguments(json!({"endpoint": url})).unwrap();
     let discovery = Ec2::default();
     assert_eq!(look(&discovery, &arguments).await.unwrap().len(), 1);
     let error = look(&discovery, &arguments).await.unwrap_err();
-    assert!(error.ends_with("403 Forbidden: UnauthorizedOperation: You are not authorized"), "{error}");
+    assert!(
+        error.ends_with("403 Forbidden: UnauthorizedOperation: You are not authorized"),
+        "{error}"
+    );
     let error = look(&discovery, &arguments).await.unwrap_err();
-    assert!(error.starts_with("EC2's answer is not valid XML"), "{error}");
+    assert!(
+        error.starts_with("EC2's answer is not valid XML"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -156,8 +182,14 @@ fn arguments_that_ask_for_nothing_are_an_error() {
         let error = arguments(more).err().expect("an error");
         assert!(error.contains(expected), "{error}");
     };
-    check(json!({"filter": [{"name": "a", "values": []}]}), "filter values cannot be empty");
+    check(
+        json!({"filter": [{"name": "a", "values": []}]}),
+        "filter values cannot be empty",
+    );
     check(json!({"refresh_interval": "0s"}), "must be above zero");
     check(json!({"endpoint": "ec2.example"}), "has no scheme");
-    check(json!({"secret_key": ""}), "access_key and secret_key must be set together");
+    check(
+        json!({"secret_key": ""}),
+        "access_key and secret_key must be set together",
+    );
 }

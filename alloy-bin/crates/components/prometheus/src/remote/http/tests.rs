@@ -26,11 +26,21 @@ async fn the_text_of_an_answer_is_the_value_and_anything_but_200_is_an_error() {
     assert_eq!(http.read(&secret).await.unwrap(), text_value("pass", true));
     for status in ["204 No Content", "500 Internal Server Error"] {
         let error = format!("{:#}", http.read(&public).await.expect_err(status));
-        let expected = format!("cannot get {}/text: the server answered with status {status}", server.url());
+        let expected = format!(
+            "cannot get {}/text: the server answered with status {status}",
+            server.url()
+        );
         assert_eq!(error, expected);
     }
     let hasty = arguments(&server.url(), serde_json::json!({"poll_timeout": "50ms"}));
-    let error = http.read(&hasty).await.expect_err("there is no answer").to_string();
-    assert!(error.ends_with("gives no answer within 50ms (poll_timeout)"), "{error}");
+    let error = http
+        .read(&hasty)
+        .await
+        .expect_err("there is no answer")
+        .to_string();
+    assert!(
+        error.ends_with("gives no answer within 50ms (poll_timeout)"),
+        "{error}"
+    );
     assert_eq!(server.mistakes(), [""; 0]);
 }

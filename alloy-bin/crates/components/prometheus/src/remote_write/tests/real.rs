@@ -28,7 +28,10 @@ impl Prometheus {
         let log = std::fs::File::create(folder.path().join("log")).unwrap();
         let process = Command::new(binary())
             .arg(format!("--config.file={}", config.display()))
-            .arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()))
+            .arg(format!(
+                "--storage.tsdb.path={}",
+                folder.path().join("data").display()
+            ))
             .arg(format!("--web.listen-address={address}"))
             .arg("--web.enable-remote-write-receiver")
             .args(more)
@@ -36,20 +39,31 @@ impl Prometheus {
             .stderr(log)
             .spawn()
             .expect("ALLOY_TEST_PROMETHEUS names a Prometheus");
-        let prometheus = Prometheus { process, address, _folder: folder };
+        let prometheus = Prometheus {
+            process,
+            address,
+            _folder: folder,
+        };
         let ready = async {
-            while prometheus.get("/-/ready").await.is_none_or(|(status, _)| status != 200) {
+            while prometheus
+                .get("/-/ready")
+                .await
+                .is_none_or(|(status, _)| status != 200)
+            {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, ready).await.expect("it starts");
+        tokio::time::timeout(PATIENCE, ready)
+            .await
+            .expect("it starts");
         prometheus
     }
 
     async fn get(&self, path: &str) -> Option<(u16, String)> {
         let client = HttpClient::new(&HttpClientOptions::default());
-        let request =
-            Request::get(format!("http://{}{path}", self.address)).body(Default::default()).unwrap();
+        let request = Request::get(format!("http://{}{path}", self.address))
+            .body(Default::default())
+            .unwrap();
         let response = client.send(request).await.ok()?;
         let status = response.status().as_u16();
         let body = read(response, 1 << 20).await.ok()?;
@@ -61,7 +75,9 @@ impl Prometheus {
         let query = "/api/v1/query?query=sum(count_over_time({job=%22real%22}[5m]))";
         let (_, body) = self.get(query).await.expect("it answers");
         let answer: serde_json::Value = serde_json::from_str(&body).expect("JSON");
-        answer["data"]["result"][0]["value"][1].as_str().map_or(0, |count| count.parse().expect("a number"))
+        answer["data"]["result"][0]["value"][1]
+            .as_str()
+            .map_or(0, |count| count.parse().expect("a number"))
     }
 }
 
@@ -78,8 +94,10 @@ fn binary() -> String {
 
 /// True if this Prometheus accepts remote-write 2.0, which versions from 2.54 on do.
 fn takes_newer() -> bool {
-    let help =
-        Command::new(binary()).arg("--help").output().expect("ALLOY_TEST_PROMETHEUS names a Prometheus");
+    let help = Command::new(binary())
+        .arg("--help")
+        .output()
+        .expect("ALLOY_TEST_PROMETHEUS names a Prometheus");
     String::from_utf8_lossy(&help.stdout).contains("accepted-protobuf-messages")
 }
 
@@ -87,7 +105,11 @@ fn scrape(lane: u64, series: std::ops::Range<u32>, timestamp_ms: i64) -> SampleB
     let mut batch = SampleBatch::new(lane);
     for number in series {
         let number = number.to_string();
-        batch.push([("__name__", "a_total"), ("job", "real"), ("n", &number)], timestamp_ms, 1.0);
+        batch.push(
+            [("__name__", "a_total"), ("job", "real"), ("n", &number)],
+            timestamp_ms,
+            1.0,
+        );
     }
     batch.add_metadata(Metadata {
         family: "a".to_owned(),
@@ -104,20 +126,39 @@ async fn all_but_the_late_one_arrive(more: &[&str], message: &str, newer: bool) 
     let prometheus = Prometheus::start(more).await;
     let (folder, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
     let url = format!("http://{}/api/v1/write", prometheus.address);
-    let endpoints = endpoints(&url, &format!("protobuf_message = {message:?}"), folder.path());
+    let endpoints = endpoints(
+        &url,
+        &format!("protobuf_message = {message:?}"),
+        folder.path(),
+    );
     let running = tokio::spawn({
         let (endpoints, stop) = (endpoints.clone(), stop.clone());
         async move { endpoints.all.run(stop).await }
     });
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_millis() as i64;
     for age in [30_000, 20_000, 10_000] {
-        endpoints.store(&scrape(1, 0..100, now - age)).await.unwrap();
+        endpoints
+            .store(&scrape(1, 0..100, now - age))
+            .await
+            .unwrap();
     }
     endpoints.all.flush().await;
     let (outbox, _) = endpoints.all.iter().next().expect("one");
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    assert_eq!((count(&outbox.figures().sent_items), outbox.log().lag_records), (300, 0));
-    assert_eq!((prometheus.samples().await, outbox.wants_newer()), (300, newer));
+    assert_eq!(
+        (
+            count(&outbox.figures().sent_items),
+            outbox.log().lag_records
+        ),
+        (300, 0)
+    );
+    assert_eq!(
+        (prometheus.samples().await, outbox.wants_newer()),
+        (300, newer)
+    );
 
     let mut late = scrape(1, 0..1, now - 25_000);
     for sample in scrape(1, 1..200, now - 5_000).iter() {
@@ -127,8 +168,17 @@ async fn all_but_the_late_one_arrive(more: &[&str], message: &str, newer: bool) 
     endpoints.all.flush().await;
     assert_eq!(prometheus.samples().await, 300 + 199);
     let by_reason = &outbox.figures().rejected_by_reason;
-    assert_eq!(count(&by_reason[alloy_delivery::Rejection::OutOfOrder as usize]), 1);
-    assert_eq!((count(&outbox.figures().sent_items), count(&outbox.figures().rejected_items)), (499, 1));
+    assert_eq!(
+        count(&by_reason[alloy_delivery::Rejection::OutOfOrder as usize]),
+        1
+    );
+    assert_eq!(
+        (
+            count(&outbox.figures().sent_items),
+            count(&outbox.figures().rejected_items)
+        ),
+        (499, 1)
+    );
     stop.cancel();
     running.await.unwrap();
 }
@@ -146,7 +196,8 @@ async fn a_real_prometheus_takes_2_0_or_gets_1_0_by_itself() {
     println!("{} takes 2.0: {newer}", binary());
     all_but_the_late_one_arrive(&[], "io.prometheus.write.v2.Request", newer).await;
     if newer {
-        let only_first = ["--web.remote-write-receiver.accepted-protobuf-messages=prometheus.WriteRequest"];
+        let only_first =
+            ["--web.remote-write-receiver.accepted-protobuf-messages=prometheus.WriteRequest"];
         all_but_the_late_one_arrive(&only_first, "io.prometheus.write.v2.Request", false).await;
     }
 }

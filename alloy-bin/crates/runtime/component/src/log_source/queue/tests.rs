@@ -22,9 +22,18 @@ impl Consumer<LogBatch> for Joins {
     }
 
     fn unfinished(&self, batch: &LogBatch) -> Option<Unfinished> {
-        let entries: Vec<&LogEntry> = batch.streams.iter().flat_map(|stream| &stream.entries).collect();
-        let from = entries.iter().rposition(|entry| !entry.line.starts_with(b" "))?;
-        Some(Unfinished { from, wait: Duration::from_secs(3) })
+        let entries: Vec<&LogEntry> = batch
+            .streams
+            .iter()
+            .flat_map(|stream| &stream.entries)
+            .collect();
+        let from = entries
+            .iter()
+            .rposition(|entry| !entry.line.starts_with(b" "))?;
+        Some(Unfinished {
+            from,
+            wait: Duration::from_secs(3),
+        })
     }
 }
 
@@ -35,9 +44,14 @@ fn push(queue: &mut LineQueue<i64>, stream: &str, text: &'static str, at: i64) {
 
 fn take(queue: &mut LineQueue<i64>, release: Release) -> Vec<String> {
     let fanout = Fanout::new(vec![Arc::new(Joins) as Arc<dyn Consumer<LogBatch>>]);
-    let streams = queue.take(&fanout, release).into_iter().flat_map(|batch| batch.streams);
+    let streams = queue
+        .take(&fanout, release)
+        .into_iter()
+        .flat_map(|batch| batch.streams);
     let entries = streams.flat_map(|stream| stream.entries);
-    entries.map(|entry| String::from_utf8(entry.line.to_vec()).unwrap()).collect()
+    entries
+        .map(|entry| String::from_utf8(entry.line.to_vec()).unwrap())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,14 +64,24 @@ async fn lines_wait_for_those_that_continue_them() {
     tokio::time::advance(Duration::from_secs(2)).await;
     push(queue, "a", " more", 3);
     assert_eq!(take(queue, Release::Finished), [""; 0]);
-    assert_eq!(queue.deadline(), Some(Instant::now() + Duration::from_secs(1)));
+    assert_eq!(
+        queue.deadline(),
+        Some(Instant::now() + Duration::from_secs(1))
+    );
     push(queue, "a", "three", 4);
     assert_eq!(take(queue, Release::Finished), ["two", " more"]);
     tokio::time::advance(Duration::from_secs(3)).await;
-    assert_eq!(take(queue, Release::Finished), ["three"], "nothing has followed");
+    assert_eq!(
+        take(queue, Release::Finished),
+        ["three"],
+        "nothing has followed"
+    );
     push(queue, "a", "four", 5);
     assert_eq!(take(queue, Release::All), ["four"], "nothing will follow");
-    assert_eq!((queue.position(), queue.deadline(), queue.len()), (Some(&5), None, 0));
+    assert_eq!(
+        (queue.position(), queue.deadline(), queue.len()),
+        (Some(&5), None, 0)
+    );
 }
 
 #[test]
@@ -94,7 +118,12 @@ fn a_batch_has_text_separate_times_and_the_time_of_reading() {
     queue.skip(5);
     queue.push(&labels, 5, Bytes::from_static(b"caf\xe9"));
     queue.push(&labels, 5, Bytes::from_static(b"caf\xe9"));
-    let batch = queue.take(&Fanout::new(Vec::new()), Release::Finished).unwrap();
-    assert_eq!(batch.streams[0].entries, [6, 7].map(|time| LogEntry::new(time, "caf\u{fffd}")));
+    let batch = queue
+        .take(&Fanout::new(Vec::new()), Release::Finished)
+        .unwrap();
+    assert_eq!(
+        batch.streams[0].entries,
+        [6, 7].map(|time| LogEntry::new(time, "caf\u{fffd}"))
+    );
     assert!(batch.taken_ns >= before_ns && batch.lane == 7);
 }

@@ -29,7 +29,11 @@ struct HeldLane {
 
 impl Default for Gate {
     fn default() -> Self {
-        Gate(Mutex::new(State { other_logs: Some(Vec::new()), destination: None, held: HashMap::new() }))
+        Gate(Mutex::new(State {
+            other_logs: Some(Vec::new()),
+            destination: None,
+            held: HashMap::new(),
+        }))
     }
 }
 
@@ -67,8 +71,10 @@ impl Gate {
         if !state.held.contains_key(flow) && state.may_send(flow.lane, stamp_ms) {
             return true;
         }
-        let held =
-            state.held.entry(flow.clone()).or_insert_with(|| HeldLane { records: VecDeque::new(), after });
+        let held = state.held.entry(flow.clone()).or_insert_with(|| HeldLane {
+            records: VecDeque::new(),
+            after,
+        });
         held.records.push_back((position, stamp_ms));
         false
     }
@@ -79,8 +85,9 @@ impl Gate {
         let mut held = std::mem::take(&mut state.held);
         let mut released = Vec::new();
         held.retain(|flow, held| {
-            while let Some((position, _)) =
-                held.records.pop_front_if(|(_, stamp)| state.may_send(flow.lane, *stamp))
+            while let Some((position, _)) = held
+                .records
+                .pop_front_if(|(_, stamp)| state.may_send(flow.lane, *stamp))
             {
                 held.after = Some(position);
                 released.push(position);
@@ -95,8 +102,13 @@ impl Gate {
     /// Returns the flows whose oldest undelivered record is held, with its stamp.
     pub(crate) fn oldest_held(&self, is_delivered: impl Fn(Position) -> bool) -> Vec<(Flow, u64)> {
         let state = self.lock();
-        let first = state.held.iter().filter(|(_, held)| held.after.is_none_or(&is_delivered));
-        first.filter_map(|(flow, held)| Some((flow.clone(), held.records.front()?.1))).collect()
+        let first = state
+            .held
+            .iter()
+            .filter(|(_, held)| held.after.is_none_or(&is_delivered));
+        first
+            .filter_map(|(flow, held)| Some((flow.clone(), held.records.front()?.1)))
+            .collect()
     }
 
     pub(crate) fn is_holding(&self) -> bool {
@@ -104,7 +116,11 @@ impl Gate {
     }
 
     pub(crate) fn held_records(&self) -> usize {
-        self.lock().held.values().map(|held| held.records.len()).sum()
+        self.lock()
+            .held
+            .values()
+            .map(|held| held.records.len())
+            .sum()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -114,7 +130,12 @@ impl Gate {
 
 impl State {
     fn may_send(&self, lane: u64, stamp_ms: u64) -> bool {
-        self.other_logs.as_ref().is_some_and(|logs| !logs.iter().any(|log| log.precedes(lane, stamp_ms)))
-            && self.destination.as_ref().is_none_or(|destination| destination.may_send(lane, stamp_ms))
+        self.other_logs
+            .as_ref()
+            .is_some_and(|logs| !logs.iter().any(|log| log.precedes(lane, stamp_ms)))
+            && self
+                .destination
+                .as_ref()
+                .is_none_or(|destination| destination.may_send(lane, stamp_ms))
     }
 }

@@ -46,7 +46,11 @@ impl Index {
     pub(crate) async fn backlog(&mut self, log: &Sender) -> Backlog {
         let endpoint_log = &log.endpoint_log;
         // The order of spans does not matter to any receiver.
-        let end = if log.options.endpoint.takes_spans { 0 } else { endpoint_log.written_end() };
+        let end = if log.options.endpoint.takes_spans {
+            0
+        } else {
+            endpoint_log.written_end()
+        };
         self.next = endpoint_log.next_to_send(self.next);
         while self.next < end {
             for item in endpoint_log.read(self.next).await {
@@ -60,17 +64,24 @@ impl Index {
                 }
             }
         }
-        self.lanes
-            .retain(|_, records| records.skip_delivered(|position| endpoint_log.is_delivered(position)));
-        for (flow, stamp_ms) in log.gate.oldest_held(|position| endpoint_log.is_delivered(position)) {
+        self.lanes.retain(|_, records| {
+            records.skip_delivered(|position| endpoint_log.is_delivered(position))
+        });
+        for (flow, stamp_ms) in log
+            .gate
+            .oldest_held(|position| endpoint_log.is_delivered(position))
+        {
             if let Some(records) = self.lanes.get_mut(&flow) {
                 records.oldest_ms = stamp_ms;
             }
         }
-        let lanes = self.lanes.iter().map(|(Flow { lane, .. }, records)| match is_shared_lane(*lane) {
-            true => (*lane, records.oldest_ms),
-            false => (*lane, records.last_ms),
-        });
+        let lanes =
+            self.lanes
+                .iter()
+                .map(|(Flow { lane, .. }, records)| match is_shared_lane(*lane) {
+                    true => (*lane, records.oldest_ms),
+                    false => (*lane, records.last_ms),
+                });
         Backlog::new(lanes, endpoint_log.state().lag_records, 0)
     }
 
@@ -78,22 +89,33 @@ impl Index {
         if let Some(records) = self.lanes.get_mut(&flow) {
             records.add(position, stamp_ms);
         } else if self.lanes.len() < LANES_MAX {
-            self.lanes.insert(flow, LaneRecords::new(position, stamp_ms));
+            self.lanes
+                .insert(flow, LaneRecords::new(position, stamp_ms));
         }
     }
 }
 
 impl LaneRecords {
     fn new(position: Position, stamp_ms: u64) -> Self {
-        LaneRecords { oldest_ms: stamp_ms, last: position, last_ms: stamp_ms, pauses: Vec::new() }
+        LaneRecords {
+            oldest_ms: stamp_ms,
+            last: position,
+            last_ms: stamp_ms,
+            pauses: Vec::new(),
+        }
     }
 
     fn add(&mut self, position: Position, stamp_ms: u64) {
-        let pause =
-            Pause { after: self.last, end_ms: stamp_ms, length_ms: stamp_ms.saturating_sub(self.last_ms) };
+        let pause = Pause {
+            after: self.last,
+            end_ms: stamp_ms,
+            length_ms: stamp_ms.saturating_sub(self.last_ms),
+        };
         (self.last, self.last_ms) = (position, stamp_ms.max(self.last_ms));
         if self.pauses.len() == PAUSES_MAX {
-            let shortest = (0..PAUSES_MAX).min_by_key(|index| self.pauses[*index].length_ms).unwrap_or(0);
+            let shortest = (0..PAUSES_MAX)
+                .min_by_key(|index| self.pauses[*index].length_ms)
+                .unwrap_or(0);
             if self.pauses[shortest].length_ms >= pause.length_ms {
                 return;
             }
@@ -104,7 +126,11 @@ impl LaneRecords {
 
     /// Moves the oldest stamp behind the pauses that delivery has reached. Returns false if all records are delivered.
     fn skip_delivered(&mut self, is_delivered: impl Fn(Position) -> bool) -> bool {
-        while self.pauses.first().is_some_and(|pause| is_delivered(pause.after)) {
+        while self
+            .pauses
+            .first()
+            .is_some_and(|pause| is_delivered(pause.after))
+        {
             self.oldest_ms = self.oldest_ms.max(self.pauses.remove(0).end_ms);
         }
         !is_delivered(self.last)
@@ -125,7 +151,10 @@ mod tests {
         for (first, stamp_ms) in (0..).zip(&stamps) {
             assert!(records.skip_delivered(|position| position < first));
             let begin_of_ownership = stamp_ms / 100 * 100;
-            assert!((begin_of_ownership..=*stamp_ms).contains(&records.oldest_ms), "{first}");
+            assert!(
+                (begin_of_ownership..=*stamp_ms).contains(&records.oldest_ms),
+                "{first}"
+            );
         }
         assert!(!records.skip_delivered(|_| true));
     }

@@ -33,19 +33,36 @@ impl EndpointLog {
             let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
             let accepted = async {
                 let (end, round) = self.append(group)?;
-                let mut staged = Staged { ledger: &self.ledger, items: items(group) };
-                self.written(end, &round).await.inspect_err(|_| staged.items = 0)
+                let mut staged = Staged {
+                    ledger: &self.ledger,
+                    items: items(group),
+                };
+                self.written(end, &round)
+                    .await
+                    .inspect_err(|_| staged.items = 0)
             };
             if let Err(error) = accepted.await {
                 self.refused(items(rest), &error);
-                return if rest.len() == pieces.len() { Err(error) } else { Ok(()) };
+                return if rest.len() == pieces.len() {
+                    Err(error)
+                } else {
+                    Ok(())
+                };
             }
             add(&self.figures.accepted_items, items(group));
             self.refusal.send_if_modified(|refusal| {
-                refusal.take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY).is_some()
+                refusal
+                    .take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY)
+                    .is_some()
             });
-            let newest_ms = group.iter().map(|piece| piece.newest_ms).max().unwrap_or(i64::MIN);
-            self.figures.newest_accepted_ms.fetch_max(newest_ms, Ordering::Relaxed);
+            let newest_ms = group
+                .iter()
+                .map(|piece| piece.newest_ms)
+                .max()
+                .unwrap_or(i64::MIN);
+            self.figures
+                .newest_accepted_ms
+                .fetch_max(newest_ms, Ordering::Relaxed);
             rest = behind;
         }
         Ok(())
@@ -76,12 +93,16 @@ impl EndpointLog {
         }
         // A log without a backlog takes all that fits: the batch may be larger than the log, or bases fill it.
         let backlog = self.wal.cursor(self.consumer).unwrap_or_default().lag_bytes;
-        let full = || alloy_wal::Error::Full { limit: Limit::Disk, bytes: limit };
+        let full = || alloy_wal::Error::Full {
+            limit: Limit::Disk,
+            bytes: limit,
+        };
         (backlog >= segment / 2).then(|| Error::Full(full().to_string()))
     }
 
     pub(crate) fn set_when_full(&self, when_full: WhenFull) {
-        self.is_optional.store(when_full == WhenFull::Drop, Ordering::Relaxed);
+        self.is_optional
+            .store(when_full == WhenFull::Drop, Ordering::Relaxed);
     }
 
     /// Returns true if data that the log refuses is dropped, and no source waits for the log.
@@ -95,7 +116,10 @@ impl EndpointLog {
 
     /// Returns true if the disk can be written, and the log has freed space since it last refused data.
     pub(crate) fn has_room(&self) -> bool {
-        let refused = *self.released_at_refusal.lock().expect("no code panics while holding it");
+        let refused = *self
+            .released_at_refusal
+            .lock()
+            .expect("no code panics while holding it");
         let is_full = refused == Some(self.wal.watermarks().released) && !self.is_empty();
         !is_full && self.keeper.trouble().is_none()
     }
@@ -103,14 +127,23 @@ impl EndpointLog {
     /// Counts the refused items. They are lost if nobody offers them again.
     pub(crate) fn refused(&self, items: u64, error: &Error) {
         add(&self.figures.refused_items, items);
-        *self.released_at_refusal.lock().expect("no code panics while holding it") =
-            Some(self.wal.watermarks().released);
-        self.refusal
-            .send_if_modified(|refusal| refusal.replace((Instant::now(), error.to_string())).is_none());
+        *self
+            .released_at_refusal
+            .lock()
+            .expect("no code panics while holding it") = Some(self.wal.watermarks().released);
+        self.refusal.send_if_modified(|refusal| {
+            refusal
+                .replace((Instant::now(), error.to_string()))
+                .is_none()
+        });
         // If the log is closed, the component's successor gets the batch.
         if !self.is_closed() {
             let is_lost = self.is_optional() || Attempt::current() == Attempt::Last;
-            self.ledger.turn_away(if is_lost { &LOG_FULL_LOST } else { &LOG_FULL }, items, error);
+            self.ledger.turn_away(
+                if is_lost { &LOG_FULL_LOST } else { &LOG_FULL },
+                items,
+                error,
+            );
         }
     }
 
@@ -124,8 +157,13 @@ impl EndpointLog {
         if self.ended.is_cancelled() {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
-        let staged = self.keeper.stage(|round| self.stage(pieces, round, stamp_ms));
-        match staged.inspect_err(|_| self.make_room()).map_err(Error::Full)? {
+        let staged = self
+            .keeper
+            .stage(|round| self.stage(pieces, round, stamp_ms));
+        match staged
+            .inspect_err(|_| self.make_room())
+            .map_err(Error::Full)?
+        {
             (Ok(positions), round) => Ok((positions.end, round)),
             (Err(error), _) if error.is_full() => {
                 self.make_room();
@@ -152,7 +190,9 @@ impl EndpointLog {
             },
         };
         // This check comes last: after a withdrawal, the positions may belong to other records.
-        round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
+        round
+            .refusal(end)
+            .map_or(written, |reason| Err(Error::Full(reason)))
     }
 }
 

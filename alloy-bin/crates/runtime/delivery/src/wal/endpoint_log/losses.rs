@@ -13,7 +13,8 @@ impl EndpointLog {
     /// Enters a record in the ledger if it is from an earlier run. Called when the record is read for the first time.
     pub(crate) fn found(&self, record: &Record) {
         if record.position < self.opened_at {
-            self.ledger.store(Piece::decode(&record.payload).map_or(1, |(piece, _)| piece.items.into()));
+            self.ledger
+                .store(Piece::decode(&record.payload).map_or(1, |(piece, _)| piece.items.into()));
         }
     }
 
@@ -32,14 +33,16 @@ impl EndpointLog {
     /// Counts items that are too old to be sent.
     pub(crate) fn expired(&self, items: u64) {
         add(&self.figures.expired_items, items);
-        self.ledger.discard(&TOO_OLD, items, "it was not delivered in time");
+        self.ledger
+            .discard(&TOO_OLD, items, "it was not delivered in time");
     }
 
     /// Drops a record that cannot be decoded.
     pub(crate) fn undecodable(&self, position: Position, items: u64, why: &str) {
         self.figures.rejected(items, Rejection::Other);
         self.ledger.read(items);
-        self.ledger.discard(&DAMAGED, items, format_args!("at {position}, {why}"));
+        self.ledger
+            .discard(&DAMAGED, items, format_args!("at {position}, {why}"));
         self.acknowledge(position);
     }
 
@@ -49,7 +52,11 @@ impl EndpointLog {
         let records = gap.positions.end - gap.positions.start;
         if gap.reason == GapReason::Damaged {
             self.has_damage.store(true, Ordering::Relaxed);
-            self.ledger.discard(&DAMAGED, 0, format_args!("{records} from {} on", gap.positions.start));
+            self.ledger.discard(
+                &DAMAGED,
+                0,
+                format_args!("{records} from {} on", gap.positions.start),
+            );
         } else if gap.reason == GapReason::Dropped {
             self.report_dropped(records);
         }
@@ -58,7 +65,11 @@ impl EndpointLog {
 
     /// Reports records that the age limit has dropped. Their items are counted by [`EndpointLog::caught_up`].
     pub(crate) fn report_dropped(&self, records: u64) {
-        self.ledger.discard(&TOO_OLD, 0, format_args!("the WAL has dropped {records} records"));
+        self.ledger.discard(
+            &TOO_OLD,
+            0,
+            format_args!("the WAL has dropped {records} records"),
+        );
     }
 
     /// Counts the items of records that are gone. The reader has reached the end that the log had with `stored` items,
@@ -74,6 +85,7 @@ impl EndpointLog {
             false => return,
         };
         self.ledger.read(items);
-        self.ledger.discard(reason, items, "the records were gone before they were sent");
+        self.ledger
+            .discard(reason, items, "the records were gone before they were sent");
     }
 }

@@ -22,10 +22,18 @@ impl EndpointLog {
         now_ms: u64,
     ) -> alloy_wal::Result<Range<Position>> {
         let append = |records: &[Vec<u8>]| {
-            self.wal.append(&records.iter().map(Vec::as_slice).collect::<Vec<_>>(), now_ms)
+            self.wal.append(
+                &records.iter().map(Vec::as_slice).collect::<Vec<_>>(),
+                now_ms,
+            )
         };
         let Some((bases, _)) = &self.bases else {
-            return append(&pieces.iter().map(|piece| piece.encode(Refers::Nothing)).collect::<Vec<_>>());
+            return append(
+                &pieces
+                    .iter()
+                    .map(|piece| piece.encode(Refers::Nothing))
+                    .collect::<Vec<_>>(),
+            );
         };
         let mut bases = bases.lock();
         let limits = self.limits();
@@ -33,12 +41,16 @@ impl EndpointLog {
         bases.begin(next, round, limits, now_ms);
         let link = |(piece, position)| bases.link(piece, position, limits, now_ms);
         let links: Vec<Link> = pieces.iter().zip(next..).map(link).collect();
-        let encode =
-            |(piece, link): (&Piece, &Link)| piece.encode_with(link.refers, link.reference.as_deref());
+        let encode = |(piece, link): (&Piece, &Link)| {
+            piece.encode_with(link.refers, link.reference.as_deref())
+        };
         let records: Vec<Vec<u8>> = pieces.iter().zip(&links).map(encode).collect();
         let positions = append(&records)?;
-        for (((piece, link), record), position) in
-            pieces.iter().zip(links).zip(&records).zip(positions.clone())
+        for (((piece, link), record), position) in pieces
+            .iter()
+            .zip(links)
+            .zip(&records)
+            .zip(positions.clone())
         {
             bases.staged(piece, link, position, record.len() as u64, now_ms);
         }
@@ -57,7 +69,9 @@ impl EndpointLog {
 
     /// Gives up the bases if the log is full although everything is delivered.
     pub(super) fn make_room(&self) {
-        let Some((bases, _)) = &self.bases else { return };
+        let Some((bases, _)) = &self.bases else {
+            return;
+        };
         if self.next_to_send(0) >= self.wal.watermarks().staged {
             bases.lock().forget();
         }
@@ -66,7 +80,9 @@ impl EndpointLog {
 
     /// Acknowledges the records that are no longer needed as bases.
     pub(super) fn release_bases(&self) {
-        let Some((bases, _)) = &self.bases else { return };
+        let Some((bases, _)) = &self.bases else {
+            return;
+        };
         let mut state = bases.lock();
         let needed = state.needed(self.next_to_send(0), self.wal.watermarks().staged);
         if let Some(needed) = needed
@@ -78,17 +94,26 @@ impl EndpointLog {
 
     /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.
     pub(crate) async fn piece(&self, record: &Record) -> Option<Piece> {
-        Some(Piece { series: None, ..self.piece_with_series(record).await? })
+        Some(Piece {
+            series: None,
+            ..self.piece_with_series(record).await?
+        })
     }
 
     /// Does the same. A piece that was made from a base has its points, and the base's position as their fingerprint.
     pub(crate) async fn piece_with_series(&self, record: &Record) -> Option<Piece> {
         let Some((piece, refers)) = Piece::decode(&record.payload) else {
-            self.undecodable(record.position, 1, "a record was written by another version; dropped");
+            self.undecodable(
+                record.position,
+                1,
+                "a record was written by another version; dropped",
+            );
             return None;
         };
         let (base, bases, with_points) = match (refers, &self.bases) {
-            (Refers::Nothing | Refers::CopyOf(_), _) | (Refers::Floor(_), None) => return Some(piece),
+            (Refers::Nothing | Refers::CopyOf(_), _) | (Refers::Floor(_), None) => {
+                return Some(piece);
+            }
             (Refers::Floor(floor), Some((bases, _))) => {
                 bases.lock().read_floor(record.position, floor);
                 return Some(piece);
@@ -103,8 +128,16 @@ impl EndpointLog {
         if let Some(body) = bases.lock().take_body(record.position) {
             return Some(Piece { body, ..piece });
         }
-        let prepared = bases.lock().prepared.get(base).filter(|_| has_difference(&record.payload));
-        let read = if prepared.is_some() { Ok(None) } else { self.payload(base).await.map(Some) };
+        let prepared = bases
+            .lock()
+            .prepared
+            .get(base)
+            .filter(|_| has_difference(&record.payload));
+        let read = if prepared.is_some() {
+            Ok(None)
+        } else {
+            self.payload(base).await.map(Some)
+        };
         let complete = match read {
             Err(GapReason::Dropped) => {
                 // The age limit keeps a base for longer than the records that refer to it.
@@ -115,7 +148,12 @@ impl EndpointLog {
             }
             Err(_) => {
                 bases.lock().forget_base(base);
-                let copy = self.copies.lock().await.find(self, base, record.position).await;
+                let copy = self
+                    .copies
+                    .lock()
+                    .await
+                    .find(self, base, record.position)
+                    .await;
                 match copy {
                     Some(copy) => self.payload(copy).await.ok(),
                     None => None,
@@ -123,7 +161,8 @@ impl EndpointLog {
             }
             Ok(complete) => complete,
         };
-        let (with_points, payload, difference) = (*with_points, record.payload.clone(), piece.body.clone());
+        let (with_points, payload, difference) =
+            (*with_points, record.payload.clone(), piece.body.clone());
         let made = tokio::task::spawn_blocking(move || {
             if !has_difference(&payload) {
                 let (body, points) = body_and_points(&complete?, &payload)?;
@@ -133,7 +172,9 @@ impl EndpointLog {
             let (body, points) = prepared.body_and_points(&difference)?;
             Some((body, points, Some(prepared)))
         });
-        let made = made.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
+        let made = made
+            .await
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
         let Some((body, points, prepared)) = made else {
             self.undecodable(
                 record.position,
@@ -145,14 +186,25 @@ impl EndpointLog {
         if let Some(prepared) = prepared {
             bases.lock().prepared.keep(base, prepared);
         }
-        Some(Piece { body, series: Some(Series { fingerprint: base.into(), points }), ..piece })
+        Some(Piece {
+            body,
+            series: Some(Series {
+                fingerprint: base.into(),
+                points,
+            }),
+            ..piece
+        })
     }
 
     /// Reads a base or its copy.
     async fn payload(&self, position: Position) -> Result<Bytes, GapReason> {
         loop {
             // An error is reported there, and may pass.
-            match self.read_up_to(position, Read { items: 1, bytes: 0 }).await.pop() {
+            match self
+                .read_up_to(position, Read { items: 1, bytes: 0 })
+                .await
+                .pop()
+            {
                 Some(Item::Record(record)) => return Ok(record.payload),
                 Some(Item::Gap(gap)) => return Err(gap.reason),
                 None => {}

@@ -11,7 +11,9 @@ const FILE: &str = "lanes";
 /// Returns the position of the first record with the lanes of this version. `end` is the end of the log.
 pub(super) fn position(directory: &Path, end: Position) -> Position {
     let file = directory.join(FILE);
-    let noted = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse::<Position>().ok());
+    let noted = std::fs::read_to_string(&file)
+        .ok()
+        .and_then(|text| text.trim().parse::<Position>().ok());
     if let Some(position) = noted {
         return position.min(end);
     }

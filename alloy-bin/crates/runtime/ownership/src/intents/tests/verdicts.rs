@@ -21,7 +21,12 @@ fn lineage(key: u64, job: &str) -> Lineage {
 fn read(intents: &mut Intents, key: u64, period: u64, times: &[i64]) {
     for (sequence, base_ns) in (0..).zip(times.iter().copied()) {
         let lines = lines(key, period, sequence, base_ns);
-        intents.handle_accepted_position(key, lines.batch.clone(), base_ns - 1, Some((sequence, base_ns)));
+        intents.handle_accepted_position(
+            key,
+            lines.batch.clone(),
+            base_ns - 1,
+            Some((sequence, base_ns)),
+        );
         intents.handle_accepted(0, &lines);
         intents.handle_accepted_position(key, "end".into(), base_ns, None);
     }
@@ -36,7 +41,11 @@ fn left_with(times: &[i64]) -> Bytes {
 }
 
 fn verdict(intents: &mut Intents, now: Instant, lines: &Lines) -> Verdict {
-    let handover = Handover::new("me".into(), HandoverOptions::default(), Arc::new(Rendezvous));
+    let handover = Handover::new(
+        "me".into(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    );
     intents.verdict(&handover, now, lines, Some(Duration::ZERO))
 }
 
@@ -46,11 +55,22 @@ fn the_old_owner_sends_the_lines_of_a_replaced_file_and_drops_those_of_the_new_o
     intents.begin(lineage(1, "a"), Some(&left_with(&[10, 20, 30, 40])), 0, 2);
     // The file of the first two batches is gone.
     read(&mut intents, 1, 2, &[30]);
-    assert_eq!(Inherited::decode(&intents.state(1).unwrap()).batches, ["30", "40"]);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Wait, "a batch is not repeated yet");
+    assert_eq!(
+        Inherited::decode(&intents.state(1).unwrap()).batches,
+        ["30", "40"]
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Wait,
+        "a batch is not repeated yet"
+    );
     intents.handle_accepted_position(1, "end".into(), 40, None);
-    let verdicts = [10, 20, 30, 40].map(|base_ns| verdict(&mut intents, now, &lines(1, 1, 0, base_ns)));
-    assert_eq!(verdicts, [Verdict::Send, Verdict::Send, Verdict::Drop, Verdict::Drop]);
+    let verdicts =
+        [10, 20, 30, 40].map(|base_ns| verdict(&mut intents, now, &lines(1, 1, 0, base_ns)));
+    assert_eq!(
+        verdicts,
+        [Verdict::Send, Verdict::Send, Verdict::Drop, Verdict::Drop]
+    );
 }
 
 #[test]
@@ -63,12 +83,17 @@ fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() 
     let job = |job| Labels::new([("job", job)]);
     assert_eq!(intents.earlier_labels(3), [(20, job("a")), (30, job("b"))]);
     read(&mut intents, 3, 3, &[10, 20, 30]);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Drop);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Drop
+    );
 
     let mut other = Intents::default();
     let record = lines(2, 2, 2, 30);
     assert_eq!(verdict(&mut other, now, &record), Verdict::Wait);
-    let answer = intents.handle_message(&other.poll_ask(now).unwrap()).expect("it reads the file");
+    let answer = intents
+        .handle_message(&other.poll_ask(now).unwrap())
+        .expect("it reads the file");
     other.handle_message(&answer);
     assert_eq!(verdict(&mut other, now, &record), Verdict::Drop);
 }
@@ -80,25 +105,55 @@ fn records_of_a_period_that_has_lost_against_another_are_dropped() {
     intents.handle_accepted_position(1, "end".into(), 100, None);
     let state = intents.end(1).unwrap();
     intents.begin(lineage(1, "a"), Some(&state), 0, 3);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 2, 0, 50)), Verdict::Drop);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 50)), Verdict::Send);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 2, 0, 50)),
+        Verdict::Drop
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 50)),
+        Verdict::Send
+    );
 }
 
 #[test]
 fn without_a_successor_a_batch_is_sent_when_its_state_is_saved() {
-    let (mut intents, now) = (Intents { are_states_saved: true, ..Intents::default() }, Instant::now());
+    let (mut intents, now) = (
+        Intents {
+            are_states_saved: true,
+            ..Intents::default()
+        },
+        Instant::now(),
+    );
     intents.begin(lineage(1, "a"), None, 0, 1);
     read(&mut intents, 1, 1, &[10]);
-    let version = Version { term: 1, sequence: 5 };
+    let version = Version {
+        term: 1,
+        sequence: 5,
+    };
     intents.handle_version(1, version);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Wait);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Wait
+    );
     intents.handle_saved(1, version);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Send);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Send
+    );
     // After the last save, no further batch gets into the saved state.
     intents.closed_at = Some(now);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Send);
-    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 300, 99)), Verdict::Wait);
-    assert_eq!(verdict(&mut intents, now + ORPHAN_PATIENCE, &lines(1, 1, 300, 99)), Verdict::Send);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Send
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 300, 99)),
+        Verdict::Wait
+    );
+    assert_eq!(
+        verdict(&mut intents, now + ORPHAN_PATIENCE, &lines(1, 1, 300, 99)),
+        Verdict::Send
+    );
 }
 
 #[test]
@@ -106,19 +161,30 @@ fn a_record_waits_for_an_answer_while_the_cluster_cannot_give_one() {
     let (mut intents, now, record) = (Intents::default(), Instant::now(), lines(1, 1, 0, 10));
     assert_eq!(verdict(&mut intents, now, &record), Verdict::Wait);
     intents.unanswerable_at = Some(now + ORPHAN_PATIENCE);
-    assert_eq!(verdict(&mut intents, now + ORPHAN_PATIENCE, &record), Verdict::Wait);
-    assert_eq!(verdict(&mut intents, now + 2 * ORPHAN_PATIENCE, &record), Verdict::Send);
+    assert_eq!(
+        verdict(&mut intents, now + ORPHAN_PATIENCE, &record),
+        Verdict::Wait
+    );
+    assert_eq!(
+        verdict(&mut intents, now + 2 * ORPHAN_PATIENCE, &record),
+        Verdict::Send
+    );
 }
 
 /// Members below version 3 of the protocol write these bytes, and ignore what follows them.
 #[test]
 fn a_state_begins_with_the_bytes_of_the_released_format() {
     let mut released = vec![2, 1, 1];
-    [1_i64, 0, 10].iter().for_each(|number| released.put_i64_le(*number));
+    [1_i64, 0, 10]
+        .iter()
+        .for_each(|number| released.put_i64_le(*number));
     released.put_slice(b"\x03end\x01\x00");
     released.put_i64_le(10);
     released.put_slice(b"\x0210");
     let state = left_with(&[10]);
     assert!(state.starts_with(&released), "{state:?}");
-    assert_eq!(Inherited::decode(&released.into()), Inherited::decode(&state));
+    assert_eq!(
+        Inherited::decode(&released.into()),
+        Inherited::decode(&state)
+    );
 }

@@ -46,8 +46,10 @@ fn order(phase: Phase) -> u8 {
 impl World {
     fn new(seed: u64, is_blind: bool) -> Self {
         let mut chance = Chance(seed);
-        let machine =
-            |_| Machine { skew_ns: chance.below(4_000_000_000) as i64 - 2_000_000_000, ..Machine::default() };
+        let machine = |_| Machine {
+            skew_ns: chance.below(4_000_000_000) as i64 - 2_000_000_000,
+            ..Machine::default()
+        };
         let machines = (0..NODES).map(machine).collect();
         let mut world = World {
             chance,
@@ -84,7 +86,10 @@ impl World {
             machine.logs = Default::default();
             machine.bookmarks.clear();
         }
-        machine.logs.iter_mut().for_each(|log| (log.posted, log.waits_since) = (None, None));
+        machine
+            .logs
+            .iter_mut()
+            .for_each(|log| (log.posted, log.waits_since) = (None, None));
         let options = HandoverOptions {
             replicate_interval: Duration::from_millis(20),
             trust: Trust::Members,
@@ -94,12 +99,23 @@ impl World {
         handover.set_keys(self.began + Duration::from_millis(self.ms), 0..KEYS);
         let intents = Intents::default();
         let phases = BTreeMap::from([(node, (incarnation, Phase::Joining))]);
-        self.machines[node].life = Some(AgentRun { handover, intents, readers: BTreeMap::new(), phases });
+        self.machines[node].life = Some(AgentRun {
+            handover,
+            intents,
+            readers: BTreeMap::new(),
+            phases,
+        });
         for other in 0..NODES {
             // The node learns who the members are before it takes its share.
             if let Some(phase) = self.phase(other).filter(|_| other != node) {
                 let incarnation = self.machines[other].incarnation;
-                self.news.push(News { at: self.ms, to: node, of: other, incarnation, phase: Some(phase) });
+                self.news.push(News {
+                    at: self.ms,
+                    to: node,
+                    of: other,
+                    incarnation,
+                    phase: Some(phase),
+                });
             }
         }
         self.spread(node, Some(Phase::Joining), 50);
@@ -107,15 +123,29 @@ impl World {
 
     /// Returns the phase that a node reports about itself.
     fn phase(&self, node: usize) -> Option<Phase> {
-        self.machines[node].life.as_ref().map(|life| life.phases[&node].1)
+        self.machines[node]
+            .life
+            .as_ref()
+            .map(|life| life.phases[&node].1)
     }
 
     /// Tells all other nodes about a change within this time.
     fn spread(&mut self, of: usize, phase: Option<Phase>, within_ms: u64) {
         let incarnation = self.machines[of].incarnation;
         for to in 0..NODES {
-            let at = self.ms + if to == of { 0 } else { 1 + self.chance.below(within_ms) };
-            self.news.push(News { at, to, of, incarnation, phase });
+            let at = self.ms
+                + if to == of {
+                    0
+                } else {
+                    1 + self.chance.below(within_ms)
+                };
+            self.news.push(News {
+                at,
+                to,
+                of,
+                incarnation,
+                phase,
+            });
         }
     }
 
@@ -138,7 +168,10 @@ impl World {
         let ms = self.ms;
         for (_, endpoint, key, range) in self.wire.extract_if(.., |(at, ..)| *at <= ms) {
             for (line, time) in (range.from..range.to).zip(range.base_ns..) {
-                self.arrived[endpoint].entry((key, line)).or_default().insert(time);
+                self.arrived[endpoint]
+                    .entry((key, line))
+                    .or_default()
+                    .insert(time);
             }
         }
     }
@@ -146,12 +179,21 @@ impl World {
     fn learn(&mut self) {
         let (ms, now) = (self.ms, self.now());
         let due: Vec<News> = self.news.extract_if(.., |news| news.at <= ms).collect();
-        for News { to, of, incarnation, phase, .. } in due {
-            let Some(life) = self.machines[to].life.as_mut() else { continue };
+        for News {
+            to,
+            of,
+            incarnation,
+            phase,
+            ..
+        } in due
+        {
+            let Some(life) = self.machines[to].life.as_mut() else {
+                continue;
+            };
             // Outdated news is ignored.
             let is_old = life.phases.get(&of).is_some_and(|(known, known_phase)| {
-                let is_before =
-                    *known == incarnation && phase.is_some_and(|phase| order(phase) < order(*known_phase));
+                let is_before = *known == incarnation
+                    && phase.is_some_and(|phase| order(phase) < order(*known_phase));
                 *known > incarnation || is_before
             });
             if is_old || (to == of && phase.is_none()) {
@@ -179,11 +221,14 @@ impl World {
         let due: Vec<_> = self.messages.extract_if(.., |(at, ..)| *at <= ms).collect();
         for (_, from, to, is_question, message) in due {
             let is_cut = self.cut_off.is_some_and(|node| node == from || node == to);
-            let Some(life) = self.machines[to].life.as_mut().filter(|_| !is_cut) else { continue };
+            let Some(life) = self.machines[to].life.as_mut().filter(|_| !is_cut) else {
+                continue;
+            };
             if !is_question {
                 life.handover.handle_message(now, &name(from), &message);
             } else if let Some(answer) = life.intents.handle_message(&message) {
-                self.messages.push((ms + 1 + self.chance.below(20), to, from, true, answer));
+                self.messages
+                    .push((ms + 1 + self.chance.below(20), to, from, true, answer));
             }
         }
     }
@@ -191,7 +236,9 @@ impl World {
     fn work(&mut self, node: usize) {
         let (ms, now, now_ns) = (self.ms, self.now(), self.now_ns(node));
         let machine = &mut self.machines[node];
-        let Some(life) = machine.life.as_mut() else { return };
+        let Some(life) = machine.life.as_mut() else {
+            return;
+        };
         if life.handover.poll_deadline().is_some_and(|at| at <= now) {
             life.handover.handle_timeout(now);
         }
@@ -199,11 +246,22 @@ impl World {
             match event {
                 Event::Start { key, state, .. } => {
                     let inherited = state.as_ref().map(Inherited::decode).unwrap_or_default();
-                    let batches = if self.is_blind { Vec::new() } else { inherited.batches };
-                    let mut repeats: VecDeque<Place> = batches.into_iter().map(Place::decode).collect();
+                    let batches = if self.is_blind {
+                        Vec::new()
+                    } else {
+                        inherited.batches
+                    };
+                    let mut repeats: VecDeque<Place> =
+                        batches.into_iter().map(Place::decode).collect();
                     let custody = inherited.custody.map(Place::decode);
-                    let known = repeats.pop_front().or(custody).or(machine.bookmarks.get(&key).copied());
-                    let place = known.unwrap_or(Place { last_ns: i64::MIN, ..Place::default() });
+                    let known = repeats
+                        .pop_front()
+                        .or(custody)
+                        .or(machine.bookmarks.get(&key).copied());
+                    let place = known.unwrap_or(Place {
+                        last_ns: i64::MIN,
+                        ..Place::default()
+                    });
                     let period = life.intents.begin(
                         Lineage::new(key, key, None),
                         state.as_ref(),
@@ -211,17 +269,35 @@ impl World {
                         now_ns,
                     );
                     put(&mut life.handover, &mut life.intents, now, key);
-                    let repeats = repeats.into_iter().filter_map(|place| place.offered).collect();
-                    let reader = Reader { period, sequence: 0, place, repeats, taken: 0, is_stopping: false };
-                    assert!(life.readers.insert(key, reader).is_none(), "a key is started once");
+                    let repeats = repeats
+                        .into_iter()
+                        .filter_map(|place| place.offered)
+                        .collect();
+                    let reader = Reader {
+                        period,
+                        sequence: 0,
+                        place,
+                        repeats,
+                        taken: 0,
+                        is_stopping: false,
+                    };
+                    assert!(
+                        life.readers.insert(key, reader).is_none(),
+                        "a key is started once"
+                    );
                 }
                 Event::Stop { key } => {
-                    life.readers.get_mut(&key).expect("it was started").is_stopping = true;
+                    life.readers
+                        .get_mut(&key)
+                        .expect("it was started")
+                        .is_stopping = true;
                 }
             }
         }
         for key in 0..KEYS {
-            let Some(reader) = life.readers.get_mut(&key) else { continue };
+            let Some(reader) = life.readers.get_mut(&key) else {
+                continue;
+            };
             if self.chance.below(4) > 0 {
                 continue;
             }
@@ -236,7 +312,10 @@ impl World {
                 None => {
                     let from = reader.place.offset;
                     let next = reader.repeats.pop_front();
-                    assert!(next.is_none_or(|next| next.from == from), "batches follow each other");
+                    assert!(
+                        next.is_none_or(|next| next.from == from),
+                        "batches follow each other"
+                    );
                     let to = self.files[&key].min(from + 1 + self.chance.below(6));
                     if next.is_none() && to == from {
                         continue;
@@ -266,26 +345,41 @@ impl World {
                 }
                 // A batch whose lines are all dropped by stages goes into no log.
                 life.intents.handle_accepted(reader.taken, &lines);
-                machine.logs[reader.taken].records.push_back(Record { lines, range: offered });
+                machine.logs[reader.taken].records.push_back(Record {
+                    lines,
+                    range: offered,
+                });
                 reader.taken += 1;
             } else {
                 let last_ns = offered.base_ns + (offered.to - offered.from) as i64 - 1;
-                reader.place = Place { offset: offered.to, last_ns, offered: None };
+                reader.place = Place {
+                    offset: offered.to,
+                    last_ns,
+                    offered: None,
+                };
                 reader.taken = 0;
                 reader.sequence += 1;
-                life.intents.handle_accepted_position(key, reader.place.encode(), last_ns, None);
+                life.intents
+                    .handle_accepted_position(key, reader.place.encode(), last_ns, None);
             }
             machine.bookmarks.insert(key, reader.place);
             put(&mut life.handover, &mut life.intents, now, key);
         }
         while let Some((to, message)) = life.handover.poll_message() {
             let to = (0..NODES).find(|node| name(*node) == to).expect("a node");
-            self.messages.push((ms + 1 + self.chance.below(20), node, to, false, message));
+            self.messages
+                .push((ms + 1 + self.chance.below(20), node, to, false, message));
         }
         if let Some(question) = life.intents.poll_ask(now) {
             let others = life.phases.keys().filter(|other| **other != node);
             for other in others {
-                self.messages.push((ms + 1 + self.chance.below(20), node, *other, true, question.clone()));
+                self.messages.push((
+                    ms + 1 + self.chance.below(20),
+                    node,
+                    *other,
+                    true,
+                    question.clone(),
+                ));
             }
         }
     }
@@ -294,9 +388,13 @@ impl World {
     fn send(&mut self, node: usize, endpoint: usize) {
         let (ms, now) = (self.ms, self.now());
         let machine = &mut self.machines[node];
-        let Some(life) = machine.life.as_mut() else { return };
+        let Some(life) = machine.life.as_mut() else {
+            return;
+        };
         let log = &mut machine.logs[endpoint];
-        let Some(record) = log.records.front().cloned() else { return };
+        let Some(record) = log.records.front().cloned() else {
+            return;
+        };
         let mut done = false;
         match log.posted {
             Some((_, acknowledged)) if acknowledged > ms => {}
@@ -304,11 +402,16 @@ impl World {
             None if self.are_down[endpoint] => {}
             None => {
                 let since = *log.waits_since.get_or_insert(ms);
-                if life.intents.handle_waits(now, &record.lines, Some(endpoint)) {
+                if life
+                    .intents
+                    .handle_waits(now, &record.lines, Some(endpoint))
+                {
                     put(&mut life.handover, &mut life.intents, now, record.lines.key);
                 }
                 let waited = Some(Duration::from_millis(ms - since));
-                let verdict = life.intents.verdict(&life.handover, now, &record.lines, waited);
+                let verdict = life
+                    .intents
+                    .verdict(&life.handover, now, &record.lines, waited);
                 match verdict {
                     _ if self.is_blind => {}
                     Verdict::Wait => return,
@@ -318,7 +421,8 @@ impl World {
                 if !done {
                     let taken = ms + 1 + self.chance.below(40);
                     log.posted = Some((taken, taken + 1 + self.chance.below(40)));
-                    self.wire.push((taken, endpoint, record.lines.key, record.range));
+                    self.wire
+                        .push((taken, endpoint, record.lines.key, record.range));
                 }
             }
         }
@@ -343,17 +447,30 @@ impl World {
 
     /// True if each key is read by a node, and its successor knows the batches in transit.
     fn is_known(&self) -> bool {
-        let lives = || self.machines.iter().filter_map(|machine| machine.life.as_ref());
-        let all_active = lives().all(|life| life.phases.values().all(|(_, phase)| *phase == Phase::Active));
+        let lives = || {
+            self.machines
+                .iter()
+                .filter_map(|machine| machine.life.as_ref())
+        };
+        let all_active = lives().all(|life| {
+            life.phases
+                .values()
+                .all(|(_, phase)| *phase == Phase::Active)
+        });
         all_active
             && (0..KEYS).all(|key| {
                 let acting = |life: &&AgentRun| {
-                    life.handover.status(key).is_some_and(|status| status.activity == Activity::Acting)
+                    life.handover
+                        .status(key)
+                        .is_some_and(|status| status.activity == Activity::Acting)
                 };
                 let one: Vec<&AgentRun> = lives().filter(acting).collect();
                 one.len() == 1
                     && one[0].handover.state(key).is_some_and(|(version, _)| {
-                        let term = Version { sequence: 1, ..version };
+                        let term = Version {
+                            sequence: 1,
+                            ..version
+                        };
                         one[0].handover.is_replicated(key, term).unwrap_or(true)
                     })
             })
@@ -400,7 +517,11 @@ impl World {
                 self.spread(node, Some(Phase::Leaving), 50);
                 for _ in 0..1000 {
                     self.run(STEP_MS);
-                    if self.machines[node].life.as_ref().is_some_and(|life| life.handover.is_drained()) {
+                    if self.machines[node]
+                        .life
+                        .as_ref()
+                        .is_some_and(|life| life.handover.is_drained())
+                    {
                         break;
                     }
                 }
@@ -416,7 +537,13 @@ impl World {
                     for (to, of) in [(node, other), (other, node)] {
                         let at = self.ms + 500 + self.chance.below(1000);
                         let incarnation = self.machines[of].incarnation;
-                        self.news.push(News { at, to, of, incarnation, phase: None });
+                        self.news.push(News {
+                            at,
+                            to,
+                            of,
+                            incarnation,
+                            phase: None,
+                        });
                     }
                 }
                 let split = 3000 + self.chance.below(3000);
@@ -426,7 +553,13 @@ impl World {
                     for (to, of) in [(node, other), (other, node)] {
                         let incarnation = self.machines[of].incarnation;
                         let phase = self.phase(of);
-                        self.news.push(News { at: self.ms + 1, to, of, incarnation, phase });
+                        self.news.push(News {
+                            at: self.ms + 1,
+                            to,
+                            of,
+                            incarnation,
+                            phase,
+                        });
                     }
                 }
                 return;
@@ -442,7 +575,9 @@ impl World {
         let mut lost = 0;
         for arrived in &self.arrived {
             for (key, lines) in &self.files {
-                lost += (0..*lines).filter(|line| !arrived.contains_key(&(*key, *line))).count() as u64;
+                lost += (0..*lines)
+                    .filter(|line| !arrived.contains_key(&(*key, *line)))
+                    .count() as u64;
             }
         }
         let times = self.arrived.iter().flat_map(|arrived| arrived.values());
@@ -461,13 +596,21 @@ pub(super) fn simulate(seed: u64, may_split: bool, is_blind: bool) -> (u64, u64,
         world.run(pause);
         world.wait_until_known();
         world.trouble(may_split);
-        let lives = world.machines.iter().filter_map(|machine| machine.life.as_ref());
+        let lives = world
+            .machines
+            .iter()
+            .filter_map(|machine| machine.life.as_ref());
         unconfirmed = unconfirmed.max(lives.map(|life| life.intents.stats.unconfirmed).sum());
     }
     world.wait_until_known();
     (world.is_writing, world.are_down) = (false, [false; ENDPOINTS]);
     let left = |world: &World| -> usize {
-        world.machines.iter().flat_map(|machine| &machine.logs).map(|log| log.records.len()).sum()
+        world
+            .machines
+            .iter()
+            .flat_map(|machine| &machine.logs)
+            .map(|log| log.records.len())
+            .sum()
     };
     for _ in 0..20 {
         world.run(20_000);

@@ -32,7 +32,12 @@ fn name(node: usize) -> NodeName {
 /// Returns the state of a key that continues `from` at that time, and has delivered all lines up to `position`.
 fn read(key: u64, text: &str, from: Option<&Bytes>, time_ns: i64, position: &'static str) -> Bytes {
     let mut intents = Intents::default();
-    intents.begin(Lineage::new(key, SOURCE, Some(labels(text))), from, 0, time_ns);
+    intents.begin(
+        Lineage::new(key, SOURCE, Some(labels(text))),
+        from,
+        0,
+        time_ns,
+    );
     intents.handle_accepted_position(key, position.into(), time_ns - 1, Some((0, time_ns)));
     intents.handle_accepted_position(key, position.into(), time_ns, None);
     intents.end(key).unwrap()
@@ -41,8 +46,15 @@ fn read(key: u64, text: &str, from: Option<&Bytes>, time_ns: i64, position: &'st
 impl World {
     /// Creates members with these keys and labels.
     fn new(seed: u64, members: &[&[(u64, &str)]]) -> Self {
-        let target =
-            |(key, text): &(u64, &str)| (*key, Target { source: SOURCE, labels: Some(labels(text)) });
+        let target = |(key, text): &(u64, &str)| {
+            (
+                *key,
+                Target {
+                    source: SOURCE,
+                    labels: Some(labels(text)),
+                },
+            )
+        };
         let node = |(index, targets): (u64, &&[(u64, &str)])| Node {
             lookups: Lookups::new((seed * 10 + index) << 32),
             targets: targets.iter().map(target).collect(),
@@ -50,22 +62,44 @@ impl World {
             running: BTreeSet::new(),
             is_silent: false,
         };
-        World { now: Instant::now(), nodes: (0..).zip(members).map(node).collect() }
+        World {
+            now: Instant::now(),
+            nodes: (0..).zip(members).map(node).collect(),
+        }
     }
 
     fn save(&mut self, node: usize, key: u64, term: u64, state: &Bytes) {
-        let record = Record { key, version: Version { term, sequence: 1 }, state: state.clone() };
+        let record = Record {
+            key,
+            version: Version { term, sequence: 1 },
+            state: state.clone(),
+        };
         self.nodes[node].saved.put(self.now, record);
     }
 
     fn start(&mut self, node: usize, key: u64, state: Option<&Bytes>) {
         self.nodes[node].running.insert(key);
-        self.nodes[node].lookups.handle_start(self.now, key, SOURCE, state.cloned(), Origin::Fresh);
+        self.nodes[node]
+            .lookups
+            .handle_start(self.now, key, SOURCE, state.cloned(), Origin::Fresh);
     }
 
     fn with<T>(&mut self, node: usize, work: impl FnOnce(&mut Lookups, &Member<'_>) -> T) -> T {
-        let Node { lookups, targets, saved, running, .. } = &mut self.nodes[node];
-        work(lookups, &Member { targets, saved, is_running: &|key| running.contains(&key) })
+        let Node {
+            lookups,
+            targets,
+            saved,
+            running,
+            ..
+        } = &mut self.nodes[node];
+        work(
+            lookups,
+            &Member {
+                targets,
+                saved,
+                is_running: &|key| running.contains(&key),
+            },
+        )
     }
 
     /// Runs for that time. Returns the keys that have started, each with its position.
@@ -75,20 +109,30 @@ impl World {
             self.now += Duration::from_millis(10);
             let (now, mut messages) = (self.now, Vec::new());
             for node in 0..count {
-                let others: Vec<NodeName> = (0..count).filter(|other| *other != node).map(name).collect();
-                self.with(node, |lookups, member| lookups.advance(now, member, &others));
+                let others: Vec<NodeName> = (0..count)
+                    .filter(|other| *other != node)
+                    .map(name)
+                    .collect();
+                self.with(node, |lookups, member| {
+                    lookups.advance(now, member, &others)
+                });
                 let lookups = &mut self.nodes[node].lookups;
-                messages.extend(std::iter::from_fn(|| lookups.poll_message()).map(|message| (node, message)));
+                messages.extend(
+                    std::iter::from_fn(|| lookups.poll_message()).map(|message| (node, message)),
+                );
                 while let Some(Turn::Start { key, state, .. }) = lookups.poll_turn() {
-                    let position =
-                        state.and_then(|state| Inherited::decode(&state).custody).unwrap_or_default();
+                    let position = state
+                        .and_then(|state| Inherited::decode(&state).custody)
+                        .unwrap_or_default();
                     started.push((key, String::from_utf8(position.to_vec()).unwrap()));
                 }
             }
             for (from, (to, message)) in messages {
                 let to: usize = to.as_str().parse().unwrap();
                 if !self.nodes[to].is_silent {
-                    self.with(to, |lookups, member| lookups.handle_message(member, &name(from), &message));
+                    self.with(to, |lookups, member| {
+                        lookups.handle_message(member, &name(from), &message)
+                    });
                 }
             }
         }
@@ -99,7 +143,10 @@ impl World {
 
 #[track_caller]
 fn check(started: Vec<(u64, String)>, expected: &[(u64, &str)]) {
-    let started: Vec<(u64, &str)> = started.iter().map(|(key, position)| (*key, position.as_str())).collect();
+    let started: Vec<(u64, &str)> = started
+        .iter()
+        .map(|(key, position)| (*key, position.as_str()))
+        .collect();
     assert_eq!(started, expected);
 }
 
@@ -117,7 +164,10 @@ fn new_labels_wait_for_the_reader_of_the_old_ones_and_continue_where_it_stopped(
     // A member that still has the old labels gets the old key from the handover.
     world.start(2, 1, None);
     check(world.run(20_000), &[]);
-    assert!(world.nodes[2].lookups.handle_stop(1), "the component has never seen it");
+    assert!(
+        world.nodes[2].lookups.handle_stop(1),
+        "the component has never seen it"
+    );
     assert_eq!(world.nodes[2].lookups.poll_deadline(), None);
 }
 
@@ -184,7 +234,12 @@ fn a_late_acknowledgement_does_not_hide_the_batches_of_the_next_owner() {
     let (mut stalled, mut next) = (Intents::default(), Intents::default());
     stalled.begin(Lineage::new(1, SOURCE, None), None, 0, 1);
     stalled.handle_accepted_position(1, "in flight".into(), 9, Some((0, 10)));
-    next.begin(Lineage::new(1, SOURCE, None), stalled.state(1).as_ref(), 0, 2);
+    next.begin(
+        Lineage::new(1, SOURCE, None),
+        stalled.state(1).as_ref(),
+        0,
+        2,
+    );
     // The first owner continues after a stall, and learns that its batch was delivered.
     stalled.handle_accepted_position(1, "delivered".into(), 10, None);
     world.save(0, 1, 1, &stalled.end(1).unwrap());
@@ -227,24 +282,63 @@ fn states_are_kept_for_a_day_after_their_keys_were_targets() {
     (1..3).for_each(|key| world.save(0, key, 1, &read(key, "job=a", None, 10, "saved")));
     let saved = &mut world.nodes[0].saved;
     for (hours, left) in [(23, &[1, 2][..]), (25, &[2]), (46, &[2]), (48, &[])] {
-        saved.expire(world.now + Duration::from_secs(hours * 3600), |key| key == 2 && hours == 23);
-        assert_eq!(saved.of_source(SOURCE).map(|record| record.key).collect::<Vec<_>>(), left, "{hours} h");
+        saved.expire(world.now + Duration::from_secs(hours * 3600), |key| {
+            key == 2 && hours == 23
+        });
+        assert_eq!(
+            saved
+                .of_source(SOURCE)
+                .map(|record| record.key)
+                .collect::<Vec<_>>(),
+            left,
+            "{hours} h"
+        );
     }
     assert_eq!(saved.bytes(), 0);
 }
 
 #[test]
 fn a_message_that_is_cut_is_refused_or_has_fewer_entries() {
-    let record = Record { key: 2, version: Version { term: 3, sequence: 4 }, state: "state".into() };
-    let findings = vec![(1, Finding::AskAgain), (1, Finding::IsRead(5)), (6, Finding::State(record))];
-    let questions = [None, Some(Progress { delivered_ns: -7, announced_ns: 8 })]
-        .map(|progress| Question { key: 1, source: 2, progress })
-        .to_vec();
-    for message in [Message::Answer { round: 9, findings }, Message::Questions { round: 9, questions }] {
+    let record = Record {
+        key: 2,
+        version: Version {
+            term: 3,
+            sequence: 4,
+        },
+        state: "state".into(),
+    };
+    let findings = vec![
+        (1, Finding::AskAgain),
+        (1, Finding::IsRead(5)),
+        (6, Finding::State(record)),
+    ];
+    let questions = [
+        None,
+        Some(Progress {
+            delivered_ns: -7,
+            announced_ns: 8,
+        }),
+    ]
+    .map(|progress| Question {
+        key: 1,
+        source: 2,
+        progress,
+    })
+    .to_vec();
+    for message in [
+        Message::Answer { round: 9, findings },
+        Message::Questions {
+            round: 9,
+            questions,
+        },
+    ] {
         let bytes = message.encode();
         assert_eq!(Message::decode(&bytes), Some(message));
         for end in 0..bytes.len() {
-            assert!(Message::decode(&bytes[..end]).is_none_or(|cut| cut.encode() == bytes[..end]), "{end}");
+            assert!(
+                Message::decode(&bytes[..end]).is_none_or(|cut| cut.encode() == bytes[..end]),
+                "{end}"
+            );
         }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ProtocolConfig, ResolverConfig};
+use hickory_resolver::config::{
+    ConnectionConfig, NameServerConfig, ProtocolConfig, ResolverConfig,
+};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::op::{Message, ResponseCode};
 use hickory_resolver::proto::rr::rdata::{A, AAAA, CNAME, MX, NS, SRV};
@@ -18,7 +20,9 @@ async fn name_server() -> SocketAddr {
     tokio::spawn(async move {
         let mut buffer = [0; 2048];
         while let Ok((length, peer)) = socket.recv_from(&mut buffer).await {
-            let mut message = Message::from_vec(&buffer[..length]).unwrap().into_response();
+            let mut message = Message::from_vec(&buffer[..length])
+                .unwrap()
+                .into_response();
             let query = message.queries[0].clone();
             let name = |text: &str| Name::from_ascii(text).unwrap();
             let answers = match (query.name().to_string().as_str(), query.query_type()) {
@@ -29,9 +33,14 @@ async fn name_server() -> SocketAddr {
                 ("two.test.", RecordType::A) => {
                     vec![RData::A(A::new(10, 0, 0, 2)), RData::A(A::new(10, 0, 0, 1))]
                 }
-                ("two.test.", RecordType::AAAA) => vec![RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))],
+                ("two.test.", RecordType::AAAA) => {
+                    vec![RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))]
+                }
                 ("alias.test.", RecordType::A) => {
-                    vec![RData::CNAME(CNAME(name("two.test."))), RData::A(A::new(10, 0, 0, 1))]
+                    vec![
+                        RData::CNAME(CNAME(name("two.test."))),
+                        RData::A(A::new(10, 0, 0, 1)),
+                    ]
                 }
                 ("test.", RecordType::NS) => vec![RData::NS(NS(name("ns.test.")))],
                 ("mail.test.", RecordType::MX) => vec![RData::MX(MX::new(1, name("mx.test.")))],
@@ -52,7 +61,10 @@ async fn name_server() -> SocketAddr {
                 };
                 message.add_answer(Record::from_rdata(owner, 60, answer));
             }
-            socket.send_to(&message.to_vec().unwrap(), peer).await.unwrap();
+            socket
+                .send_to(&message.to_vec().unwrap(), peer)
+                .await
+                .unwrap();
         }
     });
     address
@@ -71,17 +83,27 @@ fn resolver(server: SocketAddr) -> TokioResolver {
 
 async fn find(server: SocketAddr, kind: RecordType, names: &[&str]) -> Vec<String> {
     let names = names.iter().map(|name| (*name).to_owned()).collect();
-    let arguments =
-        Arguments { names, kind: Kind(kind), port: 80, refresh_interval: Duration::from_secs(30) };
+    let arguments = Arguments {
+        names,
+        kind: Kind(kind),
+        port: 80,
+        refresh_interval: Duration::from_secs(30),
+    };
     let looked = look_with(Ok(resolver(server)), &Arc::new(arguments)).await;
     let show = |(name, outcome): (String, Outcome)| match outcome {
         Outcome::Targets(targets) => {
             let mut shown: Vec<String> = targets
                 .iter()
                 .map(|target| {
-                    let labels = target.0.iter().filter(|(label, _)| *label != "__meta_dns_name");
+                    let labels = target
+                        .0
+                        .iter()
+                        .filter(|(label, _)| *label != "__meta_dns_name");
                     assert_eq!(target.get("__meta_dns_name"), Some(name.as_str()));
-                    labels.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(",")
+                    labels
+                        .map(|(name, value)| format!("{name}={value}"))
+                        .collect::<Vec<_>>()
+                        .join(",")
                 })
                 .collect();
             shown.sort();
@@ -109,7 +131,10 @@ async fn each_kind_of_record_gives_its_targets() {
             "two.test.: __address__=10.0.0.1:80 __address__=10.0.0.2:80"
         ]
     );
-    assert_eq!(find(server, RecordType::AAAA, &["two.test."]).await, ["two.test.: __address__=[fd00::1]:80"]);
+    assert_eq!(
+        find(server, RecordType::AAAA, &["two.test."]).await,
+        ["two.test.: __address__=[fd00::1]:80"]
+    );
     assert_eq!(
         find(server, RecordType::MX, &["mail.test."]).await,
         ["mail.test.: __address__=mx.test:80,__meta_dns_mx_record_target=mx.test."]
@@ -123,7 +148,15 @@ async fn each_kind_of_record_gives_its_targets() {
 #[tokio::test]
 async fn a_name_without_records_is_no_failure_and_a_failure_is_one() {
     let server = name_server().await;
-    let found = find(server, RecordType::A, &["none.test.", "empty.test.", "broken.test."]).await;
+    let found = find(
+        server,
+        RecordType::A,
+        &["none.test.", "empty.test.", "broken.test."],
+    )
+    .await;
     assert_eq!(found[1..], ["empty.test.: ", "none.test.: "], "{found:?}");
-    assert!(found[0].starts_with("broken.test.: Failed(\"cannot look up A records: "), "{found:?}");
+    assert!(
+        found[0].starts_with("broken.test.: Failed(\"cannot look up A records: "),
+        "{found:?}"
+    );
 }

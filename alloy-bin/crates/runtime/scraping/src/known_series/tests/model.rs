@@ -30,8 +30,10 @@ const RULES: [&str; 4] = [
 type Samples = Vec<(Labels, i64, u64)>;
 
 fn samples(batch: &SampleBatch) -> Samples {
-    let mut all: Samples =
-        batch.iter().map(|one| (one.labels.to_owned(), one.timestamp_ms, one.value.to_bits())).collect();
+    let mut all: Samples = batch
+        .iter()
+        .map(|one| (one.labels.to_owned(), one.timestamp_ms, one.value.to_bits()))
+        .collect();
     assert_eq!(all.len(), batch.len());
     all.sort();
     all
@@ -54,13 +56,24 @@ struct Model(BTreeMap<Labels, bool>);
 impl Model {
     /// Returns the samples of a page. `None`: it is refused.
     fn read(page: &str, reading: Reading<'_>, own: &SampleBatch) -> Option<Samples> {
-        let (Format::Text(format), policy) = (reading.format, reading.policy) else { unreachable!() };
-        let (mut all, mut shapes) = (SampleBatch::default(), Shapes::new(reading.target, policy.labels));
+        let (Format::Text(format), policy) = (reading.format, reading.policy) else {
+            unreachable!()
+        };
+        let (mut all, mut shapes) = (
+            SampleBatch::default(),
+            Shapes::new(reading.target, policy.labels),
+        );
         let parsed = parse_text(page.as_bytes(), format, &mut |item| {
             let Item::Series(series) = item else { return };
-            let own_ms = series.timestamp_ms.filter(|_| policy.timestamps == TimestampPolicy::Page);
+            let own_ms = series
+                .timestamp_ms
+                .filter(|_| policy.timestamps == TimestampPolicy::Page);
             if own_ms.is_none_or(|own_ms| own_ms <= reading.time_ms + 600_000) {
-                shapes.of(series.labels).ok().unwrap().push(&series, &mut all);
+                shapes
+                    .of(series.labels)
+                    .ok()
+                    .unwrap()
+                    .push(&series, &mut all);
                 all.push_value(own_ms.unwrap_or(reading.time_ms), series.value);
             }
         });
@@ -70,9 +83,18 @@ impl Model {
         }
         let (mut seen, mut kept): (HashSet<_>, Samples) =
             (own.iter().map(|one| one.labels).collect(), Vec::new());
-        for Sample { labels, timestamp_ms, value, .. } in all.iter() {
-            let is_new_time =
-                || !kept.iter().any(|other| other.0.as_ref() == labels && other.1 == timestamp_ms);
+        for Sample {
+            labels,
+            timestamp_ms,
+            value,
+            ..
+        } in all.iter()
+        {
+            let is_new_time = || {
+                !kept
+                    .iter()
+                    .any(|other| other.0.as_ref() == labels && other.1 == timestamp_ms)
+            };
             if seen.insert(labels) || timestamp_ms != reading.time_ms && is_new_time() {
                 kept.push((labels.to_owned(), timestamp_ms, value.to_bits()));
             }
@@ -83,8 +105,14 @@ impl Model {
     /// Returns the samples of a scrape, and the number of added series.
     fn follow(&mut self, page: Option<&str>, reading: Reading<'_>) -> (Samples, usize) {
         let mut own = SampleBatch::default();
-        reading.own.iter().for_each(|name| reading.target.push_own(&mut own, name, reading.time_ms, 1.0));
-        let mut all = page.and_then(|page| Model::read(page, reading, &own)).unwrap_or_default();
+        reading.own.iter().for_each(|name| {
+            reading
+                .target
+                .push_own(&mut own, name, reading.time_ms, 1.0)
+        });
+        let mut all = page
+            .and_then(|page| Model::read(page, reading, &own))
+            .unwrap_or_default();
         all.extend(samples(&own));
         let mut now = BTreeMap::new();
         for (labels, time_ms, _) in &all {
@@ -92,9 +120,14 @@ impl Model {
                 reading.policy.tracks_timestamps || *time_ms == reading.time_ms;
         }
         let is_own = |labels: &Labels| own.iter().any(|own| own.labels == labels.as_ref());
-        let added = now.keys().filter(|labels| !self.0.contains_key(labels) && !is_own(labels)).count();
-        let ended =
-            self.0.iter().filter(|(labels, gets_marker)| **gets_marker && now.get(labels) != Some(&true));
+        let added = now
+            .keys()
+            .filter(|labels| !self.0.contains_key(labels) && !is_own(labels))
+            .count();
+        let ended = self
+            .0
+            .iter()
+            .filter(|(labels, gets_marker)| **gets_marker && now.get(labels) != Some(&true));
         all.extend(ended.map(|(labels, _)| (labels.clone(), reading.time_ms, STALE_NAN.to_bits())));
         all.sort();
         self.0 = now;
@@ -124,9 +157,13 @@ impl Twin {
             series,
             model,
             labels: TargetLabels::new(
-                [("job", "j".to_owned()), ("instance", instance.to_string())].map(|(n, v)| (n.to_owned(), v)),
+                [("job", "j".to_owned()), ("instance", instance.to_string())]
+                    .map(|(n, v)| (n.to_owned(), v)),
             ),
-            policy: Policy { names: NamePolicy::Utf8, ..Policy::default() },
+            policy: Policy {
+                names: NamePolicy::Utf8,
+                ..Policy::default()
+            },
             rules,
             own: &NAMES[..1],
             format: TextFormat::Prometheus,
@@ -156,16 +193,32 @@ impl Twin {
             };
             page += &format!("{series} {}{time}\n", random.below(1000));
         }
-        page + "# EOF\n" + if random.below(50) == 0 { "not valid\n" } else { "" }
+        page + "# EOF\n"
+            + if random.below(50) == 0 {
+                "not valid\n"
+            } else {
+                ""
+            }
     }
 
     fn reading(&self, time_ms: i64) -> Reading<'_> {
         let (format, policy, own) = (Format::Text(self.format), self.policy, self.own);
-        Reading { target: &self.labels, format, policy, rules: &self.rules, own, lane: 1, time_ms }
+        Reading {
+            target: &self.labels,
+            format,
+            policy,
+            rules: &self.rules,
+            own,
+            lane: 1,
+            time_ms,
+        }
     }
 
     fn change(&mut self, random: &mut Random, time_ms: i64) {
-        let (at, mut series) = (random.index(self.lines.len() + 1), std::mem::take(&mut self.series));
+        let (at, mut series) = (
+            random.index(self.lines.len() + 1),
+            std::mem::take(&mut self.series),
+        );
         match random.below(40) {
             0..=5 if at < self.lines.len() => drop(self.lines.remove(at)),
             6..=10 => self.lines.insert(at, (20 + random.below(1000), 0)),
@@ -179,8 +232,11 @@ impl Twin {
                 self.rules = SeriesRules::new(rules(random.pick(&RULES)));
                 self.own = &NAMES[..1 + random.index(2)];
                 self.policy.labels = random.pick(&[LabelPolicy::Target, LabelPolicy::Page]);
-                self.policy.timestamps =
-                    random.pick(&[TimestampPolicy::Slot, TimestampPolicy::Page, TimestampPolicy::Page]);
+                self.policy.timestamps = random.pick(&[
+                    TimestampPolicy::Slot,
+                    TimestampPolicy::Page,
+                    TimestampPolicy::Page,
+                ]);
                 self.policy.tracks_timestamps = random.below(2) == 0;
                 self.policy.sample_limit = random.pick(&[0, 0, 0, 21]);
             }
@@ -191,11 +247,16 @@ impl Twin {
 
     /// Returns the batch of a scrape, after comparing it with the model's samples.
     fn scrape(&mut self, page: Option<&str>, time_ms: i64, at: &str) -> SampleBatch {
-        let (mut series, mut model) = (std::mem::take(&mut self.series), std::mem::take(&mut self.model));
+        let (mut series, mut model) = (
+            std::mem::take(&mut self.series),
+            std::mem::take(&mut self.model),
+        );
         let reading = self.reading(time_ms);
         let found = page.and_then(|page| {
             let mut packed = Vec::new();
-            GzEncoder::new(page.as_bytes(), flate2::Compression::fast()).read_to_end(&mut packed).unwrap();
+            GzEncoder::new(page.as_bytes(), flate2::Compression::fast())
+                .read_to_end(&mut packed)
+                .unwrap();
             // Most of the compressed pages are read in parts.
             let mut body = if page.len() % 2 == 0 {
                 Body::gzip(&packed, usize::MAX)
@@ -207,7 +268,11 @@ impl Twin {
         let followed = series.follow(found, reading);
         let added = followed.added;
         let batch = followed.into_batch(&[1.0; 2], reading);
-        assert_eq!((samples(&batch.clone()), added), model.follow(page, reading), "{at}: {page:?}");
+        assert_eq!(
+            (samples(&batch.clone()), added),
+            model.follow(page, reading),
+            "{at}: {page:?}"
+        );
         (self.series, self.model) = (series, model);
         batch
     }
@@ -215,7 +280,8 @@ impl Twin {
 
 /// Checks that the labels of a group are the same in whichever way they are read.
 fn check_parts(group: &KnownSamples, at: &str) {
-    let texts = |batch: &SampleBatch| Vec::from_iter(batch.iter().map(|series| series.labels.to_string()));
+    let texts =
+        |batch: &SampleBatch| Vec::from_iter(batch.iter().map(|series| series.labels.to_string()));
     let (whole, mut in_parts) = (texts(&group.read()()), Vec::new());
     assert_eq!(texts(group.labels().expect(at)), whole, "{at}");
     if let Some(parts) = group.parts() {
@@ -227,22 +293,39 @@ fn check_parts(group: &KnownSamples, at: &str) {
 /// Runs one random history. Returns the number of samples, and of those in groups that an earlier batch had.
 fn check(seed: u64) -> (usize, usize) {
     let (random, mut twins) = (&mut Random::new(seed), [0, 1, 2].map(Twin::new));
-    let relabeler =
-        |text| Arc::new(Relabeler::new(rules(text), Labels::new([("added", "1")]), CacheLimit::Entries(10)));
+    let relabeler = |text| {
+        Arc::new(Relabeler::new(
+            rules(text),
+            Labels::new([("added", "1")]),
+            CacheLimit::Entries(10),
+        ))
+    };
     let text = random.pick(&RULES);
     let (cached, plain) = (relabeler(text), relabeler(text));
     let (mut time_ms, mut groups, mut counts) = (1000 * HOUR_MS, HashSet::new(), (0, 0));
     for step in 0..240 {
         let (twin, at) = (&mut twins[step % 3], format!("seed {seed}, step {step}"));
-        time_ms += if random.below(60) == 0 { random.pick(&[-HOUR_MS, HOUR_MS]) } else { 1000 };
+        time_ms += if random.below(60) == 0 {
+            random.pick(&[-HOUR_MS, HOUR_MS])
+        } else {
+            1000
+        };
         twin.change(random, time_ms);
         let page = (random.below(40) > 0).then(|| twin.page(random, time_ms));
         let mut batch = twin.scrape(page.as_deref(), time_ms, &at);
         batch.set_source(step as u64 % 3);
         let relabeled = cached.relabel_known(&batch, Instant::now());
-        assert_eq!(samples(&relabeled), samples(&plain.relabel(&batch, Instant::now())), "{at}");
+        assert_eq!(
+            samples(&relabeled),
+            samples(&plain.relabel(&batch, Instant::now())),
+            "{at}"
+        );
         for batch in [&relabeled, &batch] {
-            batch.groups().unwrap().iter().for_each(|group| check_parts(group, &at));
+            batch
+                .groups()
+                .unwrap()
+                .iter()
+                .for_each(|group| check_parts(group, &at));
         }
         let again = batch
             .groups()
@@ -263,11 +346,22 @@ fn check(seed: u64) -> (usize, usize) {
         }
     }
     for mut twin in twins {
-        let (mut series, mut model) = (std::mem::take(&mut twin.series), std::mem::take(&mut twin.model));
+        let (mut series, mut model) = (
+            std::mem::take(&mut twin.series),
+            std::mem::take(&mut twin.model),
+        );
         let reading = twin.reading(time_ms);
         assert_eq!(
             samples(&series.end_all(reading)),
-            model.follow(None, Reading { own: &[], ..reading }).0,
+            model
+                .follow(
+                    None,
+                    Reading {
+                        own: &[],
+                        ..reading
+                    }
+                )
+                .0,
             "seed {seed}"
         );
     }
@@ -279,5 +373,8 @@ fn samples_are_the_same_with_and_without_the_caches() {
     let first = std::env::var("CACHE_SEED").map_or(0, |seed| seed.parse().expect("a number"));
     let (all, again): (Vec<_>, Vec<_>) = (first..first + 25).map(check).unzip();
     let (all, again) = (all.iter().sum::<usize>(), again.iter().sum::<usize>());
-    assert!(2 * again > all, "only {again} of {all} samples came from the caches");
+    assert!(
+        2 * again > all,
+        "only {again} of {all} samples came from the caches"
+    );
 }

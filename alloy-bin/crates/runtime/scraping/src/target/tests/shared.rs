@@ -8,9 +8,16 @@ use alloy_testing::wait::until_async;
 async fn member(name: &str, join_addresses: Vec<String>, stop: &CancellationToken) -> Ownership {
     let loopback = ([127, 0, 0, 1], 0).into();
     let (node_name, gossip_listen) = (Some(name.to_owned()), Some(loopback));
-    let flags =
-        ClusterFlags { enabled: true, node_name, gossip_listen, join_addresses, ..Default::default() };
-    let Joined { ownership, member, .. } = ownership::start(&flags, "host", loopback).await.unwrap();
+    let flags = ClusterFlags {
+        enabled: true,
+        node_name,
+        gossip_listen,
+        join_addresses,
+        ..Default::default()
+    };
+    let Joined {
+        ownership, member, ..
+    } = ownership::start(&flags, "host", loopback).await.unwrap();
     tokio::spawn(member.run(stop.clone()));
     ownership
 }
@@ -30,14 +37,35 @@ async fn acting(world: &World, other: &CancellationToken) -> Shard {
 fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
     let (stop, settings) = (CancellationToken::new(), Arc::new(world.settings.clone()));
     let fetcher = Fetcher::new(HttpClient::new(&settings.http));
-    let shared = (fetcher, Fanout::new(vec![receiver]), world.figures.clone(), Some(shard.keeper()));
-    let living =
-        live_with(world.spec.clone(), settings, shared, Before::default(), |_, _, _| {}, stop.clone());
-    Living { task: tokio::spawn(living), stop }
+    let shared = (
+        fetcher,
+        Fanout::new(vec![receiver]),
+        world.figures.clone(),
+        Some(shard.keeper()),
+    );
+    let living = live_with(
+        world.spec.clone(),
+        settings,
+        shared,
+        Before::default(),
+        |_, _, _| {},
+        stop.clone(),
+    );
+    Living {
+        task: tokio::spawn(living),
+        stop,
+    }
 }
 
 fn ups(world: &World) -> Vec<f64> {
-    world.recorder.samples.borrow().iter().filter(|seen| seen.name == "up").map(|seen| seen.value).collect()
+    world
+        .recorder
+        .samples
+        .borrow()
+        .iter()
+        .filter(|seen| seen.name == "up")
+        .map(|seen| seen.value)
+        .collect()
 }
 
 #[derive(Default)]
@@ -54,14 +82,30 @@ impl Consumer<SampleBatch> for Lanes {
 #[tokio::test]
 async fn all_batches_have_the_shared_lane() {
     let (world, lanes) = (World::new().await, Arc::new(Lanes::default()));
-    let solo = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into()).await.unwrap();
-    let living = begin(&world, &solo.ownership.shard("test", Sharing::Clustered), lanes.clone());
+    let solo = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into())
+        .await
+        .unwrap();
+    let living = begin(
+        &world,
+        &solo.ownership.shard("test", Sharing::Clustered),
+        lanes.clone(),
+    );
     until_async("known series", [], || lanes.0.lock().unwrap().len() >= 5).await;
     world.targets.behave(0, Behaviour::Status(503));
-    until_async("a failure", [], || world.figures.failures.load(Ordering::Relaxed) > 0).await;
+    until_async("a failure", [], || {
+        world.figures.failures.load(Ordering::Relaxed) > 0
+    })
+    .await;
     living.stop.cancel();
     let farewell = living.task.await.unwrap().farewell().lane();
-    let lanes: BTreeSet<u64> = lanes.0.lock().unwrap().iter().copied().chain([farewell]).collect();
+    let lanes: BTreeSet<u64> = lanes
+        .0
+        .lock()
+        .unwrap()
+        .iter()
+        .copied()
+        .chain([farewell])
+        .collect();
     assert_eq!(lanes, [shared_lane(world.spec.labels.lane())].into());
 }
 
@@ -76,7 +120,10 @@ async fn nothing_is_written_after_a_stall_until_the_target_is_claimed_again() {
     world.targets.behave(0, Behaviour::Text);
     // The runtime has one thread, so this stalls all tasks.
     std::thread::sleep(Duration::from_secs(2));
-    assert!(!shard.keeper().may_act(world.spec.key), "the membership task has not run yet");
+    assert!(
+        !shard.keeper().may_act(world.spec.key),
+        "the membership task has not run yet"
+    );
     assert!(matches!(shard.next().await, Turn::Stop { .. }));
     tokio::time::sleep(3 * INTERVAL).await;
     living.stop.cancel();
@@ -99,7 +146,10 @@ async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_ha
     world.targets.behave(0, Behaviour::Text);
     until_async("the target is up", [], || ups(&world).last() == Some(&1.0)).await;
     world.targets.behave(0, Behaviour::Status(503));
-    until_async("the target is down", [], || ups(&world).last() == Some(&0.0)).await;
+    until_async("the target is down", [], || {
+        ups(&world).last() == Some(&0.0)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -116,12 +166,20 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
     }
     until_async("they see each other", [], || me.peers().len() == 3).await;
     others.cancel();
-    until_async("it is cut off", [], || shard.keeper().is_cut_off_from_several()).await;
+    until_async("it is cut off", [], || {
+        shard.keeper().is_cut_off_from_several()
+    })
+    .await;
     let living = begin(&world, &shard, world.recorder.clone());
     until_async("a scrape", [], || !world.targets.scrapes(0).is_empty()).await;
     let stopped_ms = now_ms();
     living.stop.cancel();
-    let last_slot_ms = living.task.await.unwrap().last_slot_ms.expect("the slots count as taken");
+    let last_slot_ms = living
+        .task
+        .await
+        .unwrap()
+        .last_slot_ms
+        .expect("the slots count as taken");
     assert!(last_slot_ms > stopped_ms - INTERVAL.as_millis() as i64);
     assert_eq!(ups(&world), [0.0; 0], "the result waits for the others");
 }

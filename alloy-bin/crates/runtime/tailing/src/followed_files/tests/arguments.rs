@@ -8,9 +8,14 @@ fn decode(body: &str) -> Result<Arguments, String> {
     use alloy_config::syntax::{Sources, ast::Statement, parse};
     use alloy_config::{Scope, decode_block};
     let mut sources = Sources::default();
-    let id = sources.add("test.alloy", format!("loki.source.file \"x\" {{\n{body}\n}}\n"));
+    let id = sources.add(
+        "test.alloy",
+        format!("loki.source.file \"x\" {{\n{body}\n}}\n"),
+    );
     let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else { panic!("a block") };
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
     let mut scope = Scope::default();
     let receiver: LogsReceiver = Arc::new(Receiver::default());
     scope.set("sink", receiver.into());
@@ -23,7 +28,10 @@ fn arguments_have_the_defaults_of_the_page() {
     assert_eq!(arguments.targets[0].target().get("__path__"), Some("/a"));
     assert_eq!(arguments.forward_to.len(), 1);
     assert!(!arguments.tail_from_end);
-    assert_eq!(arguments.on_positions_file_error, OnPositionsFileError::RestartFromBeginning);
+    assert_eq!(
+        arguments.on_positions_file_error,
+        OnPositionsFileError::RestartFromBeginning
+    );
     assert_eq!(arguments.file_watch, FileWatch::default());
     assert_eq!(arguments.sharing, Sharing::Alone);
 }
@@ -49,10 +57,22 @@ fn files_may_be_compressed_matched_and_encoded() {
     let options = arguments.pool_options();
     assert_eq!(options.reading.format, Some(Format::Bzip2));
     assert_eq!(options.initial_delay, Duration::from_secs(10));
-    assert_eq!(Some(options.reading.encoding), Encoding::by_name("utf-16le"));
+    assert_eq!(
+        Some(options.reading.encoding),
+        Encoding::by_name("utf-16le")
+    );
     let [period, age] = [10, 3600].map(Duration::from_secs);
-    assert_eq!(arguments.file_match, Some(FileMatch { sync_period: period, ignore_older_than: age }));
-    assert_eq!(arguments.legacy_positions_file, Some("/positions.yml".into()));
+    assert_eq!(
+        arguments.file_match,
+        Some(FileMatch {
+            sync_period: period,
+            ignore_older_than: age
+        })
+    );
+    assert_eq!(
+        arguments.legacy_positions_file,
+        Some("/positions.yml".into())
+    );
     let off = decode(&body.replace("= true", "= false")).unwrap();
     assert_eq!((off.file_match, off.decompression), (None, None));
 }
@@ -66,12 +86,30 @@ fn wrong_arguments_are_told_where_they_are() {
         assert!(errors.contains(expected), "{errors}");
     };
     check("encoding = \"utf-32\"", "there is no encoding \"utf-32\"");
-    check("on_positions_file_error = \"stop\"", "expected one of \"restart_from_beginning\"");
-    check("file_watch {\nmin_poll_frequency = \"0s\"\n}", "must be longer than nothing");
-    check("file_watch {\nmax_poll_frequency = \"1ms\"\n}", "must not be shorter");
-    check("decompression {\nenabled = true\n}", "missing required attribute \"format\"");
-    check("decompression {\nenabled = true\nformat = \"xz\"\n}", "must be \"gz\"");
-    check("file_match {\nsync_period = \"0s\"\n}", "must be longer than nothing");
+    check(
+        "on_positions_file_error = \"stop\"",
+        "expected one of \"restart_from_beginning\"",
+    );
+    check(
+        "file_watch {\nmin_poll_frequency = \"0s\"\n}",
+        "must be longer than nothing",
+    );
+    check(
+        "file_watch {\nmax_poll_frequency = \"1ms\"\n}",
+        "must not be shorter",
+    );
+    check(
+        "decompression {\nenabled = true\n}",
+        "missing required attribute \"format\"",
+    );
+    check(
+        "decompression {\nenabled = true\nformat = \"xz\"\n}",
+        "must be \"gz\"",
+    );
+    check(
+        "file_match {\nsync_period = \"0s\"\n}",
+        "must be longer than nothing",
+    );
     check("forward = 1", "unrecognized attribute name");
     check("clustering { }", "missing required attribute \"enabled\"");
 }
@@ -80,7 +118,12 @@ fn wrong_arguments_are_told_where_they_are() {
 async fn what_a_glob_matches_is_looked_for_again() {
     let world = World::new(&["*.log"]);
     let (sync_period, ignore_older_than) = (Duration::from_secs(5), Duration::ZERO);
-    world.change(|arguments| arguments.file_match = Some(FileMatch { sync_period, ignore_older_than }));
+    world.change(|arguments| {
+        arguments.file_match = Some(FileMatch {
+            sync_period,
+            ignore_older_than,
+        })
+    });
     world.append("a.log", "1\n");
     let running = world.run();
     world.receiver.wait_for(1).await;

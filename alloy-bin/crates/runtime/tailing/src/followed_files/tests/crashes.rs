@@ -137,7 +137,11 @@ async fn a_successor_knows_how_far_a_file_was_read_before_its_owner_was_started(
 #[tokio::test(start_paused = true)]
 async fn files_that_are_left_are_forgotten_by_the_journal_and_not_by_the_bookmarks() {
     let world = World::new(&["app.log"]);
-    let size = || fs::metadata(world.base.storage.join("bookmarks.journal")).unwrap().len();
+    let size = || {
+        fs::metadata(world.base.storage.join("bookmarks.journal"))
+            .unwrap()
+            .len()
+    };
     world.append("app.log", "1\n");
     let running = world.run();
     world.receiver.wait_for(1).await;
@@ -147,12 +151,23 @@ async fn files_that_are_left_are_forgotten_by_the_journal_and_not_by_the_bookmar
         world.change(|arguments| arguments.targets.push(target(&world.folder, &name).into()));
         world.receiver.wait_for(day + 2).await;
         world.change(|arguments| arguments.targets.truncate(1));
-        running.table.wait_for_stopped(target(&world.folder, &name).key()).await;
+        running
+            .table
+            .wait_for_stopped(target(&world.folder, &name).key())
+            .await;
         tokio::time::sleep(SAVED).await;
     }
     running.kill().await;
-    assert_eq!(size(), 3 * 256, "the header, one slot for the first, and one for the others in turn");
-    world.change(|arguments| arguments.targets.push(target(&world.folder, "3.log").into()));
+    assert_eq!(
+        size(),
+        3 * 256,
+        "the header, one slot for the first, and one for the others in turn"
+    );
+    world.change(|arguments| {
+        arguments
+            .targets
+            .push(target(&world.folder, "3.log").into())
+    });
     let again = world.run();
     tokio::time::sleep(SAVED).await;
     again.stop().await;
@@ -169,7 +184,9 @@ const FILES: [&str; 2] = ["a.log", "b.log"];
 /// with the same times.
 async fn die_and_catch_up(deaths: Vec<(usize, Death)>) {
     let world = World::new(&FILES);
-    let text: String = (0..LINES).map(|number| format!("{number:<LINE_BYTES$}\n")).collect();
+    let text: String = (0..LINES)
+        .map(|number| format!("{number:<LINE_BYTES$}\n"))
+        .collect();
     FILES.iter().for_each(|name| world.append(name, &text));
     // The saved positions never move.
     world.receiver.not_durable.store(true, Relaxed);
@@ -178,15 +195,19 @@ async fn die_and_catch_up(deaths: Vec<(usize, Death)>) {
         *world.receiver.dies.lock().unwrap() = Some(death);
         world.receiver.is_dead.store(false, Relaxed);
         let running = world.run();
-        let is_over =
-            |receiver: &Receiver| receiver.is_dead.load(Relaxed) || receiver.distinct() == LINES * 2;
+        let is_over = |receiver: &Receiver| {
+            receiver.is_dead.load(Relaxed) || receiver.distinct() == LINES * 2
+        };
         world.receiver.wait(is_over).await;
         running.kill().await;
         lives += 1;
     }
     *world.receiver.dies.lock().unwrap() = None;
     let last = world.run();
-    world.receiver.wait(|receiver| receiver.distinct() == LINES * 2).await;
+    world
+        .receiver
+        .wait(|receiver| receiver.distinct() == LINES * 2)
+        .await;
     tokio::time::sleep(SAVED).await;
     last.kill().await;
 
@@ -195,20 +216,39 @@ async fn die_and_catch_up(deaths: Vec<(usize, Death)>) {
     for name in FILES {
         let path = world.folder.path().join(name).display().to_string();
         let of = |batch: &&(String, i64, usize)| batch.0 == path;
-        let lines: usize = distinct.iter().filter(|batch| of(batch)).map(|batch| batch.2).sum();
-        assert_eq!(lines, LINES, "batches that come again are the same: {batches:?}");
-        let repeated = batches.iter().filter(of).count() - distinct.iter().filter(|batch| of(batch)).count();
-        assert!(repeated < lives, "{repeated} batches came again in {lives} lives");
+        let lines: usize = distinct
+            .iter()
+            .filter(|batch| of(batch))
+            .map(|batch| batch.2)
+            .sum();
+        assert_eq!(
+            lines, LINES,
+            "batches that come again are the same: {batches:?}"
+        );
+        let repeated =
+            batches.iter().filter(of).count() - distinct.iter().filter(|batch| of(batch)).count();
+        assert!(
+            repeated < lives,
+            "{repeated} batches came again in {lives} lives"
+        );
     }
     let taken = world.receiver.taken.lock().unwrap();
-    assert_eq!(taken.iter().collect::<BTreeSet<_>>().len(), LINES * 2, "each line has one time");
+    assert_eq!(
+        taken.iter().collect::<BTreeSet<_>>().len(),
+        LINES * 2,
+        "each line has one time"
+    );
 }
 
 impl Receiver {
     /// Returns the number of different lines that were accepted.
     fn distinct(&self) -> usize {
         let taken = self.taken.lock().unwrap();
-        taken.iter().map(|(path, _, line)| (path, line)).collect::<BTreeSet<_>>().len()
+        taken
+            .iter()
+            .map(|(path, _, line)| (path, line))
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 }
 

@@ -39,9 +39,23 @@ async fn a_target_keeps_its_own_position_when_another_one_of_the_file_goes() {
     let mut bookmarks = Bookmarks::load(&world.base.storage).unwrap();
     let own = bookmarks.iter().next().unwrap().1.clone();
     world.append("app.log", "2\n");
-    let ahead = Position { offset: 4, last_ns: own.position.last_ns + 1, ..own.position };
-    bookmarks.set(other.key(), Bookmark { position: ahead, ..own });
-    bookmarks.poll_save(now_s()).unwrap().save(&world.base.storage).unwrap();
+    let ahead = Position {
+        offset: 4,
+        last_ns: own.position.last_ns + 1,
+        ..own.position
+    };
+    bookmarks.set(
+        other.key(),
+        Bookmark {
+            position: ahead,
+            ..own
+        },
+    );
+    bookmarks
+        .poll_save(now_s())
+        .unwrap()
+        .save(&world.base.storage)
+        .unwrap();
     let second = world.run_as(world.another_boot());
     world.receiver.wait_for(2).await;
     second.stop().await;
@@ -75,8 +89,15 @@ async fn new_labels_while_lines_are_written_repeat_none() {
 /// Returns the state of a shared file whose last batch was still on its way when the reader stopped.
 fn state_with_batch(position: &Bytes) -> Bytes {
     let custody = Position::decode(position).expect("a position");
-    let intent = Some(Intent { to: custody.offset, base_ns: custody.last_ns });
-    let batch = Position { intent, ..Position::beginning(custody.identity, 0) }.encode();
+    let intent = Some(Intent {
+        to: custody.offset,
+        base_ns: custody.last_ns,
+    });
+    let batch = Position {
+        intent,
+        ..Position::beginning(custody.identity, 0)
+    }
+    .encode();
     let mut state = vec![2, 0, 0];
     state.extend(custody.last_ns.to_le_bytes());
     state.push(position.len() as u8);
@@ -106,7 +127,11 @@ async fn labels_that_come_back_do_not_bring_back_their_old_position() {
     running.table.0.keys.lock().unwrap().insert(key);
     relabel(&world, "test");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    running.table.give(Turn::Start { key, state: Some(state), origin: Origin::Fresh });
+    running.table.give(Turn::Start {
+        key,
+        state: Some(state),
+        origin: Origin::Fresh,
+    });
     world.append("app.log", "3\n");
     world.receiver.wait_for(3).await;
     running.stop().await;
@@ -121,7 +146,10 @@ async fn new_labels_wait_for_a_receiver_without_room_and_lose_nothing() {
     world.receiver.wait_for(1).await;
     world.receiver.is_full.store(true, Relaxed);
     world.append("app.log", "2\n");
-    world.receiver.wait(|receiver| receiver.refusals.load(Relaxed)).await;
+    world
+        .receiver
+        .wait(|receiver| receiver.refusals.load(Relaxed))
+        .await;
     // The second change comes while the target of the first one still waits.
     relabel(&world, "another");
     tokio::time::sleep(Duration::from_secs(1)).await;

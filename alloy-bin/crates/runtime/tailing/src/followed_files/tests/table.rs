@@ -29,7 +29,9 @@ impl Table {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, wait).await.expect("it stops");
+        tokio::time::timeout(PATIENCE, wait)
+            .await
+            .expect("it stops");
     }
 }
 
@@ -40,7 +42,11 @@ impl Turns for Table {
         let new: BTreeSet<u64> = files.keys().copied().collect();
         let old = std::mem::replace(&mut *self.0.keys.lock().unwrap(), new.clone());
         for key in new.difference(&old) {
-            self.give(Turn::Start { key: *key, state: None, origin: Origin::Fresh });
+            self.give(Turn::Start {
+                key: *key,
+                state: None,
+                origin: Origin::Fresh,
+            });
         }
         for key in old.difference(&new) {
             self.give(Turn::Stop { key: *key });

@@ -7,10 +7,15 @@ use crate::followed_files::targets::legacy;
 async fn the_stream_has_public_labels_and_the_file_name() {
     let world = World::new(&["app.log"]);
     let arguments = world.arguments.borrow().clone();
-    let sources = sources(&world.base, &arguments, &mut None).await.expect("nothing is known");
+    let sources = sources(&world.base, &arguments, &mut None)
+        .await
+        .expect("nothing is known");
     let source = &sources.values().next().unwrap().source;
     let labels: Vec<_> = source.labels.iter().collect();
-    assert_eq!(labels, [("filename", source.path.to_str().unwrap()), ("job", "test")]);
+    assert_eq!(
+        labels,
+        [("filename", source.path.to_str().unwrap()), ("job", "test")]
+    );
 }
 
 /// A pod with two ports has two targets for each of its logs.
@@ -23,13 +28,22 @@ async fn a_file_is_read_once_although_hidden_labels_differ() {
         target.0.insert(name.to_owned(), value.to_owned());
         target
     };
-    let hidden =
-        [with("__address__", "10.0.0.1:80"), with("__address__", "10.0.0.1:443"), with("__tmp_x", "y")];
+    let hidden = [
+        with("__address__", "10.0.0.1:80"),
+        with("__address__", "10.0.0.1:443"),
+        with("__tmp_x", "y"),
+    ];
     let key = hidden.iter().map(Target::key).min().expect("three");
     world.change(|arguments| arguments.targets = hidden.into_iter().map(Into::into).collect());
     let arguments = world.arguments.borrow().clone();
-    let found = sources(&world.base, &arguments, &mut None).await.expect("nothing is known");
-    assert_eq!(found.keys().copied().collect::<Vec<_>>(), [key], "the same on every member of a cluster");
+    let found = sources(&world.base, &arguments, &mut None)
+        .await
+        .expect("nothing is known");
+    assert_eq!(
+        found.keys().copied().collect::<Vec<_>>(),
+        [key],
+        "the same on every member of a cluster"
+    );
     let running = world.run();
     world.receiver.wait_for(1).await;
     world.append("app.log", "2\n");
@@ -40,7 +54,9 @@ async fn a_file_is_read_once_although_hidden_labels_differ() {
     let visible = with("container", "sidecar");
     world.change(|arguments| arguments.targets.push(visible.into()));
     let arguments = world.arguments.borrow().clone();
-    let found = sources(&world.base, &arguments, &mut None).await.expect("nothing is known");
+    let found = sources(&world.base, &arguments, &mut None)
+        .await
+        .expect("nothing is known");
     assert_eq!(found.len(), 2, "lines with other labels are other lines");
 }
 
@@ -48,16 +64,24 @@ async fn a_file_is_read_once_although_hidden_labels_differ() {
 async fn a_file_whose_name_is_not_utf_8_is_read() {
     use std::os::unix::ffi::OsStrExt;
     let world = World::new(&["*.log"]);
-    let file_match = FileMatch { sync_period: Duration::from_secs(5), ignore_older_than: Duration::ZERO };
+    let file_match = FileMatch {
+        sync_period: Duration::from_secs(5),
+        ignore_older_than: Duration::ZERO,
+    };
     world.change(|arguments| arguments.file_match = Some(file_match));
     let names = [b"caf\xe9.log", b"caf\xe8.log"]
         .map(|name| world.folder.path().join(std::ffi::OsStr::from_bytes(name)));
-    names.iter().for_each(|path| fs::write(path, "1\n").unwrap());
+    names
+        .iter()
+        .for_each(|path| fs::write(path, "1\n").unwrap());
     let running = world.run();
     world.receiver.wait_for(2).await;
     running.stop().await;
     let taken = world.receiver.taken.lock().unwrap();
-    let ends: BTreeSet<&str> = taken.iter().filter_map(|(path, _, _)| path.rsplit('/').next()).collect();
+    let ends: BTreeSet<&str> = taken
+        .iter()
+        .filter_map(|(path, _, _)| path.rsplit('/').next())
+        .collect();
     assert_eq!(ends, ["caf\\xe8.log", "caf\\xe9.log"].into());
 }
 
@@ -70,7 +94,10 @@ async fn positions_of_another_program_that_cannot_be_read_refuse_the_component()
         legacy("loki.source.file.test", &arguments, &world.base.storage)
     };
     world.change(|arguments| arguments.legacy_positions_file = Some(path.clone()));
-    assert!(read(&world).unwrap().is_empty(), "the other program never ran here");
+    assert!(
+        read(&world).unwrap().is_empty(),
+        "the other program never ran here"
+    );
     fs::write(&path, b"positions:\n  /caf\xe9.log: \"2\"\n").unwrap();
     let error = read(&world).unwrap_err().to_string();
     assert!(
@@ -85,13 +112,19 @@ async fn positions_of_another_program_that_cannot_be_read_refuse_the_component()
     world.append("app.log", "1\n2\n");
     let app = world.folder.path().join("app.log");
     fs::write(&path, format!("positions:\n  {}: \"2\"\n", app.display())).unwrap();
-    let base = Base { legacy: Arc::new(read(&world).unwrap()), ..world.base.clone() };
+    let base = Base {
+        legacy: Arc::new(read(&world).unwrap()),
+        ..world.base.clone()
+    };
     let running = world.run_as(base);
     world.receiver.wait_for(1).await;
     running.stop().await;
     world.assert_lines([2]);
     fs::write(&path, "no longer needed").unwrap();
-    assert!(read(&world).unwrap().is_empty(), "the component has its own positions now");
+    assert!(
+        read(&world).unwrap().is_empty(),
+        "the component has its own positions now"
+    );
 }
 
 /// The new name of the file matches the glob, too.

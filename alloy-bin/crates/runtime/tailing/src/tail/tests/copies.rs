@@ -164,13 +164,17 @@ fn a_first_line_without_end_is_found_again_after_compression() {
 fn a_batch_that_was_under_way_is_repeated_from_the_compressed_file() {
     let mut world = World::with("1\n2\n");
     let now = world.now;
-    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, None) else { panic!("two lines") };
+    let Ok(Step::Batch(first)) = world.tail().step(now, 1_000, None) else {
+        panic!("two lines")
+    };
     world.restart(|world| {
         world.append("app.log", "3\n");
         world.compress("app.log", "app.log.1.gz");
         world.append("app.log", "4\n");
     });
-    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, None) else { panic!("two lines") };
+    let Ok(Step::Batch(second)) = world.tail().step(now, 9_000, None) else {
+        panic!("two lines")
+    };
     assert_eq!(first, second);
     world.tail().handle_accepted(&second);
     assert_eq!(world.lines(), ["3", "4"]);
@@ -179,7 +183,10 @@ fn a_batch_that_was_under_way_is_repeated_from_the_compressed_file() {
 #[test]
 fn a_compressed_file_is_read_once_and_what_is_added_to_it_later() {
     let mut world = World::new(Begin::Beginning);
-    let reading = Reading { format: Some(Format::Gzip), ..*world.tail().reading };
+    let reading = Reading {
+        format: Some(Format::Gzip),
+        ..*world.tail().reading
+    };
     world.tail().reading = reading.into();
     pack(&world.path("app.log.gz"), b"1\n2\nno end");
     let path = Arc::from(world.path("app.log.gz"));
@@ -191,7 +198,12 @@ fn a_compressed_file_is_read_once_and_what_is_added_to_it_later() {
     assert!(world.tail().is_caught_up(&seen));
     pack(&world.path("more.gz"), b"\n3\n");
     let more = fs::read(world.path("more.gz")).unwrap();
-    fs::File::options().append(true).open(world.path("app.log.gz")).unwrap().write_all(&more).unwrap();
+    fs::File::options()
+        .append(true)
+        .open(world.path("app.log.gz"))
+        .unwrap()
+        .write_all(&more)
+        .unwrap();
     assert_eq!(world.lines(), ["", "3"]);
 }
 
@@ -213,7 +225,11 @@ fn a_file_in_another_encoding_is_followed_in_its_own_bytes() {
     let mut world = World::new(Begin::Beginning);
     let write = |text: &str| {
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let mut file = fs::File::options().append(true).create(true).open(world.path("app.log")).unwrap();
+        let mut file = fs::File::options()
+            .append(true)
+            .create(true)
+            .open(world.path("app.log"))
+            .unwrap();
         file.write_all(&bytes).unwrap();
     };
     write("\u{feff}1\u{e4}\r\n2");
@@ -261,7 +277,10 @@ fn what_is_truncated_between_a_look_and_the_read_is_not_mixed_up() {
     let seen = world.tail().compare().unwrap().expect("it has grown");
     fs::copy(world.path("app.log"), world.path("app.log.1")).unwrap();
     fs::write(world.path("app.log"), "three\nfour\n").unwrap();
-    let read = world.tail().read_seen(seen, Ending::Open, 1_000, None).unwrap();
+    let read = world
+        .tail()
+        .read_seen(seen, Ending::Open, 1_000, None)
+        .unwrap();
     assert_eq!(read, None, "the end of a line of another file");
     assert_eq!(world.lines(), ["two", "three", "four"]);
 }

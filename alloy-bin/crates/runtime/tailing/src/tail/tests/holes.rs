@@ -7,8 +7,12 @@ use super::*;
 
 /// Writes at this offset, which may be after the end of the file.
 fn write_at(world: &World, at: u64, text: &str) {
-    let mut file =
-        fs::File::options().write(true).create(true).truncate(false).open(world.path("app.log")).unwrap();
+    let mut file = fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(world.path("app.log"))
+        .unwrap();
     file.seek(SeekFrom::Start(at)).unwrap();
     file.write_all(text.as_bytes()).unwrap();
 }
@@ -19,7 +23,10 @@ fn holes_are_left_out_wherever_they_are() {
         let mut world = World::with("");
         write_at(&world, size, "1\n2\n");
         let now = world.now;
-        assert!(matches!(world.tail().step(now, 1_000, None), Ok(Step::Batch(_))));
+        assert!(matches!(
+            world.tail().step(now, 1_000, None),
+            Ok(Step::Batch(_))
+        ));
         world.restart(|_| ());
         assert_eq!(world.lines(), ["1", "2"], "{size} in front");
         write_at(&world, 2 * size + 100, "3\n");
@@ -33,10 +40,19 @@ fn holes_are_left_out_wherever_they_are() {
 fn nothing_is_sent_of_a_file_that_is_a_hole_and_what_is_written_into_it_is_read() {
     let mut world = World::with("1\n");
     assert_eq!(world.lines(), ["1"]);
-    fs::File::options().write(true).open(world.path("app.log")).unwrap().set_len(1 << 30).unwrap();
+    fs::File::options()
+        .write(true)
+        .open(world.path("app.log"))
+        .unwrap()
+        .set_len(1 << 30)
+        .unwrap();
     assert_eq!(world.lines(), [""; 0]);
     write_at(&world, 2, "2\n3");
-    assert_eq!(world.lines(), ["2"], "the program had made room for what it writes");
+    assert_eq!(
+        world.lines(),
+        ["2"],
+        "the program had made room for what it writes"
+    );
     write_at(&world, 5, "3\n");
     assert_eq!(world.lines(), ["33"]);
     world.rename("app.log", "app.log.1");

@@ -68,10 +68,14 @@ impl Script {
     fn add(&mut self, action: Action) {
         let compress = match action {
             Action::Line { padding, first } => return self.add_line(padding, first),
-            Action::Rename { late_line, compress } => {
+            Action::Rename {
+                late_line,
+                compress,
+            } => {
                 let name = self.shift();
                 self.calls.push_back(Call::Rename("app.log".into(), name));
-                self.calls.push_back(Call::Append("app.log".into(), Vec::new()));
+                self.calls
+                    .push_back(Call::Append("app.log".into(), Vec::new()));
                 if late_line {
                     self.add_line(0, 0);
                 }
@@ -93,7 +97,10 @@ impl Script {
         };
         if let Some(content) = self.rotated.get_mut(index).and_then(Option::take) {
             let name = self.name(index);
-            self.add_file(&format!("{name}.zst"), &zstd::encode_all(&content[..], 1).unwrap());
+            self.add_file(
+                &format!("{name}.zst"),
+                &zstd::encode_all(&content[..], 1).unwrap(),
+            );
             self.calls.push_back(Call::Remove(name));
         }
     }
@@ -103,7 +110,8 @@ impl Script {
         let text = format!("{line}\n").into_bytes();
         let (head, tail) = text.split_at(first.min(text.len()));
         let parts = [head, tail].into_iter().filter(|part| !part.is_empty());
-        self.calls.extend(parts.map(|part| Call::Write(part.to_vec())));
+        self.calls
+            .extend(parts.map(|part| Call::Write(part.to_vec())));
         self.content.extend(text);
         self.lines.push(line);
     }
@@ -111,15 +119,23 @@ impl Script {
     /// Creates an empty file, and fills it in two steps.
     fn add_file(&mut self, name: &str, content: &[u8]) {
         let (head, tail) = content.split_at(content.len() / 2);
-        self.calls.extend([&[], head, tail].map(|part| Call::Append(name.into(), part.to_vec())));
+        self.calls
+            .extend([&[], head, tail].map(|part| Call::Append(name.into(), part.to_vec())));
     }
 
     /// Makes room for one more rotated file, and returns its name.
     fn shift(&mut self) -> String {
         self.rotated.push_front(None);
         for index in (1..self.rotated.len()).rev().filter(|_| !self.has_dates) {
-            let suffix = if self.rotated[index].is_some() { "" } else { ".zst" };
-            self.calls.push_back(Call::Rename(self.name(index - 1) + suffix, self.name(index) + suffix));
+            let suffix = if self.rotated[index].is_some() {
+                ""
+            } else {
+                ".zst"
+            };
+            self.calls.push_back(Call::Rename(
+                self.name(index - 1) + suffix,
+                self.name(index) + suffix,
+            ));
         }
         self.name(0)
     }
@@ -148,7 +164,9 @@ impl Program {
     }
 
     fn call(&mut self) {
-        let Some(call) = self.calls.pop_front() else { return };
+        let Some(call) = self.calls.pop_front() else {
+            return;
+        };
         match call {
             Call::Write(bytes) => write(&self.file, &bytes),
             Call::Reopen => self.file = open(&self.folder.join("app.log")),
@@ -157,14 +175,20 @@ impl Program {
                 write(&self.file, b"");
             }
             Call::Append(name, bytes) => write(&open(&self.folder.join(name)), &bytes),
-            Call::Rename(from, to) => fs::rename(self.folder.join(from), self.folder.join(to)).unwrap(),
+            Call::Rename(from, to) => {
+                fs::rename(self.folder.join(from), self.folder.join(to)).unwrap()
+            }
             Call::Remove(name) => fs::remove_file(self.folder.join(name)).unwrap(),
         }
     }
 }
 
 fn open(path: &Path) -> File {
-    File::options().create(true).append(true).open(path).unwrap()
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .unwrap()
 }
 
 /// The kernel's own times are too coarse for calls that follow each other so closely.
@@ -192,13 +216,23 @@ fn follow(
     let mut fates = fates.iter().cycle();
     while quiet_steps < 30 {
         let has_ended = program.borrow().calls.is_empty();
-        let fate = if has_ended { Fate::Runs } else { *fates.next().unwrap() };
+        let fate = if has_ended {
+            Fate::Runs
+        } else {
+            *fates.next().unwrap()
+        };
         world.now += ROTATION_GRACE / 3;
         let now = world.now;
         match world.tail().step(now, alloy_system::now_ns(), ask) {
             Ok(Step::Batch(chunk)) if fate != Fate::KilledBeforeDelivery => {
-                let lines = chunk.lines.iter().map(|line| String::from_utf8_lossy(line).into_owned());
-                let new: Vec<_> = lines.zip(chunk.base_ns..).filter(|line| !kept.contains(line)).collect();
+                let lines = chunk
+                    .lines
+                    .iter()
+                    .map(|line| String::from_utf8_lossy(line).into_owned());
+                let new: Vec<_> = lines
+                    .zip(chunk.base_ns..)
+                    .filter(|line| !kept.contains(line))
+                    .collect();
                 kept.extend(new);
                 if fate == Fate::Runs {
                     world.tail().handle_accepted(&chunk);
@@ -218,7 +252,8 @@ fn follow(
 fn action() -> impl Strategy<Value = Action> {
     let padding = prop_oneof![Just(0), 0..600usize];
     let first = prop_oneof![3 => Just(0), 1 => 0..12usize];
-    let compress = || prop::sample::select(&[Compress::None, Compress::Newest, Compress::SecondNewest]);
+    let compress =
+        || prop::sample::select(&[Compress::None, Compress::Newest, Compress::SecondNewest]);
     prop_oneof![
         5 => (padding, first).prop_map(|(padding, first)| Action::Line { padding, first }),
         1 => (any::<bool>(), compress()).prop_map(|(late_line, compress)| Action::Rename { late_line, compress }),

@@ -45,7 +45,11 @@ fn a_file_that_is_read_through_links_is_found_when_it_is_rotated() {
 
 #[test]
 fn a_link_that_leads_elsewhere_does_not_cost_the_rest_of_the_old_file() {
-    for (restarts, new) in [(false, "pods/1.log"), (true, "pods/1.log"), (false, "other/1.log")] {
+    for (restarts, new) in [
+        (false, "pods/1.log"),
+        (true, "pods/1.log"),
+        (false, "other/1.log"),
+    ] {
         let mut world = linked("1\n");
         assert_eq!(world.lines(), ["1"]);
         close(&mut world);
@@ -65,18 +69,28 @@ fn a_link_that_leads_elsewhere_does_not_cost_the_rest_of_the_old_file() {
         close(&mut world);
         world.append(new, "4\n");
         fs::remove_file(world.path("app.log")).unwrap();
-        assert_eq!(world.lines(), ["4"], "the link is gone, what it led to is not");
+        assert_eq!(
+            world.lines(),
+            ["4"],
+            "the link is gone, what it led to is not"
+        );
     }
 }
 
 /// Returns rows after a line of column names that is longer than a fingerprint covers.
 fn table(rows: std::ops::Range<u32>) -> String {
     let columns = "\"(PDH-CSV 4.0)\",".repeat(100);
-    rows.fold(columns + "\n", |text, row| text + &format!("{row},{}\n", "0.5,".repeat(10)))
+    rows.fold(columns + "\n", |text, row| {
+        text + &format!("{row},{}\n", "0.5,".repeat(10))
+    })
 }
 
 fn numbers(lines: &[String]) -> Vec<&str> {
-    lines.iter().filter_map(|line| line.split_once(",0.5")).map(|(number, _)| number).collect()
+    lines
+        .iter()
+        .filter_map(|line| line.split_once(",0.5"))
+        .map(|(number, _)| number)
+        .collect()
 }
 
 #[test]
@@ -97,12 +111,18 @@ fn a_new_file_with_the_same_long_first_line_is_read_from_its_beginning() {
         fs::copy(world.path("app.log"), world.path("app.log.1")).unwrap();
         fs::write(world.path("app.log"), table(20..60)).unwrap();
     };
-    for (name, change) in
-        [("moved", moved), ("removed", removed), ("truncated", truncated), ("copied", copied)]
-    {
+    for (name, change) in [
+        ("moved", moved),
+        ("removed", removed),
+        ("truncated", truncated),
+        ("copied", copied),
+    ] {
         for restarts in [false, true] {
             let mut world = World::with(&table(0..20));
-            let reading = Reading { limits: Limits::default(), ..*world.tail().reading };
+            let reading = Reading {
+                limits: Limits::default(),
+                ..*world.tail().reading
+            };
             world.tail().reading = reading.into();
             assert_eq!(numbers(&world.lines()).len(), 20);
             if restarts {
@@ -121,7 +141,10 @@ fn a_new_file_with_the_same_long_first_line_is_read_from_its_beginning() {
 #[test]
 fn a_new_file_is_another_one_although_only_the_same_first_line_was_read() {
     let mut world = World::with(&table(0..0));
-    let reading = Reading { limits: Limits::default(), ..*world.tail().reading };
+    let reading = Reading {
+        limits: Limits::default(),
+        ..*world.tail().reading
+    };
     world.tail().reading = reading.into();
     assert_eq!(world.lines().len(), 1);
     fs::create_dir(world.path("archive")).unwrap();
@@ -133,13 +156,19 @@ fn a_new_file_is_another_one_although_only_the_same_first_line_was_read() {
 #[test]
 fn positions_of_agents_that_know_no_preceding_bytes_go_on() {
     let mut world = World::with(&table(0..20));
-    let reading = Reading { limits: Limits::default(), ..*world.tail().reading };
+    let reading = Reading {
+        limits: Limits::default(),
+        ..*world.tail().reading
+    };
     world.tail().reading = reading.into();
     assert_eq!(world.lines().len(), 21);
     let position = world.tail().position().unwrap();
     assert!(position.preceding.is_some());
     world.append("app.log", "20,0.5,\n");
-    world.follow(Begin::At(Position { preceding: None, ..position }));
+    world.follow(Begin::At(Position {
+        preceding: None,
+        ..position
+    }));
     world.tail().reading = reading.into();
     assert_eq!(numbers(&world.lines()), ["20"]);
     assert!(world.tail().position().unwrap().preceding.is_some());
@@ -172,7 +201,10 @@ fn files_that_were_rotated_to_a_folder_below_are_found() {
                 world.append("app.log", line);
                 world.rename("app.log", &format!("old/app.log-{day}"));
                 if suffix == ".gz" {
-                    world.compress(&format!("old/app.log-{day}"), &format!("old/app.log-{day}.gz"));
+                    world.compress(
+                        &format!("old/app.log-{day}"),
+                        &format!("old/app.log-{day}.gz"),
+                    );
                 }
             }
             world.append("app.log", "4\n");
@@ -184,7 +216,10 @@ fn files_that_were_rotated_to_a_folder_below_are_found() {
 #[test]
 fn a_long_file_that_was_edited_is_not_read_again() {
     let mut world = World::with(&table(0..400));
-    let reading = Reading { limits: Limits::default(), ..*world.tail().reading };
+    let reading = Reading {
+        limits: Limits::default(),
+        ..*world.tail().reading
+    };
     world.tail().reading = reading.into();
     assert_eq!(world.lines().len(), 401);
     // These steps are the same as those of `sed -i.bak`.

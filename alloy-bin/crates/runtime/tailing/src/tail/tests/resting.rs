@@ -8,9 +8,15 @@ const WHILE: Duration = Duration::from_secs(10);
 fn a_file_rests_once_it_is_read_to_its_end_and_old() {
     let mut world = World::with("1\n2\n");
     let now = world.now;
-    assert!(matches!(world.tail().step(now, 1_000, None), Ok(Step::Batch(_))));
+    assert!(matches!(
+        world.tail().step(now, 1_000, None),
+        Ok(Step::Batch(_))
+    ));
     world.date("app.log", 60);
-    assert!(!world.tail().has_rested(WHILE), "there is something to deliver");
+    assert!(
+        !world.tail().has_rested(WHILE),
+        "there is something to deliver"
+    );
     assert_eq!(world.lines_now(), ["1", "2"]);
     assert!(world.tail().has_rested(WHILE));
     world.append("app.log", "3\n");

@@ -25,7 +25,12 @@ impl World {
     fn take_over(&mut self, batches: &[(Position, i64, Vec<Bytes>)]) {
         self.ledger = Arc::default();
         let mut tail = self.another("app.log", Begin::At(batches[0].0));
-        tail.repeat(batches[1..].iter().map(|(position, ..)| *position).collect());
+        tail.repeat(
+            batches[1..]
+                .iter()
+                .map(|(position, ..)| *position)
+                .collect(),
+        );
         self.tail = Some(tail);
     }
 }
@@ -47,13 +52,28 @@ fn batches_on_their_way_are_given_again_as_they_were_over_a_rotation() {
         world.take_over(&batches[first..]);
         let again = world.batches(9000);
         let place = |(position, base_ns, lines): &(Position, i64, Vec<Bytes>)| {
-            (position.identity, position.offset, position.intent, *base_ns, lines.clone())
+            (
+                position.identity,
+                position.offset,
+                position.intent,
+                *base_ns,
+                lines.clone(),
+            )
         };
-        assert!(again.iter().map(place).eq(batches[first..].iter().map(place)), "from {first}: {again:?}");
+        assert!(
+            again
+                .iter()
+                .map(place)
+                .eq(batches[first..].iter().map(place)),
+            "from {first}: {again:?}"
+        );
     }
     world.append("app.log", "7\n");
     let next = world.batches(9001);
-    assert_eq!((next[0].1, &next[0].2[..]), (9001, &[Bytes::from_static(b"7")][..]));
+    assert_eq!(
+        (next[0].1, &next[0].2[..]),
+        (9001, &[Bytes::from_static(b"7")][..])
+    );
 }
 
 #[test]
@@ -66,7 +86,10 @@ fn what_is_not_in_the_file_any_more_is_not_given_as_it_was() {
     world.take_over(&batches);
     let again = world.batches(9000);
     assert_eq!(again.len(), 1, "{again:?}");
-    assert_eq!((again[0].1, &again[0].2[..]), (9000, &[Bytes::from_static(b"4")][..]));
+    assert_eq!(
+        (again[0].1, &again[0].2[..]),
+        (9000, &[Bytes::from_static(b"4")][..])
+    );
 }
 
 /// Reads `1` and `2` from one file, and `3` and `4` from the file that replaces it.
@@ -96,8 +119,12 @@ fn the_batches_of_a_file_that_has_replaced_another_are_given_again_as_they_were(
             let (mut world, batches) = replaced(replace);
             world.take_over(&batches[first..]);
             let again = world.batches(9000);
-            let sent = |(_, base_ns, lines): &(Position, i64, Vec<Bytes>)| (*base_ns, lines.clone());
-            assert!(again.iter().map(sent).eq(batches[2..].iter().map(sent)), "from {first}: {again:?}");
+            let sent =
+                |(_, base_ns, lines): &(Position, i64, Vec<Bytes>)| (*base_ns, lines.clone());
+            assert!(
+                again.iter().map(sent).eq(batches[2..].iter().map(sent)),
+                "from {first}: {again:?}"
+            );
         }
     }
 }
@@ -110,6 +137,12 @@ fn lines_of_a_new_file_that_were_never_announced_are_left_to_the_log_of_the_prev
         world.take_over(&[batches[0].clone(), batches[1].clone(), (end, 0, Vec::new())]);
         world.append("app.log", "5\n");
         let again = world.batches(9000);
-        assert_eq!(again.iter().flat_map(|(.., lines)| lines).collect::<Vec<_>>(), ["5"]);
+        assert_eq!(
+            again
+                .iter()
+                .flat_map(|(.., lines)| lines)
+                .collect::<Vec<_>>(),
+            ["5"]
+        );
     }
 }

@@ -14,16 +14,28 @@ fn shown(containers: &str, shape: &Shape, hidden: &[&str]) -> Vec<String> {
     let networks: Vec<Network> = serde_json::from_str(NETWORKS).unwrap();
     let show = |Target(mut labels): Target| {
         let address = labels.remove("__address__").unwrap();
-        let labels = labels.iter().map(|(name, value)| (name.trim_start_matches("__meta_docker_"), value));
-        let labels = labels.filter(|(name, _)| !hidden.iter().any(|hidden| name.starts_with(hidden)));
-        let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={value}")).collect();
+        let labels = labels
+            .iter()
+            .map(|(name, value)| (name.trim_start_matches("__meta_docker_"), value));
+        let labels =
+            labels.filter(|(name, _)| !hidden.iter().any(|hidden| name.starts_with(hidden)));
+        let labels: Vec<String> = labels
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
         format!("{address} {}", labels.join(" "))
     };
-    targets(&containers, &networks, shape).into_iter().map(show).collect()
+    targets(&containers, &networks, shape)
+        .into_iter()
+        .map(show)
+        .collect()
 }
 
 fn shape() -> Shape {
-    Shape { port: 80, host_networking_host: "localhost".to_owned(), match_first_network: true }
+    Shape {
+        port: 80,
+        host_networking_host: "localhost".to_owned(),
+        match_first_network: true,
+    }
 }
 
 const WEB: &str = r#"{
@@ -55,7 +67,10 @@ fn a_container_has_the_labels_of_prometheus() {
 
 #[test]
 fn each_network_counts_if_that_is_wanted() {
-    let shape = Shape { match_first_network: false, ..shape() };
+    let shape = Shape {
+        match_first_network: false,
+        ..shape()
+    };
     let hidden = ["container", "port", "network_i", "network_scope"];
     let expected = [
         "172.19.0.2:80 network_name=back",
@@ -73,13 +88,33 @@ fn containers_without_ports_have_the_default_port() {
             r#"{{"Id": "c2", "Names": ["/x"], "Ports": null, "Labels": null, "HostConfig": {{"NetworkMode": "{network_mode}"}},
                 "NetworkSettings": {{"Networks": {networks}}}}}"#
         );
-        let found = shown(&format!("[{container}, {WEB}]"), &shape(), &["container", "network"]);
+        let found = shown(
+            &format!("[{container}, {WEB}]"),
+            &shape(),
+            &["container", "network"],
+        );
         let found: Vec<&str> = found.iter().map(|target| target.trim_end()).collect();
-        assert_eq!(found[..found.len() - 2], *expected, "{network_mode} {networks}");
+        assert_eq!(
+            found[..found.len() - 2],
+            *expected,
+            "{network_mode} {networks}"
+        );
     };
-    check("front", r#"{"front": {"NetworkID": "f1", "IPAddress": "172.18.0.3"}}"#, &["172.18.0.3:80"]);
-    check("v6", r#"{"v6": {"IPAddress": "", "GlobalIPv6Address": "fd00::3"}}"#, &["[fd00::3]:80"]);
-    check("host", r#"{"host": {"NetworkID": "h1", "IPAddress": ""}}"#, &["localhost"]);
+    check(
+        "front",
+        r#"{"front": {"NetworkID": "f1", "IPAddress": "172.18.0.3"}}"#,
+        &["172.18.0.3:80"],
+    );
+    check(
+        "v6",
+        r#"{"v6": {"IPAddress": "", "GlobalIPv6Address": "fd00::3"}}"#,
+        &["[fd00::3]:80"],
+    );
+    check(
+        "host",
+        r#"{"host": {"NetworkID": "h1", "IPAddress": ""}}"#,
+        &["localhost"],
+    );
     check("none", r#"{"none": {"NetworkID": "n1"}}"#, &[":80"]);
     // The container shares the network of another one, which may not be in the list.
     check("container:c1", "{}", &["172.19.0.2:80"]);
@@ -92,5 +127,8 @@ fn containers_without_ports_have_the_default_port() {
 
 #[test]
 fn a_container_without_a_name_is_left_out() {
-    assert_eq!(shown(r#"[{"Id": "c1", "Names": null}]"#, &shape(), &[]), [""; 0]);
+    assert_eq!(
+        shown(r#"[{"Id": "c1", "Names": null}]"#, &shape(), &[]),
+        [""; 0]
+    );
 }

@@ -47,7 +47,9 @@ fn follow_through(
     };
     let follower = Follower {
         reader,
-        engine: Arc::new(Engine::new(&Access::parse(url, Default::default()).unwrap())),
+        engine: Arc::new(Engine::new(
+            &Access::parse(url, Default::default()).unwrap(),
+        )),
         id: "c".to_owned(),
         name: "web".to_owned(),
         labels: watch::Sender::new(streams("a", "a")).subscribe(),
@@ -60,15 +62,28 @@ fn follow_through(
         is_damaged: false,
         unended: None,
     };
-    Following { receiver, events, stop, gone, task: tokio::spawn(follower.run()) }
+    Following {
+        receiver,
+        events,
+        stop,
+        gone,
+        task: tokio::spawn(follower.run()),
+    }
 }
 
 fn container(is_running: bool, run: u32) -> String {
-    format!(r#"{{"State": {{"Running": {is_running}, "StartedAt": "{run}"}}, "Config": {{"Tty": false}}}}"#)
+    format!(
+        r#"{{"State": {{"Running": {is_running}, "StartedAt": "{run}"}}, "Config": {{"Tty": false}}}}"#
+    )
 }
 
 fn lines(numbers: std::ops::RangeInclusive<u32>) -> String {
-    let line = |number| frame(1, &format!("2023-11-14T22:13:20.{:09}Z line {number}\n", number / 2));
+    let line = |number| {
+        frame(
+            1,
+            &format!("2023-11-14T22:13:20.{:09}Z line {number}\n", number / 2),
+        )
+    };
     String::from_utf8(numbers.flat_map(line).collect()).unwrap()
 }
 
@@ -77,7 +92,11 @@ async fn a_log_is_read_on_at_the_line_over_restarts_of_container_and_engine() {
     let (inspect, since) = ("/containers/c/json", "&since=1699999999");
     let server = Scripted::start([
         (inspect, 200, container(true, 1)),
-        ("/logs?stdout=1&stderr=1&timestamps=1&follow=1", 200, lines(1..=3)),
+        (
+            "/logs?stdout=1&stderr=1&timestamps=1&follow=1",
+            200,
+            lines(1..=3),
+        ),
         // The container has ended.
         (inspect, 200, container(false, 1)),
         (since, 200, lines(1..=5)),
@@ -99,7 +118,16 @@ async fn a_log_is_read_on_at_the_line_over_restarts_of_container_and_engine() {
     following.stop.cancel();
     let position = following.task.await.unwrap().map(|saved| saved.position);
     let last_ns = 1_700_000_000_000_000_004;
-    assert_eq!(position, Some(Position { last_ns, nth: 1, max_ns: last_ns, from_ns: last_ns, end: None }));
+    assert_eq!(
+        position,
+        Some(Position {
+            last_ns,
+            nth: 1,
+            max_ns: last_ns,
+            from_ns: last_ns,
+            end: None
+        })
+    );
     let mut troubles = Vec::new();
     while let Ok(event) = following.events.try_recv() {
         if let (_, Event::Trouble(Some(error))) = event {
@@ -119,10 +147,19 @@ async fn the_rest_of_a_log_is_read_when_its_container_has_ended_and_is_no_target
     ]);
     let server = server.await.unwrap();
     let last_ns = 1_700_000_000_000_000_000;
-    let position = Position { last_ns, nth: 1, max_ns: last_ns, from_ns: last_ns, end: None };
+    let position = Position {
+        last_ns,
+        nth: 1,
+        max_ns: last_ns,
+        from_ns: last_ns,
+        end: None,
+    };
     let following = follow(&server.url(), Some(position));
     following.gone.cancel();
-    timeout(PATIENCE, following.task).await.expect("it ends by itself").unwrap();
+    timeout(PATIENCE, following.task)
+        .await
+        .expect("it ends by itself")
+        .unwrap();
     assert_eq!(following.receiver.lines(2).await, ["line 2", "line 3"]);
     assert_eq!(following.receiver.earlier(), ["line 1"]);
     assert_eq!(server.mistakes(), [""; 0]);
@@ -131,17 +168,29 @@ async fn the_rest_of_a_log_is_read_when_its_container_has_ended_and_is_no_target
 #[tokio::test]
 async fn lines_before_an_error_of_the_engine_are_delivered() {
     let stream = lines(1..=2) + &String::from_utf8(frame(3, "Error grabbing logs: EOF\n")).unwrap();
-    let server =
-        Scripted::start([("/json", 200, container(true, 1)), ("/logs?", 200, stream)]).await.unwrap();
+    let server = Scripted::start([("/json", 200, container(true, 1)), ("/logs?", 200, stream)])
+        .await
+        .unwrap();
     let mut following = follow(&server.url(), None);
-    assert_eq!(following.receiver.lines(2).await.len(), 2, "{:?}", server.mistakes());
+    assert_eq!(
+        following.receiver.lines(2).await.len(),
+        2,
+        "{:?}",
+        server.mistakes()
+    );
     let trouble = loop {
-        let event = timeout(PATIENCE, following.events.recv()).await.expect("an event").expect("it follows");
+        let event = timeout(PATIENCE, following.events.recv())
+            .await
+            .expect("an event")
+            .expect("it follows");
         if let (_, Event::Trouble(Some(error))) = event {
             break error;
         }
     };
-    assert_eq!(trouble, "the engine cannot read the log: Error grabbing logs: EOF");
+    assert_eq!(
+        trouble,
+        "the engine cannot read the log: Error grabbing logs: EOF"
+    );
     following.stop.cancel();
     following.task.await.unwrap();
 }
@@ -162,7 +211,10 @@ async fn reading_continues_after_a_damaged_place() {
     ]);
     let server = server.await.unwrap();
     let following = follow(&server.url(), None);
-    assert_eq!(following.receiver.lines(4).await, ["line 1", "line 2", "line 4", "line 5"]);
+    assert_eq!(
+        following.receiver.lines(4).await,
+        ["line 1", "line 2", "line 4", "line 5"]
+    );
     assert_eq!(server.mistakes(), [""; 0]);
 }
 
@@ -194,5 +246,9 @@ async fn a_rotated_log_is_requested_again_after_the_receivers_have_stalled() {
     let server = server.await.unwrap();
     let following = follow_through(&server.url(), None, |sink| Arc::new(Stalling(sink)));
     let expected: Vec<String> = (1..=3001).map(|number| format!("line {number}")).collect();
-    assert!(following.receiver.lines(3001).await == expected, "{:?}", server.mistakes());
+    assert!(
+        following.receiver.lines(3001).await == expected,
+        "{:?}",
+        server.mistakes()
+    );
 }

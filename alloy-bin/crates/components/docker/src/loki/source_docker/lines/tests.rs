@@ -17,13 +17,22 @@ fn stream(log: &[Message<'_>], has_terminal: bool, position: Option<Position>) -
     let messages = log.iter().filter(|(_, ms, _)| *ms >= since_ms);
     let messages = messages.map(|(kind, ms, text)| {
         let text = stamp(*ms) + text;
-        if has_terminal { text.into_bytes() } else { frame(*kind, &text) }
+        if has_terminal {
+            text.into_bytes()
+        } else {
+            frame(*kind, &text)
+        }
     });
     messages.collect::<Vec<_>>().concat()
 }
 
 /// Reads the log from this position on. Returns the new lines.
-fn read(log: &[Message<'_>], has_terminal: bool, from: Option<Position>, has_ended: bool) -> Vec<Line> {
+fn read(
+    log: &[Message<'_>],
+    has_terminal: bool,
+    from: Option<Position>,
+    has_ended: bool,
+) -> Vec<Line> {
     let mut lines = Lines::new(from, has_terminal);
     lines.push(&stream(log, has_terminal, from), NOW_NS);
     let mut found: Vec<Line> = std::iter::from_fn(|| lines.next().unwrap()).collect();
@@ -35,7 +44,10 @@ fn read(log: &[Message<'_>], has_terminal: bool, from: Option<Position>, has_end
 }
 
 fn texts(lines: &[Line]) -> Vec<String> {
-    lines.iter().map(|line| String::from_utf8_lossy(&line.text).trim_end().to_owned()).collect()
+    lines
+        .iter()
+        .map(|line| String::from_utf8_lossy(&line.text).trim_end().to_owned())
+        .collect()
 }
 
 /// Compares the lines, and then reads on after each of them.
@@ -43,7 +55,9 @@ fn check(log: &[Message<'_>], has_terminal: bool, expected: &[&str]) {
     let all = read(log, has_terminal, None, true);
     assert_eq!(texts(&all), expected);
     for (at, line) in all.iter().enumerate() {
-        let Some(position) = line.behind else { continue };
+        let Some(position) = line.behind else {
+            continue;
+        };
         let rest = read(log, has_terminal, Some(position), true);
         assert_eq!(texts(&rest), expected[at + 1..], "after {:?}", expected[at]);
     }
@@ -51,14 +65,27 @@ fn check(log: &[Message<'_>], has_terminal: bool, expected: &[&str]) {
 
 #[test]
 fn lines_with_one_timestamp_are_told_apart() {
-    let log = [(1, 5, "a\n"), (1, 5, "a\n"), (2, 5, "b\n"), (1, 5, "a\n"), (1, 6, "a\n"), (2, 2000, "c\n")];
+    let log = [
+        (1, 5, "a\n"),
+        (1, 5, "a\n"),
+        (2, 5, "b\n"),
+        (1, 5, "a\n"),
+        (1, 6, "a\n"),
+        (2, 2000, "c\n"),
+    ];
     check(&log, false, &["a", "a", "b", "a", "a", "c"]);
     check(&log, true, &["a", "a", "b", "a", "a", "c"]);
 }
 
 #[test]
 fn lines_may_be_out_of_order() {
-    let log = [(1, 1500, "a\n"), (1, 1900, "b\n"), (2, 1800, "c\n"), (1, 1900, "d\n"), (2, 1850, "e\n")];
+    let log = [
+        (1, 1500, "a\n"),
+        (1, 1900, "b\n"),
+        (2, 1800, "c\n"),
+        (1, 1900, "d\n"),
+        (2, 1850, "e\n"),
+    ];
     check(&log, false, &["a", "b", "c", "d", "e"]);
 }
 
@@ -82,8 +109,10 @@ fn a_long_line_is_one_line_also_if_others_come_between() {
 #[test]
 fn a_line_is_cut_at_its_limit() {
     let chunk = "x".repeat(CHUNK_BYTES);
-    let log: Vec<Message<'_>> =
-        (0..65).map(|_| (1, 5, &*chunk)).chain([(1, 5, "end\n"), (1, 6, "next\n")]).collect();
+    let log: Vec<Message<'_>> = (0..65)
+        .map(|_| (1, 5, &*chunk))
+        .chain([(1, 5, "end\n"), (1, 6, "next\n")])
+        .collect();
     let rest = format!("{chunk}end");
     check(&log, false, &[&"x".repeat(LINE_BYTES_MAX), &rest, "next"]);
 }
@@ -97,7 +126,10 @@ fn a_container_may_end_in_the_middle_of_a_line() {
     let before = read(&first, false, None, true);
     assert_eq!(texts(&before), ["a", "last", "oops"]);
     assert_eq!(texts(&read(&first, false, before[2].behind, true)), [""; 0]);
-    assert_eq!(texts(&read(&both, false, before[2].behind, false)), ["b", "c"]);
+    assert_eq!(
+        texts(&read(&both, false, before[2].behind, false)),
+        ["b", "c"]
+    );
     // It was not there.
     check(&both, false, &["a", "last", "b", "oops", "c"]);
 
@@ -106,7 +138,10 @@ fn a_container_may_end_in_the_middle_of_a_line() {
     let before = read(&first, true, None, true);
     assert_eq!(texts(&before), ["a", "$"]);
     assert_eq!(texts(&read(&first, true, before[1].behind, true)), [""; 0]);
-    assert_eq!(texts(&read(&both, true, before[1].behind, false)), ["b", "c"]);
+    assert_eq!(
+        texts(&read(&both, true, before[1].behind, false)),
+        ["b", "c"]
+    );
     check(&both, true, &["a", "$", "b", "c"]);
 }
 
@@ -114,7 +149,14 @@ fn a_container_may_end_in_the_middle_of_a_line() {
 fn pieces_of_podman_belong_together_whatever_their_time_is() {
     let mut lines = Lines::new(None, false);
     lines.joins_all = true;
-    lines.push(&stream(&[(1, 5, "wait"), (2, 6, "b\n"), (1, 2000, " ...\n")], false, None), NOW_NS);
+    lines.push(
+        &stream(
+            &[(1, 5, "wait"), (2, 6, "b\n"), (1, 2000, " ...\n")],
+            false,
+            None,
+        ),
+        NOW_NS,
+    );
     let found: Vec<Line> = std::iter::from_fn(|| lines.next().unwrap()).collect();
     assert_eq!(texts(&found), ["b", "wait ..."]);
 }
@@ -123,6 +165,9 @@ fn pieces_of_podman_belong_together_whatever_their_time_is() {
 fn after_a_rotation_the_oldest_line_that_is_left_comes_next() {
     let log = [(1, 5, "a\n"), (1, 6, "b\n"), (1, 7, "c\n"), (1, 8, "d\n")];
     let all = read(&log, false, None, false);
-    assert_eq!(texts(&read(&log[2..], false, all[1].behind, false)), ["c", "d"]);
+    assert_eq!(
+        texts(&read(&log[2..], false, all[1].behind, false)),
+        ["c", "d"]
+    );
     assert_eq!(texts(&read(&log[3..], false, all[1].behind, false)), ["d"]);
 }
