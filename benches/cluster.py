@@ -59,9 +59,14 @@ prometheus.remote_write "store" {{
 
 @functools.cache
 def answer(series: int) -> bytes:
-    lines = (f'requests_{number % 50}_total{{path="/{number // 50}",code="200"}} {number}\n' for number in range(series))
+    lines = (
+        f'requests_{number % 50}_total{{path="/{number // 50}",code="200"}} {number}\n'
+        for number in range(series)
+    )
     body = gzip.compress("".join(lines).encode(), 1)
-    head = "HTTP/1.1 200 OK\r\ncontent-type: text/plain; version=0.0.4\r\ncontent-encoding: gzip\r\n"
+    head = (
+        "HTTP/1.1 200 OK\r\ncontent-type: text/plain; version=0.0.4\r\ncontent-encoding: gzip\r\n"
+    )
     return f"{head}content-length: {len(body)}\r\n\r\n".encode() + body
 
 
@@ -76,7 +81,9 @@ class Site:
         self.scrapers = [""] * targets
         self.requests_alone = 0
         loop = asyncio.new_event_loop()
-        server = loop.run_until_complete(loop.create_server(lambda: Connection(self), "127.0.0.1", 0, backlog=4096))
+        server = loop.run_until_complete(
+            loop.create_server(lambda: Connection(self), "127.0.0.1", 0, backlog=4096)
+        )
         self.port: int = server.sockets[0].getsockname()[1]
         threading.Thread(target=loop.run_forever, daemon=True).start()
 
@@ -105,10 +112,18 @@ class Site:
         for times in self.times:
             # Most requests are on time, so their median on the grid is the target's offset.
             first = times[0] if times else begin
-            offset = first + statistics.median([(at - first + interval / 2) % interval - interval / 2 for at in times] or [0])
+            offset = first + statistics.median(
+                [(at - first + interval / 2) % interval - interval / 2 for at in times] or [0]
+            )
             counts = collections.Counter(math.floor((at - offset) / interval + 0.1) for at in times)
-            for slot in range(math.ceil((begin - offset) / interval), math.ceil((end - offset) / interval)):
-                slots, missed, doubled = slots + 1, missed + (counts[slot] == 0), doubled + (counts[slot] > 1)
+            for slot in range(
+                math.ceil((begin - offset) / interval), math.ceil((end - offset) / interval)
+            ):
+                slots, missed, doubled = (
+                    slots + 1,
+                    missed + (counts[slot] == 0),
+                    doubled + (counts[slot] > 1),
+                )
         return slots, missed, doubled
 
 
@@ -137,17 +152,34 @@ class Connection(asyncio.Protocol):
 class Agent:
     """A running agent. It joins the given ones, unless it works alone."""
 
-    def __init__(self, name: str, program: str, folder: pathlib.Path, others: list["Agent"]) -> None:
+    def __init__(
+        self, name: str, program: str, folder: pathlib.Path, others: list["Agent"]
+    ) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.name, self.address = name, f"127.0.0.1:{free.getsockname()[1]}"
-        command = [program, "run", f"{folder}/config.alloy", f"--storage.path={folder}/{name}", f"--server.http.listen-addr={self.address}"]
+        command = [
+            program,
+            "run",
+            f"{folder}/config.alloy",
+            f"--storage.path={folder}/{name}",
+            f"--server.http.listen-addr={self.address}",
+        ]
         if name not in (ALONE, FIFTH):
             addresses = ",".join(other.address for other in others)
-            command += ["--cluster.enabled", f"--cluster.node-name={name}", f"--cluster.join-addresses={addresses}"]
+            command += [
+                "--cluster.enabled",
+                f"--cluster.node-name={name}",
+                f"--cluster.join-addresses={addresses}",
+            ]
         self.log = folder / f"{name}.log"
         targets = folder / ("fifth.json" if name == FIFTH else "targets.json")
         with self.log.open("wb") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, "MEMBER": name, "TARGETS": str(targets)})
+            self.process = subprocess.Popen(
+                command,
+                stdout=log,
+                stderr=log,
+                env={**os.environ, "MEMBER": name, "TARGETS": str(targets)},
+            )
 
     def metric(self, name: str) -> float:
         """Returns the sum of a metric's series; 0 if the agent does not answer yet."""
@@ -161,11 +193,17 @@ class Agent:
         return sum(float(value) for value in re.findall(rf"(?m)^{name}(?:{{.*}})? (\S+)$", page))
 
     def cpu_s(self) -> float:
-        fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        fields = (
+            pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        )
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def memory_mib(self) -> float:
-        return int(pathlib.Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") / 2**20
+        return (
+            int(pathlib.Path(f"/proc/{self.process.pid}/statm").read_text().split()[1])
+            * os.sysconf("SC_PAGESIZE")
+            / 2**20
+        )
 
 
 @dataclasses.dataclass
@@ -184,15 +222,25 @@ class Run:
     """The agents, and the phases that are over."""
 
     def __init__(self, program: str, targets: int, interval: int, folder: pathlib.Path) -> None:
-        self.program, self.interval, self.folder, self.site = program, interval, folder, Site(targets)
+        self.program, self.interval, self.folder, self.site = (
+            program,
+            interval,
+            folder,
+            Site(targets),
+        )
         # Keys move because of their load this long after a change of the members.
         self.settling_s = max(30, 2 * interval)
         self.started: list[Agent] = []
         self.members: list[Agent] = []
         self.phases: list[Phase] = []
         self.misses: list[str] = []
-        groups = [{"targets": [f"127.0.0.1:{self.site.port}"], "labels": {"__metrics_path__": f"/{target}", "instance": f"target-{target}"}}
-                  for target in range(targets)]
+        groups = [
+            {
+                "targets": [f"127.0.0.1:{self.site.port}"],
+                "labels": {"__metrics_path__": f"/{target}", "instance": f"target-{target}"},
+            }
+            for target in range(targets)
+        ]
         (folder / "targets.json").write_text(json.dumps(groups))
         (folder / "fifth.json").write_text(json.dumps(groups[1::5]))
         (folder / "config.alloy").write_text(CONFIG.format(interval=interval, port=self.site.port))
@@ -232,20 +280,41 @@ class Run:
 
     def compare_with(self, fifth: Agent, alone: Agent) -> None:
         """Prints the CPU time and the memory of the members, and of the agents that work alone."""
-        agents, seconds = [*self.members, fifth, alone], max(self.interval, 15 // self.interval * self.interval)
+        agents, seconds = (
+            [*self.members, fifth, alone],
+            max(self.interval, 15 // self.interval * self.interval),
+        )
         before, requests = [agent.cpu_s() for agent in agents], self.site.requests_alone
         time.sleep(seconds)
-        cores = [(agent.cpu_s() - cpu_s) / seconds for agent, cpu_s in zip(agents, before, strict=True)]
-        if self.site.requests_alone - requests < 0.95 * len(self.site.series) * seconds / self.interval:
+        cores = [
+            (agent.cpu_s() - cpu_s) / seconds for agent, cpu_s in zip(agents, before, strict=True)
+        ]
+        if (
+            self.site.requests_alone - requests
+            < 0.95 * len(self.site.series) * seconds / self.interval
+        ):
             self.misses.append("the agent alone has not kept up")
         loads = self.site.loads()
-        loads[ALONE], loads[FIFTH] = loads.total(), sum(series + OWN_SERIES for series in self.site.series[1::5])
-        print("| agent | targets | samples/s | cores | memory, MiB |\n| --- | --- | --- | --- | --- |")
+        loads[ALONE], loads[FIFTH] = (
+            loads.total(),
+            sum(series + OWN_SERIES for series in self.site.series[1::5]),
+        )
+        print(
+            "| agent | targets | samples/s | cores | memory, MiB |\n| --- | --- | --- | --- | --- |"
+        )
         for agent, used in zip(agents, cores, strict=True):
             samples = loads[agent.name] / self.interval
-            print(f"| {agent.name} | {agent.metric('alloy_ownership_acting'):.0f} | {samples:.0f} | {used:.3f} | {agent.memory_mib():.0f} |")
-        print(f"\nCPU time of a member / that of an agent with a fifth of the targets: {statistics.mean(cores[:-2]) / cores[-2]:.2f}")
-        self.judge("CPU time of all members / that of one agent alone", sum(cores[:-2]) / cores[-1], CPU_RATIO_MAX)
+            print(
+                f"| {agent.name} | {agent.metric('alloy_ownership_acting'):.0f} | {samples:.0f} | {used:.3f} | {agent.memory_mib():.0f} |"
+            )
+        print(
+            f"\nCPU time of a member / that of an agent with a fifth of the targets: {statistics.mean(cores[:-2]) / cores[-2]:.2f}"
+        )
+        self.judge(
+            "CPU time of all members / that of one agent alone",
+            sum(cores[:-2]) / cores[-1],
+            CPU_RATIO_MAX,
+        )
 
     def judge(self, what: str, value: float, limit: float) -> None:
         print(f"\n{what}: {value:.2f} (goal: {limit})\n", flush=True)
@@ -280,17 +349,25 @@ class Run:
         # The successors repeat the last slots before a kill, so the last second belongs to the next phase.
         begin = self.phases[-1].end = time.monotonic() - 1
         self.members.pop(0).process.kill()
-        self.judge("Seconds until all targets of the killed member have an owner", self.wait_for_owners(), TAKEOVER_S_MAX)
+        self.judge(
+            "Seconds until all targets of the killed member have an owner",
+            self.wait_for_owners(),
+            TAKEOVER_S_MAX,
+        )
         self.end_phase("kill", begin, self.wait_for_balance())
         # The requests of the last slots may be under way.
         time.sleep(2)
 
     def report(self) -> None:
-        print("| event | busiest / mean, before balancing | after | keys away from their hash | slots | missed | doubled |")
+        print(
+            "| event | busiest / mean, before balancing | after | keys away from their hash | slots | missed | doubled |"
+        )
         print("| --- | --- | --- | --- | --- | --- | --- |")
         for phase in self.phases:
             slots, missed, doubled = self.site.slots(phase.begin, phase.end, self.interval)
-            print(f"| {phase.name} | {phase.busiest_by_hash:.2f} | {phase.busiest:.2f} | {phase.balanced_keys:.0f} | {slots} | {missed} | {doubled} |")
+            print(
+                f"| {phase.name} | {phase.busiest_by_hash:.2f} | {phase.busiest:.2f} | {phase.balanced_keys:.0f} | {slots} | {missed} | {doubled} |"
+            )
             if phase.busiest > BUSIEST_MAX:
                 self.misses.append(f"the balance after the {phase.name}")
             if phase.name != "kill" and missed + doubled:
@@ -298,16 +375,30 @@ class Run:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--alloy", default="target/release/alloy", help="the agent")
     parser.add_argument("--targets", type=int, default=50_000)
     parser.add_argument("--interval", type=int, default=30, help="seconds between two scrapes")
-    parser.add_argument("--folder", type=pathlib.Path, help="an empty folder that keeps the agents' logs (default: a temporary one)")
+    parser.add_argument(
+        "--folder",
+        type=pathlib.Path,
+        help="an empty folder that keeps the agents' logs (default: a temporary one)",
+    )
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        run = Run(options.alloy, options.targets, options.interval, (options.folder or pathlib.Path(temporary)).absolute())
+        run = Run(
+            options.alloy,
+            options.targets,
+            options.interval,
+            (options.folder or pathlib.Path(temporary)).absolute(),
+        )
         series = run.site.series
-        print(f"{len(series)} targets with {series[-1]} to {series[0]} series, {sum(series)} in all, every {options.interval} s\n", flush=True)
+        print(
+            f"{len(series)} targets with {series[-1]} to {series[0]} series, {sum(series)} in all, every {options.interval} s\n",
+            flush=True,
+        )
         try:
             run.measure()
         finally:

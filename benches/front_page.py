@@ -27,15 +27,24 @@ def measure(program: str, folder: pathlib.Path, closed_port: int) -> float:
     """Returns the CPU seconds of one view."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
-    groups = [{"targets": [f"127.0.0.1:{closed_port}"], "labels": {"node": str(index)}} for index in range(TARGETS)]
+    groups = [
+        {"targets": [f"127.0.0.1:{closed_port}"], "labels": {"node": str(index)}}
+        for index in range(TARGETS)
+    ]
     (folder / "targets.json").write_text(json.dumps(groups))
-    (folder / "config.alloy").write_text(f"""
+    (folder / "config.alloy").write_text(
+        f"""
         logging {{ level = "error" }}
         discovery.file "all" {{ files = ["{folder}/targets.json"] }}
         prometheus.scrape "all" {{
             targets = discovery.file.all.targets; forward_to = []; scrape_interval = "{INTERVAL_S}s"; clustering {{ enabled = true }}
-        }}""".replace("; ", "\n"))
-    flags = [f"--storage.path={folder}/data", f"--server.http.listen-addr={address}", "--cluster.enabled"]
+        }}""".replace("; ", "\n")
+    )
+    flags = [
+        f"--storage.path={folder}/data",
+        f"--server.http.listen-addr={address}",
+        "--cluster.enabled",
+    ]
     agent = subprocess.Popen([program, "run", folder / "config.alloy", *flags])
     try:
         # After one interval, each target has been scraped.

@@ -28,19 +28,38 @@ from typing import NamedTuple
 
 # The packages, each with the files that a layer takes from it. Libraries that a program names in its header are found without being listed.
 LIBC = {
-    "libc6": ["usr/lib64/*", "usr/lib/ld-linux*", *(f"*/lib{name}.so.?" for name in ("c", "m", "dl", "pthread", "rt", "nss_dns", "nss_files"))],
+    "libc6": [
+        "usr/lib64/*",
+        "usr/lib/ld-linux*",
+        *(
+            f"*/lib{name}.so.?"
+            for name in ("c", "m", "dl", "pthread", "rt", "nss_dns", "nss_files")
+        ),
+    ],
     "libgcc-s1": ["*/libgcc_s.so.1"],
 }
 TOOLS = {
     "systemd": ["usr/bin/journalctl"],
     # journalctl may load these only when it meets a compressed entry.
-    "libzstd1": ["*/libzstd.so.1"], "liblz4-1": ["*/liblz4.so.1"], "liblzma5": ["*/liblzma.so.5"],
-    "git": ["usr/bin/git", "usr/bin/git-upload-pack", "usr/lib/git-core/git-remote-http", "usr/lib/git-core/git-remote-https",
-            "usr/share/git-core/templates/description"],
+    "libzstd1": ["*/libzstd.so.1"],
+    "liblz4-1": ["*/liblz4.so.1"],
+    "liblzma5": ["*/liblzma.so.5"],
+    "git": [
+        "usr/bin/git",
+        "usr/bin/git-upload-pack",
+        "usr/lib/git-core/git-remote-http",
+        "usr/lib/git-core/git-remote-https",
+        "usr/share/git-core/templates/description",
+    ],
     "openssh-client": ["usr/bin/ssh"],
     # Health checks and hooks that were written for Grafana's image use these.
-    "bash": ["usr/bin/bash"], "dash": ["usr/bin/sh"], "coreutils": ["usr/bin/*"], "grep": ["usr/bin/grep"], "sed": ["usr/bin/sed"],
-    "findutils": ["usr/bin/find", "usr/bin/xargs"], "hostname": ["usr/bin/hostname"],
+    "bash": ["usr/bin/bash"],
+    "dash": ["usr/bin/sh"],
+    "coreutils": ["usr/bin/*"],
+    "grep": ["usr/bin/grep"],
+    "sed": ["usr/bin/sed"],
+    "findutils": ["usr/bin/find", "usr/bin/xargs"],
+    "hostname": ["usr/bin/hostname"],
 }
 # Copyright files refer to the licence texts in this package.
 LICENCES = {"base-files": ["usr/share/common-licenses/*"]}
@@ -67,7 +86,9 @@ class Packages:
         for archive in archives:
             package = archive.name.partition("_")[0]
             self.entries[package] = output("dpkg-deb", "--field", archive)
-            with tarfile.open(fileobj=io.BytesIO(output("dpkg-deb", "--fsys-tarfile", archive))) as content:
+            with tarfile.open(
+                fileobj=io.BytesIO(output("dpkg-deb", "--fsys-tarfile", archive))
+            ) as content:
                 for member in content:
                     path = merged(member.name)
                     if member.issym() and merged(member.linkname) != path:
@@ -75,13 +96,21 @@ class Packages:
                     elif not member.issym() and (data := content.extractfile(member)):
                         # No program keeps a setuid bit.
                         self.files[path] = File(package, member.mode & 0o755, data.read())
-        self.libraries = {posixpath.basename(path): path for path in sorted(self.files) if path.startswith("usr/lib/") and ".so" in path}
+        self.libraries = {
+            posixpath.basename(path): path
+            for path in sorted(self.files)
+            if path.startswith("usr/lib/") and ".so" in path
+        }
 
     def select(self, wanted: dict[str, list[str]]) -> dict[str, File]:
         """Returns the wanted files with everything that they need."""
         waiting = []
         for package, patterns in wanted.items():
-            found = [path for path, file in self.files.items() if file.package == package and any(fnmatch.fnmatch(path, one) for one in patterns)]
+            found = [
+                path
+                for path, file in self.files.items()
+                if file.package == package and any(fnmatch.fnmatch(path, one) for one in patterns)
+            ]
             waiting += found or sys.exit(f"the package {package} has none of {', '.join(patterns)}")
         chosen: dict[str, File] = {}
         while waiting:
@@ -90,7 +119,10 @@ class Packages:
             file = chosen[path] = self.files.get(path) or sys.exit(f"no package has {path}")
             if file.link:
                 waiting.append(target(path, file.link))
-            waiting += [self.libraries.get(name) or sys.exit(f"no package has {name}, which {path} needs") for name in needed(file.data)]
+            waiting += [
+                self.libraries.get(name) or sys.exit(f"no package has {name}, which {path} needs")
+                for name in needed(file.data)
+            ]
         return chosen
 
     def describe(self, packages: set[str]) -> dict[str, File]:
@@ -106,45 +138,79 @@ class Packages:
 
 
 def main(folder: pathlib.Path, arch: str) -> None:
-    packages = Packages(download(folder / "apt", arch, [*LIBC, *TOOLS, *LICENCES, "ca-certificates"]))
+    packages = Packages(
+        download(folder / "apt", arch, [*LIBC, *TOOLS, *LICENCES, "ca-certificates"])
+    )
     authorities = sorted(packages.select({"ca-certificates": [AUTHORITIES]}).items())
-    bundle = File("ca-certificates", 0o644, b"".join(file.data.rstrip() + b"\n" for _, file in authorities))
+    bundle = File(
+        "ca-certificates", 0o644, b"".join(file.data.rstrip() + b"\n" for _, file in authorities)
+    )
     certificates = {"etc/ssl/certs/ca-certificates.crt": bundle, **packages.select(LICENCES)}
     if release := packages.files.get("usr/lib/os-release"):
         certificates["etc/os-release"] = release
     libc = packages.select(LIBC)
     tools = {path: file for path, file in packages.select(TOOLS).items() if path not in libc}
     for name, files in (("certificates", certificates), ("libc", libc), ("tools", tools)):
-        write_layer(folder / f"{name}.tar", files | packages.describe({file.package for file in files.values()}))
+        write_layer(
+            folder / f"{name}.tar",
+            files | packages.describe({file.package for file in files.values()}),
+        )
 
 
 def download(folder: pathlib.Path, arch: str, packages: list[str]) -> list[pathlib.Path]:
     """Downloads the newest packages with their dependencies. apt gets lists of its own, and sees a machine on which nothing is installed."""
     if not shutil.which("apt-get"):
-        sys.exit("the images are made from Debian's or Ubuntu's packages, and there is no apt-get here: use charts/image/Containerfile")
+        sys.exit(
+            "the images are made from Debian's or Ubuntu's packages, and there is no apt-get here: use charts/image/Containerfile"
+        )
     shutil.rmtree(folder / "archives", ignore_errors=True)
     for part in ("lists/partial", "archives/partial"):
         (folder / part).mkdir(parents=True, exist_ok=True)
     (folder / "status").write_text("")
     # The hooks of this machine's apt must not run: they would clean up its own cache.
-    (folder / "apt.conf").write_text("#clear APT::Update::Pre-Invoke;\n#clear APT::Update::Post-Invoke;\n#clear APT::Update::Post-Invoke-Success;\n")
-    options = {"Dir::State": folder, "Dir::State::status": folder / "status", "Dir::State::lists": folder / "lists", "Dir::Cache": folder,
-               "Dir::Cache::archives": folder / "archives", "APT::Architecture": arch, "APT::Architectures": arch, "Acquire::Languages": "none"}
-    apt = ["apt-get", "-qq", f"--config-file={folder}/apt.conf", *(f"-o{name}={value}" for name, value in options.items())]
+    (folder / "apt.conf").write_text(
+        "#clear APT::Update::Pre-Invoke;\n#clear APT::Update::Post-Invoke;\n#clear APT::Update::Post-Invoke-Success;\n"
+    )
+    options = {
+        "Dir::State": folder,
+        "Dir::State::status": folder / "status",
+        "Dir::State::lists": folder / "lists",
+        "Dir::Cache": folder,
+        "Dir::Cache::archives": folder / "archives",
+        "APT::Architecture": arch,
+        "APT::Architectures": arch,
+        "Acquire::Languages": "none",
+    }
+    apt = [
+        "apt-get",
+        "-qq",
+        f"--config-file={folder}/apt.conf",
+        *(f"-o{name}={value}" for name, value in options.items()),
+    ]
     # A source that has nothing to do with these packages may fail.
     subprocess.run([*apt, "update"], check=False)
-    if subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", *packages], check=False).returncode:
+    if subprocess.run(
+        [*apt, "install", "--download-only", "--no-install-recommends", *packages], check=False
+    ).returncode:
         sys.exit(f"apt-get cannot download the packages for {arch}: see its message above")
     return sorted((folder / "archives").glob("*.deb"))
 
 
 def write_layer(path: pathlib.Path, files: dict[str, File]) -> None:
     files = files | {name: File("", 0o777, link=f"usr/{name}") for name in MERGED}
-    folders = {str(folder) for name in files for folder in list(pathlib.PurePosixPath(name).parents)[:-1]}
+    folders = {
+        str(folder) for name in files for folder in list(pathlib.PurePosixPath(name).parents)[:-1]
+    }
     with tarfile.open(path, "w", format=tarfile.GNU_FORMAT) as archive:
         for name in sorted(folders | files.keys()):
             entry, file = tarfile.TarInfo(name), files.get(name, File("", 0o755))
-            entry.type = tarfile.DIRTYPE if name in folders else tarfile.SYMTYPE if file.link else tarfile.REGTYPE
+            entry.type = (
+                tarfile.DIRTYPE
+                if name in folders
+                else tarfile.SYMTYPE
+                if file.link
+                else tarfile.REGTYPE
+            )
             entry.mode, entry.linkname, entry.size = file.mode, file.link, len(file.data)
             archive.addfile(entry, io.BytesIO(file.data))
 
@@ -163,16 +229,18 @@ def needed(program: bytes) -> Iterator[str]:
     if not program.startswith(b"\x7fELF\x02\x01"):
         return
     dynamic_section, needed_tag = 6, 1
-    first, = struct.unpack_from("<Q", program, 0x28)
+    (first,) = struct.unpack_from("<Q", program, 0x28)
     size, count = struct.unpack_from("<HH", program, 0x3A)
     # The type, the offset, the size, and the section with the texts.
-    sections = [struct.unpack_from("<4xI16xQQI", program, first + index * size) for index in range(count)]
+    sections = [
+        struct.unpack_from("<4xI16xQQI", program, first + index * size) for index in range(count)
+    ]
     for kind, offset, length, texts in sections:
         if kind == dynamic_section:
-            for tag, value in struct.iter_unpack("<qQ", program[offset:offset + length]):
+            for tag, value in struct.iter_unpack("<qQ", program[offset : offset + length]):
                 if tag == needed_tag:
                     begin = sections[texts][1] + value
-                    yield program[begin:program.index(0, begin)].decode()
+                    yield program[begin : program.index(0, begin)].decode()
 
 
 def output(*command: str | os.PathLike[str]) -> bytes:

@@ -17,48 +17,85 @@ import sys
 from typing import Any
 
 Json = dict[str, Any]
-LICENCE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|py|c|h|go|toml|json|ya?ml|sh|in)$)", re.IGNORECASE)
+LICENCE_FILE = re.compile(
+    r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|py|c|h|go|toml|json|ya?ml|sh|in)$)",
+    re.IGNORECASE,
+)
 # These folders of a crate are not compiled into the agent.
 NOT_LINKED = {"tests", "test", "testdata", "benches", "examples", "fuzz"}
 
 
 def main(metadata: Json, further: list[str]) -> None:
-    rust = pathlib.Path(subprocess.run(["rustc", "--print", "sysroot"], check=True, capture_output=True, text=True).stdout.strip()) / "share/doc/rust"
+    rust = (
+        pathlib.Path(
+            subprocess.run(
+                ["rustc", "--print", "sysroot"], check=True, capture_output=True, text=True
+            ).stdout.strip()
+        )
+        / "share/doc/rust"
+    )
     users: dict[str, list[str]] = collections.defaultdict(list)
     crates = linked_crates(metadata)
     for crate in crates:
         folder = pathlib.Path(crate["manifest_path"]).parent
         name = f"{crate['name']} {crate['version']} ({crate['license']})"
-        files = [path for path in sorted(folder.rglob("*")) if is_licence(path.relative_to(folder)) and path.is_file()]
+        files = [
+            path
+            for path in sorted(folder.rglob("*"))
+            if is_licence(path.relative_to(folder)) and path.is_file()
+        ]
         for path in files:
             users[read(path)].append(f"{name}: {path.relative_to(folder)}")
         if not files:
-            users[standard_text(crate)].append(f"{name}, by {', '.join(crate['authors']) or 'its authors'}; the crate has no licence file")
+            users[standard_text(crate)].append(
+                f"{name}, by {', '.join(crate['authors']) or 'its authors'}; the crate has no licence file"
+            )
     if (notices := rust / "COPYRIGHT-library.html").exists():
-        users[re.sub(r"\n\s*\n", "\n\n", html.unescape(re.sub(r"<[^>]*>", "", read(notices))))].append("Rust's standard library")
-    users[apache()].append("Rust's standard library (MIT OR Apache-2.0), by The Rust Project Developers")
+        users[
+            re.sub(r"\n\s*\n", "\n\n", html.unescape(re.sub(r"<[^>]*>", "", read(notices))))
+        ].append("Rust's standard library")
+    users[apache()].append(
+        "Rust's standard library (MIT OR Apache-2.0), by The Rust Project Developers"
+    )
     for part in further:
         name, _, file = part.partition("=")
         users[read(pathlib.Path(file))].append(name)
-    sys.stdout.buffer.write("".join(f"{'=' * 100}\n{chr(10).join(names)}\n{'-' * 100}\n{text}\n\n" for text, names in users.items()).encode())
+    sys.stdout.buffer.write(
+        "".join(
+            f"{'=' * 100}\n{chr(10).join(names)}\n{'-' * 100}\n{text}\n\n"
+            for text, names in users.items()
+        ).encode()
+    )
 
 
 def linked_crates(metadata: Json) -> list[Json]:
     """Returns the crates of others that are compiled into the agent, without those that only build or test it."""
     packages = {package["id"]: package for package in metadata["packages"]}
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
-    linked, waiting = set(), [key for key, package in packages.items() if package["name"] == "alloy-bin"]
+    linked, waiting = (
+        set(),
+        [key for key, package in packages.items() if package["name"] == "alloy-bin"],
+    )
     while waiting:
         if (key := waiting.pop()) not in linked:
             linked.add(key)
-            waiting += [one["pkg"] for one in nodes[key]["deps"] if any(kind["kind"] is None for kind in one["dep_kinds"])]
+            waiting += [
+                one["pkg"]
+                for one in nodes[key]["deps"]
+                if any(kind["kind"] is None for kind in one["dep_kinds"])
+            ]
     # The build copies the patterns of this crate into the agent.
     linked |= {key for key, package in packages.items() if package["name"] == "grok"}
-    return sorted((packages[key] for key in linked if packages[key]["source"]), key=lambda crate: (crate["name"], crate["version"]))
+    return sorted(
+        (packages[key] for key in linked if packages[key]["source"]),
+        key=lambda crate: (crate["name"], crate["version"]),
+    )
 
 
 def is_licence(path: pathlib.Path) -> bool:
-    return (bool(LICENCE_FILE.match(path.name)) or path.parent.name.lower() == "licenses") and NOT_LINKED.isdisjoint(path.parts)
+    return (
+        bool(LICENCE_FILE.match(path.name)) or path.parent.name.lower() == "licenses"
+    ) and NOT_LINKED.isdisjoint(path.parts)
 
 
 def standard_text(crate: Json) -> str:
@@ -67,7 +104,9 @@ def standard_text(crate: Json) -> str:
         return apache()
     if crate["license"] == "MIT":
         return MIT
-    sys.exit(f"{crate['name']} has no licence file, and the text of {crate['license']} is not known: add it to charts/image/licences.py")
+    sys.exit(
+        f"{crate['name']} has no licence file, and the text of {crate['license']} is not known: add it to charts/image/licences.py"
+    )
 
 
 def apache() -> str:

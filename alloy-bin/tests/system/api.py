@@ -16,7 +16,15 @@ from lib.tools import python_with
 DOCUMENT, PACKAGES = (ROOT / "docs/openapi.yaml").read_text(), ["schemathesis==4.32.5"]
 # As in alloy-bin/crates/runtime/server/src/events.rs.
 STREAMS_MAX = 64
-OTHER_PATHS = ["/", "/ownership", "/components", "/logs", "/api/v0/component/prometheus.exporter.self.a/metrics", "/api/v0/events", "/-/support"]
+OTHER_PATHS = [
+    "/",
+    "/ownership",
+    "/components",
+    "/logs",
+    "/api/v0/component/prometheus.exporter.self.a/metrics",
+    "/api/v0/events",
+    "/-/support",
+]
 # Everything that the API can show: targets and files, names that have to be escaped, a module, and a component that is not well, for only one agent
 # has the port 3500.
 CONFIG = f"""
@@ -37,13 +45,36 @@ loki.write "a" {{ endpoint {{ url = "http://127.0.0.1:1/push"; basic_auth {{ use
 loki.source.api "taken" {{ http {{ listen_port = 3500 }}; forward_to = [loki.write.a.receiver] }}
 """
 # What never ends, or only after minutes, is not asked. 500 is what Alloy answers at /-/healthy, and the document says so.
-SETTINGS = ["--exclude-path", "/api/v0/events", "--exclude-path", "/api/v0/web/graph", "--exclude-path", "/-/support", "--max-examples", "50",
-            "--continue-on-failure", "--warnings", "off", "--no-color", "--request-timeout", "60"]
+SETTINGS = [
+    "--exclude-path",
+    "/api/v0/events",
+    "--exclude-path",
+    "/api/v0/web/graph",
+    "--exclude-path",
+    "/-/support",
+    "--max-examples",
+    "50",
+    "--continue-on-failure",
+    "--warnings",
+    "off",
+    "--no-color",
+    "--request-timeout",
+    "60",
+]
 TOML = '[[operations]]\ninclude-path = "/-/healthy"\nchecks.not_a_server_error.enabled = false\n'
 
 
 def test() -> None:
-    (FOLDER / "targets.json").write_text(json.dumps([{"targets": [f"127.0.0.1:{port}" for port in range(2, 7)], "labels": {"zone": 'a"b&<ü>'}}]))
+    (FOLDER / "targets.json").write_text(
+        json.dumps(
+            [
+                {
+                    "targets": [f"127.0.0.1:{port}" for port in range(2, 7)],
+                    "labels": {"zone": 'a"b&<ü>'},
+                }
+            ]
+        )
+    )
     (FOLDER / "schemathesis.toml").write_text(TOML)
     for number in range(5):
         (FOLDER / f"lines of ä{number}.txt").write_text("a line\n")
@@ -67,19 +98,33 @@ def check(agent: Agent, members: int) -> None:
 def check_answers(agent: Agent) -> None:
     """Lets schemathesis ask, with values that are there, so that the answers are not all empty."""
     text, key = DOCUMENT, agent.json("/api/v0/cluster/ownership")["keys"][0]["name"]
-    for parameter, value in (("name: key, in: query", key), ("name: id, in: path", "inner.a/prometheus.scrape.a")):
+    for parameter, value in (
+        ("name: key, in: query", key),
+        ("name: id, in: path", "inner.a/prometheus.scrape.a"),
+    ):
         if parameter not in text:
             fail(f"docs/openapi.yaml does not have `{parameter}`")
         text = text.replace(parameter, f"{parameter}, example: {json.dumps(value)}")
     (FOLDER / "openapi.yaml").write_text(text)
     print(f"\n--- {agent.name}, --seed {OPTIONS.seed}", flush=True)
     tool = python_with("api", PACKAGES).with_name("schemathesis")
-    command = [tool, "run", "openapi.yaml", "--url", f"http://127.0.0.1:{agent.port}", "--seed", OPTIONS.seed, *SETTINGS]
+    command = [
+        tool,
+        "run",
+        "openapi.yaml",
+        "--url",
+        f"http://127.0.0.1:{agent.port}",
+        "--seed",
+        OPTIONS.seed,
+        *SETTINGS,
+    ]
     if subprocess.run(command, cwd=FOLDER, check=False).returncode:
         fail(f"schemathesis finds faults in the answers of {agent.name}")
 
 
-def ask(agent: Agent, method: str, path: str, body: bytes | None = None) -> tuple[int, http.client.HTTPConnection]:
+def ask(
+    agent: Agent, method: str, path: str, body: bytes | None = None
+) -> tuple[int, http.client.HTTPConnection]:
     """Returns the status, and the connection, on which the answer may go on."""
     connection = http.client.HTTPConnection("127.0.0.1", agent.port, timeout=60)
     connection.request(method, path, body)
@@ -104,4 +149,9 @@ def check_followers(agent: Agent) -> None:
 
 
 if __name__ == "__main__":
-    main(test, "OK: the API is as its document says.", fetch=lambda: python_with("api", PACKAGES), seed=str(int.from_bytes(os.urandom(3))))
+    main(
+        test,
+        "OK: the API is as its document says.",
+        fetch=lambda: python_with("api", PACKAGES),
+        seed=str(int.from_bytes(os.urandom(3))),
+    )

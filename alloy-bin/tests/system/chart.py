@@ -39,15 +39,23 @@ KUBERNETES_VERSIONS = ("1.25", "1.37")
 # A values file whose render is kept whole, for each kind of workload; the others are kept as what differs from it.
 BASES = {"StatefulSet": "statefulset", "DaemonSet": "default", "Deployment": "deployment"}
 # Kinds of others. Their schemas are named by kind and version.
-CRDS = {"argoproj.io/v1alpha1", "helm.toolkit.fluxcd.io/v2", "kustomize.toolkit.fluxcd.io/v1", "source.toolkit.fluxcd.io/v1", "monitoring.coreos.com/v1"}
+CRDS = {
+    "argoproj.io/v1alpha1",
+    "helm.toolkit.fluxcd.io/v2",
+    "kustomize.toolkit.fluxcd.io/v1",
+    "source.toolkit.fluxcd.io/v1",
+    "monitoring.coreos.com/v1",
+}
 # Names of Alloy's chart that are taken and have no default of their own.
 WITHOUT_DEFAULT = re.compile(
     r"configReloader\.(image|customArgs|resources|securityContext)"
-    r"|agent|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+")
+    r"|agent|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+"
+)
 # Values that must be refused, and words that say why. CLAIM, DEPLOYMENT and SCALED stand for what follows here.
 WORDS = {
     "CLAIM": '{"metadata":{"name":"a"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}',
-    "SCALED": "DEPLOYMENT controller.autoscaling.horizontal.enabled=true", "DEPLOYMENT": "controller.type=deployment",
+    "SCALED": "DEPLOYMENT controller.autoscaling.horizontal.enabled=true",
+    "DEPLOYMENT": "controller.type=deployment",
 }
 REFUSED = """
 controller.type=sts -> controller ;; alloy.clustering.enabled=maybe -> clustering ;; alloy.listenPort=123456 -> listenPort
@@ -77,8 +85,17 @@ def fetch_helms() -> str:
 
 def helm(name: str, *arguments: object) -> subprocess.CompletedProcess[str]:
     environment = {key: value for key, value in os.environ.items() if key != "KUBECONFIG"}
-    environment |= {f"HELM_{kind}_HOME": str(CACHE / "helm" / kind) for kind in ("CACHE", "CONFIG", "DATA")}
-    return subprocess.run([need(name), *map(str, arguments)], capture_output=True, text=True, timeout=300, env=environment, check=False)
+    environment |= {
+        f"HELM_{kind}_HOME": str(CACHE / "helm" / kind) for kind in ("CACHE", "CONFIG", "DATA")
+    }
+    return subprocess.run(
+        [need(name), *map(str, arguments)],
+        capture_output=True,
+        text=True,
+        timeout=300,
+        env=environment,
+        check=False,
+    )
 
 
 def lint(name: str, values: pathlib.Path) -> subprocess.CompletedProcess[str]:
@@ -91,7 +108,9 @@ def render(values: pathlib.Path, name: str = "helm4", chart: pathlib.Path = CHAR
     if done.returncode:
         fail(f"{name} does not render {values}: {done.stderr}")
     parts = [part.strip() for part in done.stdout.split("---\n# Source: ") if part.strip()]
-    return "".join(f"---\n# Source: {part}\n" for part in sorted(parts, key=lambda part: part.splitlines()[0]))
+    return "".join(
+        f"---\n# Source: {part}\n" for part in sorted(parts, key=lambda part: part.splitlines()[0])
+    )
 
 
 def documents(text: str) -> list[Json]:
@@ -105,7 +124,10 @@ def expect(what: str, holds: object, details: object = "") -> None:
 
 
 def test() -> None:
-    paths = {path.name.removesuffix("-values.yaml"): path for path in sorted((CHART / "ci").glob("*-values.yaml"))}
+    paths = {
+        path.name.removesuffix("-values.yaml"): path
+        for path in sorted((CHART / "ci").glob("*-values.yaml"))
+    }
     refused = [row.split(" -> ") for row in REFUSED.strip().replace("\n", " ;; ").split(" ;; ")]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         releases = dict(zip(paths, pool.map(render, paths.values())))
@@ -114,10 +136,19 @@ def test() -> None:
         for name, wrong in zip(paths, pool.map(wrong_for_agent, releases.values())):
             expect(f"{name}: the agent takes its arguments and configuration", not wrong, wrong)
         for helm_name in HELMS:
-            for (settings, words), said in zip(refused, pool.map(functools.partial(refusal, helm_name), [settings for settings, _ in refused])):
+            for (settings, words), said in zip(
+                refused,
+                pool.map(
+                    functools.partial(refusal, helm_name), [settings for settings, _ in refused]
+                ),
+            ):
                 expect(f"{settings} is refused by {helm_name}", words in said, said)
-            for path, done in zip(paths.values(), pool.map(functools.partial(lint, helm_name), paths.values())):
-                expect(f"{helm_name} lint {path.name}", done.returncode == 0, done.stdout + done.stderr)
+            for path, done in zip(
+                paths.values(), pool.map(functools.partial(lint, helm_name), paths.values())
+            ):
+                expect(
+                    f"{helm_name} lint {path.name}", done.returncode == 0, done.stdout + done.stderr
+                )
     for name, release in releases.items():
         judge(name, release)
     compare_with_golden(releases)
@@ -138,7 +169,11 @@ def judge(name: str, text: str) -> None:
     objects = documents(text)
     wrong = [problem for thing in objects for problem in schema_problems(thing)]
     expect(f"{name}: valid for Kubernetes {', '.join(KUBERNETES_VERSIONS)}", not wrong, wrong)
-    expect(f"{name}: the parts fit together", not chart_rules.findings(objects), chart_rules.findings(objects))
+    expect(
+        f"{name}: the parts fit together",
+        not chart_rules.findings(objects),
+        chart_rules.findings(objects),
+    )
 
 
 def wrong_for_agent(text: str) -> str:
@@ -146,20 +181,47 @@ def wrong_for_agent(text: str) -> str:
     objects = documents(text)
     pod = next(thing for thing in objects if thing["kind"] in BASES)["spec"]["template"]["spec"]
     arguments = pod["containers"][0]["args"]
-    name = next(volume["configMap"]["name"] for volume in pod["volumes"] if volume["name"] == "config")
-    files = next((thing["data"] for thing in objects if thing["kind"] == "ConfigMap" and thing["metadata"]["name"] == name), {})
+    name = next(
+        volume["configMap"]["name"] for volume in pod["volumes"] if volume["name"] == "config"
+    )
+    files = next(
+        (
+            thing["data"]
+            for thing in objects
+            if thing["kind"] == "ConfigMap" and thing["metadata"]["name"] == name
+        ),
+        {},
+    )
     folder = make_folder()
     for file, content in files.items():
         (folder / file).write_text(content.replace("/etc/alloy", str(folder)))
     # A configuration that is not there is the first thing that `run` looks for behind its arguments: code 1. Wrong arguments: 2.
-    started = subprocess.run([OPTIONS.alloy, "run", folder / "none", *arguments[2:]], capture_output=True, text=True, timeout=120, check=False)
+    started = subprocess.run(
+        [OPTIONS.alloy, "run", folder / "none", *arguments[2:]],
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     wrong = started.stderr if started.returncode != 1 else ""
     if files:
         path = str(folder) + arguments[1].removeprefix("/etc/alloy")
-        validated = subprocess.run([OPTIONS.alloy, "validate", path], capture_output=True, text=True, timeout=120, check=False)
-        errors = [line for line in (validated.stdout + validated.stderr).splitlines() if line.startswith("Error:")]
+        validated = subprocess.run(
+            [OPTIONS.alloy, "validate", path],
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
+        errors = [
+            line
+            for line in (validated.stdout + validated.stderr).splitlines()
+            if line.startswith("Error:")
+        ]
         # Rights are tested with components that this agent may not have yet.
-        is_ahead = errors and all("is known to Alloy but not supported here" in line for line in errors)
+        is_ahead = errors and all(
+            "is known to Alloy but not supported here" in line for line in errors
+        )
         wrong += "\n".join(errors) if validated.returncode and not is_ahead else ""
     return wrong
 
@@ -180,7 +242,11 @@ def refusal(name: str, settings: str) -> str:
     """Returns why Helm does not take these values."""
     for word, meaning in WORDS.items():
         settings = settings.replace(word, meaning)
-    flags = [part for setting in settings.split() for part in ("--set-json" if setting.partition("=")[2][:1] in "[{" else "--set", setting)]
+    flags = [
+        part
+        for setting in settings.split()
+        for part in ("--set-json" if setting.partition("=")[2][:1] in "[{" else "--set", setting)
+    ]
     done = helm(name, "template", "r", CHART, *flags)
     return done.stderr if done.returncode else "it was not refused"
 
@@ -188,30 +254,74 @@ def refusal(name: str, settings: str) -> str:
 def check_cases(name: str) -> None:
     """Renders all cases in one run of Helm, as the dependencies of one chart."""
     parent = make_folder()
-    cases = {f"case{number}": case for number, case in enumerate(yaml.safe_load((CHART / "ci/cases.yaml").read_text()))}
+    cases = {
+        f"case{number}": case
+        for number, case in enumerate(yaml.safe_load((CHART / "ci/cases.yaml").read_text()))
+    }
     helm(name, "package", CHART, "-d", parent / "charts")
     parts = [{"name": "alloy", "version": "*", "alias": alias} for alias in cases]
-    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": parts}))
-    text = render(write_values({alias: chart_cases.values_of(case) for alias, case in cases.items()}), name, parent)
+    (parent / "Chart.yaml").write_text(
+        json.dumps(
+            {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": parts}
+        )
+    )
+    text = render(
+        write_values({alias: chart_cases.values_of(case) for alias, case in cases.items()}),
+        name,
+        parent,
+    )
     for alias, case in cases.items():
-        own = re.findall(rf"^# Source: parent/charts/{alias}/templates/(?!tests/)(?:.*\n(?!# Source))*", text + "\n", re.MULTILINE)
-        wrong = list(chart_cases.faults(case, [yaml.load(part.removesuffix("---\n"), yaml.CSafeLoader) for part in own]))
+        own = re.findall(
+            rf"^# Source: parent/charts/{alias}/templates/(?!tests/)(?:.*\n(?!# Source))*",
+            text + "\n",
+            re.MULTILINE,
+        )
+        wrong = list(
+            chart_cases.faults(
+                case, [yaml.load(part.removesuffix("---\n"), yaml.CSafeLoader) for part in own]
+            )
+        )
         expect(f"{name}: {case['name']}", not wrong, wrong)
 
 
 def check_empty_keys(name: str) -> None:
     """A key without a value, as in `podLabels:`, removes its default. Only the keys that Grafana's chart needs too must have one."""
-    needed = {"type", "listenPort", "repository", "faroPort", "path", "pathType", "maxReplicas", "selectPolicy"}
+    needed = {
+        "type",
+        "listenPort",
+        "repository",
+        "faroPort",
+        "path",
+        "pathType",
+        "maxReplicas",
+        "selectPolicy",
+    }
 
     def emptied(values: Json) -> Json:
-        return {key: emptied(value) if isinstance(value, dict) and value else None for key, value in values.items() if key not in needed}
+        return {
+            key: emptied(value) if isinstance(value, dict) and value else None
+            for key, value in values.items()
+            if key not in needed
+        }
 
     values = emptied(yaml.safe_load((CHART / "values.yaml").read_text()))
     values["controller"]["type"] = "statefulset"
-    for part in (values["alloy"]["clustering"], values["service"], values["networkPolicy"], values["ingress"], values["serviceMonitor"]):
+    for part in (
+        values["alloy"]["clustering"],
+        values["service"],
+        values["networkPolicy"],
+        values["ingress"],
+        values["serviceMonitor"],
+    ):
         part["enabled"] = True
-    values["alloy"]["resources"] = values["alloy"]["securityContext"] = values["global"]["podSecurityContext"] = None
-    wrong = [problem for thing in documents(render(write_values(values), name)) for problem in schema_problems(thing)]
+    values["alloy"]["resources"] = values["alloy"]["securityContext"] = values["global"][
+        "podSecurityContext"
+    ] = None
+    wrong = [
+        problem
+        for thing in documents(render(write_values(values), name))
+        for problem in schema_problems(thing)
+    ]
     expect(f"{name}: keys may be empty", not wrong, wrong)
 
 
@@ -224,7 +334,11 @@ def check_notes() -> None:
         ("replicas=2", "WARNING: replicas has no effect: use controller.replicas", True),
     ]:
         done = helm("helm4", "install", "r", CHART, "--dry-run=client", "--set", settings)
-        expect(f"the notes for {settings}", done.returncode == 0 and (words in done.stdout.partition("NOTES:")[2]) == is_said, done.stdout[-900:] + done.stderr)
+        expect(
+            f"the notes for {settings}",
+            done.returncode == 0 and (words in done.stdout.partition("NOTES:")[2]) == is_said,
+            done.stdout[-900:] + done.stderr,
+        )
 
 
 def compare_with_golden(releases: dict[str, str]) -> None:
@@ -232,33 +346,73 @@ def compare_with_golden(releases: dict[str, str]) -> None:
     kept, golden = {}, CHART / "ci/golden"
     for name, text in releases.items():
         base = BASES[next(thing["kind"] for thing in documents(text) if thing["kind"] in BASES)]
-        lines = difflib.unified_diff(releases[base].splitlines(), text.splitlines(), f"{base}.yaml", f"{name}.yaml", lineterm="", n=2)
-        kept |= {f"{name}.yaml": text} if name == base else {f"{name}.diff": "\n".join(lines) + "\n"}
+        lines = difflib.unified_diff(
+            releases[base].splitlines(),
+            text.splitlines(),
+            f"{base}.yaml",
+            f"{name}.yaml",
+            lineterm="",
+            n=2,
+        )
+        kept |= (
+            {f"{name}.yaml": text} if name == base else {f"{name}.diff": "\n".join(lines) + "\n"}
+        )
     for name, text in kept.items():
         if OPTIONS.update:
             (golden / name).write_text(text)
         old = (golden / name).read_text() if (golden / name).exists() else ""
-        lines = difflib.unified_diff(old.splitlines(), text.splitlines(), "kept", "now", lineterm="", n=1)
-        expect(f"{name} is up to date (alloy-bin/tests/system/chart.py --update)", old == text, "\n".join(lines))
+        lines = difflib.unified_diff(
+            old.splitlines(), text.splitlines(), "kept", "now", lineterm="", n=1
+        )
+        expect(
+            f"{name} is up to date (alloy-bin/tests/system/chart.py --update)",
+            old == text,
+            "\n".join(lines),
+        )
     known = {path.name for path in golden.glob("*")}
-    expect("golden renders are of values files that exist", known == set(kept), sorted(known ^ set(kept)))
+    expect(
+        "golden renders are of values files that exist",
+        known == set(kept),
+        sorted(known ^ set(kept)),
+    )
 
 
 def check_values() -> None:
     """The values, their schema, and the lists in the templates are the same."""
-    values, schema = yaml.safe_load((CHART / "values.yaml").read_text()), json.loads((CHART / "values.schema.json").read_text())
-    wrong = [name for name in undocumented(values, schema, schema) if not WITHOUT_DEFAULT.fullmatch(name)]
+    values, schema = (
+        yaml.safe_load((CHART / "values.yaml").read_text()),
+        json.loads((CHART / "values.schema.json").read_text()),
+    )
+    wrong = [
+        name for name in undocumented(values, schema, schema) if not WITHOUT_DEFAULT.fullmatch(name)
+    ]
     expect("what the schema has is in the values", not wrong, wrong)
-    listed = yaml.safe_load((CHART / "templates/_keys.tpl").read_text().partition('"alloy.knownKeys" -}}')[2].partition("{{- end }}")[0])
-    for section in {*listed, *(name for name, value in values.items() if isinstance(value, dict) and name != "global")}:
+    listed = yaml.safe_load(
+        (CHART / "templates/_keys.tpl")
+        .read_text()
+        .partition('"alloy.knownKeys" -}}')[2]
+        .partition("{{- end }}")[0]
+    )
+    for section in {
+        *listed,
+        *(name for name, value in values.items() if isinstance(value, dict) and name != "global"),
+    }:
         part, defaults = schema, values
         for key in filter(None, section.split(".")):
             part, defaults = part["properties"][key], defaults[key]
         part = schema["definitions"][part["$ref"].rpartition("/")[2]] if "$ref" in part else part
         names = set(listed.get(section, "").split())
-        expect(f"templates/_keys.tpl and the schema have the keys of `{section}`", set(defaults) <= names == set(part["properties"]), names ^ set(part["properties"]))
+        expect(
+            f"templates/_keys.tpl and the schema have the keys of `{section}`",
+            set(defaults) <= names == set(part["properties"]),
+            names ^ set(part["properties"]),
+        )
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-    expect("appVersion is the agent's version", f'\nversion = "{version}"' in (ROOT / "Cargo.toml").read_text(), version)
+    expect(
+        "appVersion is the agent's version",
+        f'\nversion = "{version}"' in (ROOT / "Cargo.toml").read_text(),
+        version,
+    )
 
 
 def undocumented(values: Json, schema: Json, root: Json, above: str = "") -> Iterator[str]:
@@ -276,58 +430,120 @@ def check_documentation() -> None:
     for path in sorted((ROOT / "docs/kubernetes").glob("*.yaml")):
         for thing in documents(path.read_text()):
             seen.add(thing["kind"])
-            expect(f"{path.name}: {thing['kind']}", not schema_problems(thing), schema_problems(thing))
-            chart = thing["spec"].get("source", {}).get("helm", {}) if thing["kind"] == "Application" else thing["spec"]
-            values = chart.get("valuesObject", chart.get("values")) if isinstance(chart, dict) else None
+            expect(
+                f"{path.name}: {thing['kind']}", not schema_problems(thing), schema_problems(thing)
+            )
+            chart = (
+                thing["spec"].get("source", {}).get("helm", {})
+                if thing["kind"] == "Application"
+                else thing["spec"]
+            )
+            values = (
+                chart.get("valuesObject", chart.get("values")) if isinstance(chart, dict) else None
+            )
             if values is not None:
                 judge(f"values in {path.name}", render(write_values(values)))
-    expect("GitOps examples of Argo CD and Flux", {"Application", "HelmRelease", "OCIRepository"} <= seen, seen)
-    blocks = re.findall(r"^( *)```yaml\n(.*?)^\1```", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL | re.MULTILINE)
-    shown = [values for values in (yaml.safe_load(textwrap.dedent(text)) for _, text in blocks) if isinstance(values, dict)]
+    expect(
+        "GitOps examples of Argo CD and Flux",
+        {"Application", "HelmRelease", "OCIRepository"} <= seen,
+        seen,
+    )
+    blocks = re.findall(
+        r"^( *)```yaml\n(.*?)^\1```",
+        (ROOT / "docs/kubernetes.md").read_text(),
+        re.DOTALL | re.MULTILINE,
+    )
+    shown = [
+        values
+        for values in (yaml.safe_load(textwrap.dedent(text)) for _, text in blocks)
+        if isinstance(values, dict)
+    ]
     expect("docs/kubernetes.md shows values", shown)
     for values in shown:
         done = helm("helm4", "template", "r", CHART, "-f", write_values(values))
-        expect(f"the chart takes what docs/kubernetes.md shows: {values}", done.returncode == 0, done.stderr)
+        expect(
+            f"the chart takes what docs/kubernetes.md shows: {values}",
+            done.returncode == 0,
+            done.stderr,
+        )
 
 
 def check_package(name: str) -> None:
     """Packages the chart, puts the package into another chart, and installs by dry run, for which Helm 3 would need a cluster."""
     parent, values = make_folder(), CHART / "ci/statefulset-values.yaml"
     done = helm(name, "package", CHART, "-d", parent / "charts")
-    archive = next(parent.glob("charts/*.tgz"), None) or fail(f"{name} does not package: {done.stderr}")
+    archive = next(parent.glob("charts/*.tgz"), None) or fail(
+        f"{name} does not package: {done.stderr}"
+    )
     with tarfile.open(archive) as package:
         inside = package.getnames()
-    expect(f"{name}: the package has the schema and not the test values", "alloy/values.schema.json" in inside and not any("/ci/" in path for path in inside))
-    expect(f"{name}: the package renders as the folder does", render(values, name, archive) == render(values, name))
+    expect(
+        f"{name}: the package has the schema and not the test values",
+        "alloy/values.schema.json" in inside and not any("/ci/" in path for path in inside),
+    )
+    expect(
+        f"{name}: the package renders as the folder does",
+        render(values, name, archive) == render(values, name),
+    )
     part = {"name": "alloy", "version": "*", "condition": "alloy.enabled"}
-    above = {"global": {"ours": 1, "image": {"registry": "mirror"}}, "alloy": {"controller": {"type": "deployment"}}}
-    (parent / "Chart.yaml").write_text(yaml.safe_dump({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [part]}))
+    above = {
+        "global": {"ours": 1, "image": {"registry": "mirror"}},
+        "alloy": {"controller": {"type": "deployment"}},
+    }
+    (parent / "Chart.yaml").write_text(
+        yaml.safe_dump(
+            {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [part]}
+        )
+    )
     (parent / "values.yaml").write_text(yaml.safe_dump(above))
     for enabled in ("true", "false"):
         done = helm(name, "template", "r", parent, "--set", f"alloy.enabled={enabled}")
-        is_right = done.returncode == 0 and ("image: mirror/alloy:" in done.stdout) == (enabled == "true")
+        is_right = done.returncode == 0 and ("image: mirror/alloy:" in done.stdout) == (
+            enabled == "true"
+        )
         expect(f"{name}: as a part with alloy.enabled={enabled}", is_right, done.stderr)
     if name == "helm4":
-        done = helm(name, "install", "r", CHART, "-n", "monitoring", "--dry-run=client", "-f", values)
-        expect("the notes name the claim", done.returncode == 0 and "claim alloy-wal" in done.stdout.partition("NOTES:")[2], done.stdout[-600:] + done.stderr)
+        done = helm(
+            name, "install", "r", CHART, "-n", "monitoring", "--dry-run=client", "-f", values
+        )
+        expect(
+            "the notes name the claim",
+            done.returncode == 0 and "claim alloy-wal" in done.stdout.partition("NOTES:")[2],
+            done.stdout[-600:] + done.stderr,
+        )
 
 
 def schema_problems(thing: Json) -> list[str]:
     if thing["apiVersion"] in CRDS:
-        validator = crd_validator(f"{thing['kind'].lower()}_{thing['apiVersion'].partition('/')[2]}")
-        return [f"{thing['kind']}: {error.json_path}: {error.message[:200]}" for error in validator.iter_errors(thing)] if validator else []
+        validator = crd_validator(
+            f"{thing['kind'].lower()}_{thing['apiVersion'].partition('/')[2]}"
+        )
+        return (
+            [
+                f"{thing['kind']}: {error.json_path}: {error.message[:200]}"
+                for error in validator.iter_errors(thing)
+            ]
+            if validator
+            else []
+        )
     problems = []
     for version in KUBERNETES_VERSIONS if thing["kind"] != "VerticalPodAutoscaler" else ():
         try:
             kubernetes_validate.validate(thing, version, strict=True)
-        except (kubernetes_validate.ValidationError, kubernetes_validate.SchemaNotFoundError, kubernetes_validate.VersionNotSupportedError) as error:
+        except (
+            kubernetes_validate.ValidationError,
+            kubernetes_validate.SchemaNotFoundError,
+            kubernetes_validate.VersionNotSupportedError,
+        ) as error:
             problems.append(f"{thing['kind']} for {version}: {str(error)[:300]}")
     return problems
 
 
 @functools.cache
 def crd_validator(name: str) -> Any:
-    path = pathlib.Path(os.environ.get("CRD_SCHEMAS", ROOT.parent / "shared/reference/crd-schemas"), f"{name}.json")
+    path = pathlib.Path(
+        os.environ.get("CRD_SCHEMAS", ROOT.parent / "shared/reference/crd-schemas"), f"{name}.json"
+    )
     if path.exists():
         return jsonschema.Draft7Validator(json.loads(path.read_text()))
     print(f"NOT RUN: no schema of {name}; CRD_SCHEMAS names the folder")

@@ -7,41 +7,74 @@ import chart_rules
 from chart_rules import Json, Release
 
 # These rules hold for any values. The others describe the defaults, which users may give up.
-RULES = [chart_rules.containers_can_start, chart_rules.variables_are_defined_once, chart_rules.members_find_each_other, chart_rules.names_are_names]
+RULES = [
+    chart_rules.containers_can_start,
+    chart_rules.variables_are_defined_once,
+    chart_rules.members_find_each_other,
+    chart_rules.names_are_names,
+]
 
 
 def values_of(case: Json) -> Json:
     values: Json = {"nameOverride": "alloy", **case.get("values", {})}
     if "content" in case:
         alloy = values.get("alloy", {})
-        values["alloy"] = {**alloy, "configMap": {**alloy.get("configMap", {}), "content": case["content"]}}
+        values["alloy"] = {
+            **alloy,
+            "configMap": {**alloy.get("configMap", {}), "content": case["content"]},
+        }
     return values
 
 
 def faults(case: Json, objects: list[Json]) -> Iterator[str]:
     release = Release(objects)
     seen = facts(release)
-    yield from (f"{name} is {seen[name]}, not {wanted}" for name, wanted in case.get("is", {}).items() if seen[name] != wanted)
+    yield from (
+        f"{name} is {seen[name]}, not {wanted}"
+        for name, wanted in case.get("is", {}).items()
+        if seen[name] != wanted
+    )
     yield from (f"{rule.__name__}: {thing}" for rule in RULES for thing in rule(release))
-    warnings = release.workload["metadata"].get("annotations", {}).get("alloy/warnings", "").splitlines()
+    warnings = (
+        release.workload["metadata"].get("annotations", {}).get("alloy/warnings", "").splitlines()
+    )
     wanted = case.get("warns", [])
-    if len(warnings) != len(wanted) or not all(any(words in warning for warning in warnings) for words in wanted):
+    if len(warnings) != len(wanted) or not all(
+        any(words in warning for warning in warnings) for words in wanted
+    ):
         yield f"the warnings are {warnings}"
-    rights = {name for role in release.of_kind("ClusterRole") for rule in role["rules"] for name in rule.get("resources", rule.get("nonResourceURLs"))}
-    yield from (f"no right for {name}" for name in case.get("rights", {}).get("has", []) if name not in rights)
-    yield from (f"a right for {name}" for name in case.get("rights", {}).get("lacks", []) if name in rights)
+    rights = {
+        name
+        for role in release.of_kind("ClusterRole")
+        for rule in role["rules"]
+        for name in rule.get("resources", rule.get("nonResourceURLs"))
+    }
+    yield from (
+        f"no right for {name}"
+        for name in case.get("rights", {}).get("has", [])
+        if name not in rights
+    )
+    yield from (
+        f"a right for {name}" for name in case.get("rights", {}).get("lacks", []) if name in rights
+    )
 
 
 def facts(release: Release) -> dict[str, Any]:
     """Returns the properties of a release that a case can name in `is`."""
     capabilities = release.alloy["securityContext"].get("capabilities", {})
     variables = {variable["name"] for variable in release.alloy["env"]}
-    users = [release.security_of(container).get("runAsUser") for container in release.all_containers]
+    users = [
+        release.security_of(container).get("runAsUser") for container in release.all_containers
+    ]
     return {
         "kind": release.workload["kind"],
         "kinds": sorted(thing["kind"] for thing in release.objects),
-        "image": release.alloy["image"].removesuffix(":" + release.workload["metadata"]["labels"]["app.kubernetes.io/version"]),
-        "config": next((thing["data"]["config.alloy"].strip() for thing in release.of_kind("ConfigMap")), None),
+        "image": release.alloy["image"].removesuffix(
+            ":" + release.workload["metadata"]["labels"]["app.kubernetes.io/version"]
+        ),
+        "config": next(
+            (thing["data"]["config.alloy"].strip() for thing in release.of_kind("ConfigMap")), None
+        ),
         "data": place_of_data(release),
         "path": release.flags["storage.path"],
         "budget": release.flags["storage.max-size"],
@@ -60,8 +93,13 @@ def facts(release: Release) -> dict[str, Any]:
         "zones": "ALLOY_CLUSTER_KUBERNETES_ZONES" in variables,
         "hostname": "HOSTNAME" in variables,
         "tolerations": release.pod.get("tolerations", []),
-        "openToAll": [f"{port['port']}/{port['protocol']}" for policy in release.of_kind("NetworkPolicy") for rule in policy["spec"]["ingress"]
-                      if "from" not in rule for port in rule["ports"]],
+        "openToAll": [
+            f"{port['port']}/{port['protocol']}"
+            for policy in release.of_kind("NetworkPolicy")
+            for rule in policy["spec"]["ingress"]
+            if "from" not in rule
+            for port in rule["ports"]
+        ],
     }
 
 

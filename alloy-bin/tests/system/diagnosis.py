@@ -26,7 +26,11 @@ SITE = f"http://127.0.0.1:{PLAIN}"
 # The answers of the site by path. A path that is not here gets 404.
 PAGES: dict[str, tuple[int, str, dict[str, str]]] = {
     "/metrics": (200, "a 1\nb 2\nc 3\n", {}),
-    "/exemplar": (200, f'# TYPE a counter\na_total 1 # {{id="{"x" * 200}"}} 1\n# EOF\n', {"Content_Type": "application/openmetrics-text; version=1.0.0"}),
+    "/exemplar": (
+        200,
+        f'# TYPE a counter\na_total 1 # {{id="{"x" * 200}"}} 1\n# EOF\n',
+        {"Content_Type": "application/openmetrics-text; version=1.0.0"},
+    ),
     "/write": (204, "", {}),
     "/moved": (302, "", {"Location": "/login"}),
     "/login": (200, "<html>Sign in</html>", {"Content_Type": "text/html"}),
@@ -35,7 +39,11 @@ PAGES: dict[str, tuple[int, str, dict[str, str]]] = {
     "/setting": (200, "1", {}),
     "/module": (200, 'declare "nothing" { }\n', {}),
     # An ExportLogsServiceResponse that rejects one record.
-    "/v1/logs": (200, "\x0a\x0b\x08\x01\x12\x07too old", {"Content_Type": "application/x-protobuf"}),
+    "/v1/logs": (
+        200,
+        "\x0a\x0b\x08\x01\x12\x07too old",
+        {"Content_Type": "application/x-protobuf"},
+    ),
 }
 
 
@@ -85,41 +93,117 @@ def send_datagram() -> None:
 
 def send_record() -> None:
     message = {"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": {"stringValue": "a"}}]}]}]}
-    urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{OTLP}/v1/logs", json.dumps(message).encode(), {"Content-Type": "application/json"}))
+    urllib.request.urlopen(
+        urllib.request.Request(
+            f"http://127.0.0.1:{OTLP}/v1/logs",
+            json.dumps(message).encode(),
+            {"Content-Type": "application/json"},
+        )
+    )
 
 
 WRITE = "prometheus.remote_write.a"
 FAULTS = [
-    Fault("an endpoint's certificate is not trusted", scrape(endpoint=f'url = "https://127.0.0.1:{TLS}/write"'), (WRITE, "certificate")),
-    Fault("a proxy redirects to its login page", read(url=f"{SITE}/moved"), ("loki.write.a", "log in")),
-    Fault("a token's file is missing", scrape(endpoint=f'url = "{SITE}/write"; bearer_token_file = "{FOLDER}/no-token"'), (WRITE, "no-token")),
-    Fault("a client of OAuth2 is refused",
-          scrape(endpoint=f'url = "{SITE}/write"; oauth2 {{ client_id = "a"; client_secret = "b"; token_url = "{SITE}/token" }}'), (WRITE, "invalid_client")),
-    Fault("an OTLP endpoint rejects a part", f"""
+    Fault(
+        "an endpoint's certificate is not trusted",
+        scrape(endpoint=f'url = "https://127.0.0.1:{TLS}/write"'),
+        (WRITE, "certificate"),
+    ),
+    Fault(
+        "a proxy redirects to its login page", read(url=f"{SITE}/moved"), ("loki.write.a", "log in")
+    ),
+    Fault(
+        "a token's file is missing",
+        scrape(endpoint=f'url = "{SITE}/write"; bearer_token_file = "{FOLDER}/no-token"'),
+        (WRITE, "no-token"),
+    ),
+    Fault(
+        "a client of OAuth2 is refused",
+        scrape(
+            endpoint=f'url = "{SITE}/write"; oauth2 {{ client_id = "a"; client_secret = "b"; token_url = "{SITE}/token" }}'
+        ),
+        (WRITE, "invalid_client"),
+    ),
+    Fault(
+        "an OTLP endpoint rejects a part",
+        f"""
 otelcol.receiver.otlp "a" {{ http {{ endpoint = "127.0.0.1:{OTLP}" }}; output {{ logs = [otelcol.exporter.otlphttp.a.input] }} }}
-otelcol.exporter.otlphttp "a" {{ client {{ endpoint = "{SITE}" }} }}""", ("Data lost", "otelcol.exporter.otlphttp.a", "too old"), send_record),
-    Fault("a page has too many samples", scrape(more="sample_limit = 2"), ("/metrics", "sample_limit")),
-    Fault("an exemplar is too long", scrape("/exemplar"), ("Data lost", "prometheus.scrape.a", "exemplar")),
-    Fault("a list of targets cannot be fetched", f'discovery.http "a" {{ url = "{SITE}/broken" }}', ("discovery.http.a", "500")),
-    Fault("a file of targets is cut off", f'discovery.file "a" {{ files = ["{FOLDER}/targets.json"] }}', ("discovery.file.a", "targets.json")),
-    Fault("Docker does not run", f'discovery.docker "a" {{ host = "unix://{FOLDER}/docker.sock" }}', ("discovery.docker.a", "docker.sock")),
-    Fault("a remote setting disappears", f'remote.http "a" {{ url = "{SITE}/setting"; poll_frequency = "2s"; poll_timeout = "1s" }}',
-          ("remote.http.a", "404"), lambda: PAGES.pop("/setting")),
-    Fault("a module disappears", f'import.http "a" {{ url = "{SITE}/module"; poll_frequency = "2s"; poll_timeout = "1s" }}',
-          ("import.http", "404"), lambda: PAGES.pop("/module")),
-    Fault("a local file is deleted", f'local.file "a" {{ filename = "{FOLDER}/setting"; poll_frequency = "2s" }}', ("local.file.a", "setting"),
-          lambda: os.remove(FOLDER / "setting")),
-    Fault("a syslog message is too long", f"""
+otelcol.exporter.otlphttp "a" {{ client {{ endpoint = "{SITE}" }} }}""",
+        ("Data lost", "otelcol.exporter.otlphttp.a", "too old"),
+        send_record,
+    ),
+    Fault(
+        "a page has too many samples", scrape(more="sample_limit = 2"), ("/metrics", "sample_limit")
+    ),
+    Fault(
+        "an exemplar is too long",
+        scrape("/exemplar"),
+        ("Data lost", "prometheus.scrape.a", "exemplar"),
+    ),
+    Fault(
+        "a list of targets cannot be fetched",
+        f'discovery.http "a" {{ url = "{SITE}/broken" }}',
+        ("discovery.http.a", "500"),
+    ),
+    Fault(
+        "a file of targets is cut off",
+        f'discovery.file "a" {{ files = ["{FOLDER}/targets.json"] }}',
+        ("discovery.file.a", "targets.json"),
+    ),
+    Fault(
+        "Docker does not run",
+        f'discovery.docker "a" {{ host = "unix://{FOLDER}/docker.sock" }}',
+        ("discovery.docker.a", "docker.sock"),
+    ),
+    Fault(
+        "a remote setting disappears",
+        f'remote.http "a" {{ url = "{SITE}/setting"; poll_frequency = "2s"; poll_timeout = "1s" }}',
+        ("remote.http.a", "404"),
+        lambda: PAGES.pop("/setting"),
+    ),
+    Fault(
+        "a module disappears",
+        f'import.http "a" {{ url = "{SITE}/module"; poll_frequency = "2s"; poll_timeout = "1s" }}',
+        ("import.http", "404"),
+        lambda: PAGES.pop("/module"),
+    ),
+    Fault(
+        "a local file is deleted",
+        f'local.file "a" {{ filename = "{FOLDER}/setting"; poll_frequency = "2s" }}',
+        ("local.file.a", "setting"),
+        lambda: os.remove(FOLDER / "setting"),
+    ),
+    Fault(
+        "a syslog message is too long",
+        f"""
 loki.source.syslog "a" {{ listener {{ address = "127.0.0.1:{SYSLOG}"; protocol = "udp" }}; forward_to = [loki.echo.a.receiver] }}
-loki.echo "a" {{ }}""", ("loki.source.syslog.a", "max_message_length"), send_datagram),
-    Fault("timestamps have another format", read(stage='stage.logfmt { mapping = {at = ""} }; stage.timestamp { source = "at"; format = "RFC3339" }'),
-          ("loki.process.a", "timestamp")),
-    Fault("a file is missing", read("gone"), (f"{FOLDER}/gone", "No such file"), command="cluster owners --failing"),
+loki.echo "a" {{ }}""",
+        ("loki.source.syslog.a", "max_message_length"),
+        send_datagram,
+    ),
+    Fault(
+        "timestamps have another format",
+        read(
+            stage='stage.logfmt { mapping = {at = ""} }; stage.timestamp { source = "at"; format = "RFC3339" }'
+        ),
+        ("loki.process.a", "timestamp"),
+    ),
+    Fault(
+        "a file is missing",
+        read("gone"),
+        (f"{FOLDER}/gone", "No such file"),
+        command="cluster owners --failing",
+    ),
 ]
 
 
 def ask(agent: Agent, command: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([OPTIONS.alloy, *command.split(), f"--url=http://127.0.0.1:{agent.port}"], capture_output=True, text=True, check=False)
+    return subprocess.run(
+        [OPTIONS.alloy, *command.split(), f"--url=http://127.0.0.1:{agent.port}"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
 
 
 def test() -> None:
@@ -131,9 +215,17 @@ def test() -> None:
 
 
 def check_faults() -> None:
-    for name, text in (("lines", "at=yesterday\n"), ("targets.json", '[{"targets": ["a:1"'), ("setting", "1")):
+    for name, text in (
+        ("lines", "at=yesterday\n"),
+        ("targets.json", '[{"targets": ["a:1"'),
+        ("setting", "1"),
+    ):
         (FOLDER / name).write_text(text)
-    waiting = {Agent(f"agent-{number}", fault.config): fault for number, fault in enumerate(FAULTS) if OPTIONS.only in fault.name}
+    waiting = {
+        Agent(f"agent-{number}", fault.config): fault
+        for number, fault in enumerate(FAULTS)
+        if OPTIONS.only in fault.name
+    }
     start(*waiting)
     for fault in waiting.values():
         fault.cause()
@@ -147,13 +239,22 @@ def check_faults() -> None:
                 waiting.pop(agent)
                 agent.kill()
     if waiting:
-        fail("\n".join(f"{fault.name}: {fault.words} is missing in\n{ask(agent, fault.command).stdout}" for agent, fault in waiting.items()))
+        fail(
+            "\n".join(
+                f"{fault.name}: {fault.words} is missing in\n{ask(agent, fault.command).stdout}"
+                for agent, fault in waiting.items()
+            )
+        )
 
 
 def check_rolling_restart() -> None:
     writer = Writer(*(FOLDER / f"{number}.txt" for number in range(12)))
-    targets = ", ".join(f'{{__address__ = "127.0.0.1:{PLAIN}", instance = "{number}"}}' for number in range(30))
-    agents = cluster(["a", "b", "c"], f"""
+    targets = ", ".join(
+        f'{{__address__ = "127.0.0.1:{PLAIN}", instance = "{number}"}}' for number in range(30)
+    )
+    agents = cluster(
+        ["a", "b", "c"],
+        f"""
 prometheus.scrape "a" {{
   targets = [{targets}]; scrape_interval = "5s"; scrape_timeout = "5s"; forward_to = [prometheus.remote_write.a.receiver]; clustering {{ enabled = true }}
 }}
@@ -161,7 +262,8 @@ prometheus.remote_write "a" {{ endpoint {{ url = "{SITE}/write" }} }}
 local.file_match "a" {{ path_targets = [{{__path__ = "{FOLDER}/*.txt"}}] }}
 loki.source.file "a" {{ targets = local.file_match.a.targets; forward_to = [loki.write.a.receiver]; clustering {{ enabled = true }} }}
 loki.write "a" {{ endpoint {{ url = "{SITE}/write" }} }}
-""")
+""",
+    )
 
     def restart(agent: Agent) -> None:
         agent.stop()
@@ -177,7 +279,9 @@ loki.write "a" {{ endpoint {{ url = "{SITE}/write" }} }}
             restarting = pool.submit(restart, agent)
             while not restarting.done():
                 if (answer := ask(asked, "doctor")).returncode:
-                    fail(f"while {agent.name} was restarted, {asked.name} said:\n{answer.stdout}{answer.stderr}")
+                    fail(
+                        f"while {agent.name} was restarted, {asked.name} said:\n{answer.stdout}{answer.stderr}"
+                    )
                 answers += 1
                 time.sleep(0.1)
             restarting.result()

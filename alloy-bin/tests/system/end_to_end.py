@@ -11,22 +11,52 @@ import os
 import statistics
 import time
 
-from lib import FOLDER, OPTIONS, Program, Prometheus, cluster, fail, main, members_agree, say, start, wait_until
+from lib import (
+    FOLDER,
+    OPTIONS,
+    Program,
+    Prometheus,
+    cluster,
+    fail,
+    main,
+    members_agree,
+    say,
+    start,
+    wait_until,
+)
 from lib.received import SINK, Received, Writer
 
 INTERVAL_S = 5
-PROMETHEUS = Prometheus(config="{global: {scrape_interval: 1h}, storage: {tsdb: {out_of_order_time_window: 10m}}}")
-EXPORTERS = [Program(f"exporter-{port}", [
-    "prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{port}", "--collector.disable-defaults", "--collector.cpu", "--collector.stat",
-], port) for port in (9101, 9102, 9103)]
-AGENTS = cluster(["anna", "bert", "carl"], SINK + PROMETHEUS.component + f"""
+PROMETHEUS = Prometheus(
+    config="{global: {scrape_interval: 1h}, storage: {tsdb: {out_of_order_time_window: 10m}}}"
+)
+EXPORTERS = [
+    Program(
+        f"exporter-{port}",
+        [
+            "prometheus-node-exporter",
+            f"--web.listen-address=127.0.0.1:{port}",
+            "--collector.disable-defaults",
+            "--collector.cpu",
+            "--collector.stat",
+        ],
+        port,
+    )
+    for port in (9101, 9102, 9103)
+]
+AGENTS = cluster(
+    ["anna", "bert", "carl"],
+    SINK
+    + PROMETHEUS.component
+    + f"""
 prometheus.scrape "all" {{
   targets = [{", ".join(f'{{ __address__ = "127.0.0.1:{port}" }}' for port in (9101, 9102, 9103, 12345, 12346, 12347))}]
   forward_to = [prometheus.remote_write.store.receiver]; scrape_interval = "{INTERVAL_S}s"; scrape_timeout = "2s"; clustering {{ enabled = true }}
 }}
 local.file_match "logs" {{ path_targets = [{{ __path__ = "{FOLDER}/*.txt" }}] }}
 loki.source.file "logs" {{ targets = local.file_match.logs.targets; forward_to = [loki.write.sink.receiver]; clustering {{ enabled = true }} }}
-""")
+""",
+)
 
 
 def test() -> None:
@@ -42,7 +72,10 @@ def test() -> None:
     time.sleep(INTERVAL_S + 3)
     restart_all(OPTIONS.alloy, "data")
     # The Prometheus was started anew before any log was sent, so that it has counted all. An older version keeps no order across members.
-    if PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total") and not OPTIONS.released:
+    if (
+        PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total")
+        and not OPTIONS.released
+    ):
         fail("samples have arrived out of order")
     if OPTIONS.released:
         # The older version cannot read the newer one's logs: docs/guides/upgrade.md gives it a folder of its own.
@@ -55,8 +88,12 @@ def test() -> None:
         gaps = {round(after - before, 3) for before, after in itertools.pairwise(times)}
         say(f"{instance}: {len(times)} samples, with {gaps} s between them")
         if gaps != {INTERVAL_S} or ended - times[-1] > INTERVAL_S + 2:
-            fail(f"{instance} has a gap, a slot that was taken twice, or no sample for {ended - times[-1]:.0f} s")
-    if PROMETHEUS.query('min_over_time(up{instance=~".*:910."}[10m]) == 0') or any(map(refused, AGENTS)):
+            fail(
+                f"{instance} has a gap, a slot that was taken twice, or no sample for {ended - times[-1]:.0f} s"
+            )
+    if PROMETHEUS.query('min_over_time(up{instance=~".*:910."}[10m]) == 0') or any(
+        map(refused, AGENTS)
+    ):
         fail("an exporter was down for an agent, or samples were refused")
 
 
@@ -83,11 +120,17 @@ def slots() -> dict[str, list[float]]:
     for row in PROMETHEUS.query("up[10m]"):
         instance, times = row["metric"]["instance"], [float(at) for at, _ in row["values"]]
         if instance in found:
-            fail(f"two series for {instance}: the labels differ between agents, one has {row['metric']}")
+            fail(
+                f"two series for {instance}: the labels differ between agents, one has {row['metric']}"
+            )
         phase = statistics.mode(round(at % INTERVAL_S, 3) for at in times)
         found[instance] = [at - round(at - phase, 3) % INTERVAL_S for at in times]
     return found
 
 
 if __name__ == "__main__":
-    main(test, "OK: every target's series is complete.", released=os.environ.get("ALLOY_RELEASED", ""))
+    main(
+        test,
+        "OK: every target's series is complete.",
+        released=os.environ.get("ALLOY_RELEASED", ""),
+    )

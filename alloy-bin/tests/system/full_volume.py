@@ -12,7 +12,9 @@ from lib import Agent, fail, main, run, say, start, wait_until
 from lib.servers import Quiet, serve
 
 SERIES, TAKEN = 20000, "prometheus_remote_storage_samples_in_total"
-ONE = Agent("agent", """
+ONE = Agent(
+    "agent",
+    """
 prometheus.scrape "one" {
   targets = [{ __address__ = "127.0.0.1:9000" }]; forward_to = [prometheus.remote_write.away.receiver]; scrape_interval = "500ms"; scrape_timeout = "500ms"
 }
@@ -20,7 +22,8 @@ prometheus.remote_write "away" {
   endpoint { url = "http://127.0.0.1:9000/write"; queue_config { min_backoff = "100ms"; max_backoff = "500ms" } }
   wal { segment_bytes = "1MiB"; max_bytes = "200MiB" }
 }
-""")
+""",
+)
 
 
 class Peer(Quiet):
@@ -30,7 +33,10 @@ class Peer(Quiet):
 
     def do_GET(self) -> None:
         # Random values do not compress: a scrape takes some 200 KB of the log.
-        self.answer(200, "".join(f'm{{i="{index}"}} {random.random()!r}\n' for index in range(SERIES)).encode())
+        self.answer(
+            200,
+            "".join(f'm{{i="{index}"}} {random.random()!r}\n' for index in range(SERIES)).encode(),
+        )
 
     def do_POST(self) -> None:
         self.body()
@@ -42,7 +48,10 @@ def test() -> None:
     ONE.storage.mkdir()
     run("mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", ONE.storage)
     start(ONE)
-    wait_until("the volume is full, and the agent's health says so", lambda: "No space left" in ONE.trouble())
+    wait_until(
+        "the volume is full, and the agent's health says so",
+        lambda: "No space left" in ONE.trouble(),
+    )
     with open(ONE.storage / "others", "wb", buffering=0) as others:
         try:
             while others.write(bytes(4096)):
@@ -52,19 +61,27 @@ def test() -> None:
     waiting = ONE.total("alloy_wal_lag_records")
     ONE.kill()
 
-    ONE.config += 'prometheus.remote_write "second" { endpoint { url = "http://127.0.0.1:9000/second" } }\n'
+    ONE.config += (
+        'prometheus.remote_write "second" { endpoint { url = "http://127.0.0.1:9000/second" } }\n'
+    )
     start(ONE)
     if (found := ONE.total("alloy_wal_lag_records")) < waiting:
         fail(f"of {waiting:.0f} records {found:.0f} are there after the kill")
     say(f"{found:.0f} records wait on a full volume")
-    wait_until("the agent's health says that the volume is full", lambda: "No space left" in ONE.trouble())
+    wait_until(
+        "the agent's health says that the volume is full", lambda: "No space left" in ONE.trouble()
+    )
     Peer.is_away = False
     wait_until("the agent has made room", lambda: not ONE.trouble())
     taken = ONE.total(TAKEN)
     wait_until("new samples are taken", lambda: ONE.total(TAKEN) > taken + 2 * SERIES)
     # The newest records wait until they fill a request.
     wait_until("all is delivered", lambda: ONE.total("alloy_wal_lag_records") <= 10)
-    for metric in ("alloy_wal_damaged_records_total", "alloy_wal_dropped_records_total", "alloy_remote_write_samples_rejected_total"):
+    for metric in (
+        "alloy_wal_damaged_records_total",
+        "alloy_wal_dropped_records_total",
+        "alloy_remote_write_samples_rejected_total",
+    ):
         if ONE.total(metric):
             fail(f"{metric} is {ONE.total(metric):.0f}")
 

@@ -16,12 +16,15 @@ from lib.tools import fetching
 TOOLS, BASE = ROOT / "charts/image", CACHE / "image-base"
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 JOURNAL_REMOTE = "/lib/systemd/systemd-journal-remote"
-CONFIG = SINK + """
+CONFIG = (
+    SINK
+    + """
 loki.source.file "pods" { targets = [{ __path__ = "/var/log/pods/a/0.log" }]; forward_to = [loki.write.sink.receiver] }
 loki.source.journal "node" { path = "/var/log/journal"; forward_to = [loki.write.sink.receiver] }
 import.git "library" { repository = "file:///repository"; path = "module.alloy" }
 library.lines "a" { to = [loki.write.sink.receiver] }
 """
+)
 MODULE = """
 declare "lines" {
   argument "to" { }
@@ -39,13 +42,33 @@ test -s /usr/share/common-licenses/GPL-2 && cat /usr/share/doc/alloy/THIRD-PARTY
 
 def test() -> None:
     command, received = podman(), Received()
-    if len({make_image(name, need("true"), "--minimal").read_bytes() for name in ("one.tar", "two.tar")}) != 1:
+    if (
+        len(
+            {
+                make_image(name, need("true"), "--minimal").read_bytes()
+                for name in ("one.tar", "two.tar")
+            }
+        )
+        != 1
+    ):
         fail("two builds of the image differ")
-    image = run(*command, "pull", "--quiet", f"oci-archive:{make_image('image.tar', stripped_agent())}").strip()
+    image = run(
+        *command, "pull", "--quiet", f"oci-archive:{make_image('image.tar', stripped_agent())}"
+    ).strip()
     write_files()
-    mounts = {"logs": "/var/log:ro", "repository": "/repository:ro", "config.alloy": "/etc/alloy/config.alloy:ro", "data": "/var/lib/alloy/data"}
+    mounts = {
+        "logs": "/var/log:ro",
+        "repository": "/repository:ro",
+        "config.alloy": "/etc/alloy/config.alloy:ro",
+        "data": "/var/lib/alloy/data",
+    }
     volumes = [f"--volume={FOLDER / source}:{place}" for source, place in mounts.items()]
-    agent = Program("agent", [*command, "run", "--name=agent", "--network=host", *volumes, image], 12345, "/-/ready")
+    agent = Program(
+        "agent",
+        [*command, "run", "--name=agent", "--network=host", *volumes, image],
+        12345,
+        "/-/ready",
+    )
     try:
         start(agent)
         received.expect(["of root", "of a module", ENTRY])
@@ -55,13 +78,38 @@ def test() -> None:
         def shell(script: str, user: int = 0) -> str:
             return run(*command, "exec", f"--user={user}", "agent", "bash", "-c", script)
 
-        shell("echo >/dev/tcp/127.0.0.1/12345 && sh -c 'sleep 0' && ssh -V && grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt")
+        shell(
+            "echo >/dev/tcp/127.0.0.1/12345 && sh -c 'sleep 0' && ssh -V && grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt"
+        )
         licences = shell(LICENCES)
-        if missing := [name for name in ("tokio ", "jemalloc/COPYING", "zstd/LICENSE", "aws-lc", "Rust's standard library") if name not in licences]:
+        if missing := [
+            name
+            for name in (
+                "tokio ",
+                "jemalloc/COPYING",
+                "zstd/LICENSE",
+                "aws-lc",
+                "Rust's standard library",
+            )
+            if name not in licences
+        ]:
             fail(f"no licence texts for {missing}")
         # No flag for the storage, as in many Compose files, and a user that the image does not know.
-        other = Program("other", [*command, "exec", "--user=1234", "agent", "alloy", "run", "/dev/null", "--server.http.listen-addr=127.0.0.1:12346"],
-                        12346, "/-/ready")
+        other = Program(
+            "other",
+            [
+                *command,
+                "exec",
+                "--user=1234",
+                "agent",
+                "alloy",
+                "run",
+                "/dev/null",
+                "--server.http.listen-addr=127.0.0.1:12346",
+            ],
+            12346,
+            "/-/ready",
+        )
         start(other)
         wait_until("it has its storage", lambda: "lock" in shell("ls -a /data-alloy"))
         say("default paths, shell and licences are there")
@@ -73,13 +121,27 @@ def write_files() -> None:
     for folder in ("logs/pods/a", "logs/journal", "repository", "data"):
         (FOLDER / folder).mkdir(parents=True)
     (FOLDER / "logs/pods").chmod(0o750)
-    files = {"logs/pods/a/0.log": "of root\n", "logs/module.log": "of a module\n", "repository/module.alloy": MODULE, "config.alloy": CONFIG}
+    files = {
+        "logs/pods/a/0.log": "of root\n",
+        "logs/module.log": "of a module\n",
+        "repository/module.alloy": MODULE,
+        "config.alloy": CONFIG,
+    }
     for name, text in files.items():
         (FOLDER / name).write_text(text.replace("; ", "\n"))
     entry = f"__REALTIME_TIMESTAMP={time.time_ns() // 1000}\n__MONOTONIC_TIMESTAMP=1\n_BOOT_ID={'1' * 32}\nMESSAGE={ENTRY}\n\n"
     run(JOURNAL_REMOTE, f"--output={FOLDER}/logs/journal/system.journal", "-", text=entry)
     for words in (["init", "--initial-branch=main"], ["add", "."], ["commit", "--message=module"]):
-        run("git", "-C", "repository", "-c", "user.name=test", "-c", "user.email=test@example.com", *words)
+        run(
+            "git",
+            "-C",
+            "repository",
+            "-c",
+            "user.name=test",
+            "-c",
+            "user.email=test@example.com",
+            *words,
+        )
 
 
 def fetch_base() -> None:
@@ -89,15 +151,36 @@ def fetch_base() -> None:
             subprocess.run([sys.executable, TOOLS / "base.py", BASE, ARCH], check=True)
         with (BASE / "metadata.json").open("wb") as metadata:
             target = f"{platform.machine()}-unknown-linux-gnu"
-            subprocess.run(["cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={target}"], cwd=ROOT, stdout=metadata, check=True)
+            subprocess.run(
+                [
+                    "cargo",
+                    "metadata",
+                    "--locked",
+                    "--format-version=1",
+                    f"--filter-platform={target}",
+                ],
+                cwd=ROOT,
+                stdout=metadata,
+                check=True,
+            )
         with (BASE / "licences").open("wb") as licences:
-            subprocess.run([sys.executable, TOOLS / "licences.py", BASE / "metadata.json"], stdout=licences, check=True)
+            subprocess.run(
+                [sys.executable, TOOLS / "licences.py", BASE / "metadata.json"],
+                stdout=licences,
+                check=True,
+            )
         # Another test may be reading the file.
         (BASE / "licences").replace(BASE / "THIRD-PARTY-LICENSES")
 
 
 def make_image(name: str, program: object, *flags: str) -> pathlib.Path:
-    run(sys.executable, TOOLS / "oci.py", *flags, FOLDER / name, f"{ARCH}={program},{BASE},{BASE}/THIRD-PARTY-LICENSES")
+    run(
+        sys.executable,
+        TOOLS / "oci.py",
+        *flags,
+        FOLDER / name,
+        f"{ARCH}={program},{BASE},{BASE}/THIRD-PARTY-LICENSES",
+    )
     return FOLDER / name
 
 
@@ -115,4 +198,9 @@ def fetch() -> str:
 
 
 if __name__ == "__main__":
-    main(test, "OK: the image does what Grafana's does.", needs=("podman", "git", "apt-get"), fetch=fetch)
+    main(
+        test,
+        "OK: the image does what Grafana's does.",
+        needs=("podman", "git", "apt-get"),
+        fetch=fetch,
+    )

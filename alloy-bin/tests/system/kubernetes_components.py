@@ -13,10 +13,27 @@ import pathlib
 import shutil
 
 from lib import FOLDER, Agent, fail, main, run, say, start, wait_until
-from lib.kubernetes import BY_FILE, BY_HAND, CERTIFICATE, HOST, NEEDS, SERVER, SLICES, TOKEN, Json, create, node, pod, request, start_api
+from lib.kubernetes import (
+    BY_FILE,
+    BY_HAND,
+    CERTIFICATE,
+    HOST,
+    NEEDS,
+    SERVER,
+    SLICES,
+    TOKEN,
+    Json,
+    create,
+    node,
+    pod,
+    request,
+    start_api,
+)
 from lib.otlp import items, message, plain
 
-VALUES = Agent("values", f"""
+VALUES = Agent(
+    "values",
+    f"""
 remote.kubernetes.secret "store" {{ namespace = "values"; name = "store"; poll_frequency = "1s"; client {{ {BY_FILE} }} }}
 remote.kubernetes.configmap "store" {{ namespace = "values"; name = "store"; poll_frequency = "1s"; client {{ {BY_FILE} }} }}
 prometheus.remote_write "store" {{
@@ -26,11 +43,31 @@ prometheus.remote_write "store" {{
   }}
   endpoint {{ url = "http://127.0.0.1:1/"; bearer_token = remote.kubernetes.secret.store.data["label"] }}
 }}
-""")
-NAMES = ["k8s.namespace.name", "k8s.pod.name", "k8s.pod.uid", "k8s.pod.ip", "k8s.pod.start_time", "k8s.node.name", "k8s.node.uid", "k8s.replicaset.name",
-         "k8s.replicaset.uid", "k8s.deployment.name", "k8s.deployment.uid", "k8s.cluster.uid", "k8s.container.name", "container.id", "container.image.name",
-         "container.image.tag", "service.name", "service.instance.id"]
-ONE = Agent("attributes", f"""
+""",
+)
+NAMES = [
+    "k8s.namespace.name",
+    "k8s.pod.name",
+    "k8s.pod.uid",
+    "k8s.pod.ip",
+    "k8s.pod.start_time",
+    "k8s.node.name",
+    "k8s.node.uid",
+    "k8s.replicaset.name",
+    "k8s.replicaset.uid",
+    "k8s.deployment.name",
+    "k8s.deployment.uid",
+    "k8s.cluster.uid",
+    "k8s.container.name",
+    "container.id",
+    "container.image.name",
+    "container.image.tag",
+    "service.name",
+    "service.instance.id",
+]
+ONE = Agent(
+    "attributes",
+    f"""
 otelcol.receiver.otlp "in" {{ http {{ endpoint = "127.0.0.1:4318" }}; output {{ logs = [otelcol.processor.k8sattributes.pods.input] }} }}
 otelcol.processor.k8sattributes "pods" {{
   pod_delete_grace_period = "5s"
@@ -58,7 +95,13 @@ otelcol.exporter.loadbalancing "all" {{
   resolver {{ kubernetes {{ service = "web.shop" }} }}
   protocol {{ otlp {{ client {{ tls {{ insecure = true }} }} }} }}
 }}
-""", environment={"K8S_NODE_NAME": "n1", "KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": "6443"})
+""",
+    environment={
+        "K8S_NODE_NAME": "n1",
+        "KUBERNETES_SERVICE_HOST": HOST,
+        "KUBERNETES_SERVICE_PORT": "6443",
+    },
+)
 
 
 def test() -> None:
@@ -76,12 +119,17 @@ def test() -> None:
 
 def check_values() -> None:
     create("/api/v1/namespaces", {"metadata": {"name": "values"}})
-    create("/api/v1/namespaces/values/configmaps", {"metadata": {"name": "store"}, "data": {"label": "public-1"}})
+    create(
+        "/api/v1/namespaces/values/configmaps",
+        {"metadata": {"name": "store"}, "data": {"label": "public-1"}},
+    )
     make_secret("hidden-1")
     start(VALUES)
     wait_labels("public-1", "hidden-1")
     request("PATCH", "/api/v1/namespaces/values/configmaps/store", {"data": {"label": "public-2"}})
-    request("PATCH", "/api/v1/namespaces/values/secrets/store", {"data": {"label": encoded("hidden-2")}})
+    request(
+        "PATCH", "/api/v1/namespaces/values/secrets/store", {"data": {"label": encoded("hidden-2")}}
+    )
     wait_labels("public-2", "hidden-2")
     say("a changed Secret and ConfigMap are in use")
     request("DELETE", "/api/v1/namespaces/values/secrets/store")
@@ -93,7 +141,10 @@ def check_values() -> None:
 
 
 def make_secret(label: str) -> None:
-    create("/api/v1/namespaces/values/secrets", {"metadata": {"name": "store"}, "data": {"label": encoded(label), "other": "/+8="}})
+    create(
+        "/api/v1/namespaces/values/secrets",
+        {"metadata": {"name": "store"}, "data": {"label": encoded(label), "other": "/+8="}},
+    )
 
 
 def encoded(text: str) -> str:
@@ -102,19 +153,41 @@ def encoded(text: str) -> str:
 
 def wait_labels(*wanted: str) -> None:
     """The values are arguments of another component."""
-    wait_until(f"the labels are {wanted}", lambda: all(
-        f'"{text}"' in VALUES.get("/api/v0/web/components/prometheus.remote_write.store") for text in wanted))
+    wait_until(
+        f"the labels are {wanted}",
+        lambda: all(
+            f'"{text}"' in VALUES.get("/api/v0/web/components/prometheus.remote_write.store")
+            for text in wanted
+        ),
+    )
 
 
 def check_attributes() -> None:
     create("/api/v1/namespaces", {"metadata": {"name": "shop", "labels": {"team": "red"}}})
-    system = wait_until("the namespace of the system is there", lambda: request("GET", "/api/v1/namespaces/kube-system", is_sure=False))
+    system = wait_until(
+        "the namespace of the system is there",
+        lambda: request("GET", "/api/v1/namespaces/kube-system", is_sure=False),
+    )
     machine = create("/api/v1/nodes", *node("n1", 1))
-    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}}
+    template = {
+        "metadata": {"labels": {"app": "web"}},
+        "spec": {"containers": [{"name": "web", "image": "web:1"}]},
+    }
     spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
-    deployment = create("/apis/apps/v1/namespaces/shop/deployments", {"metadata": {"name": "web"}, "spec": spec})
-    owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": deployment["metadata"]["uid"], "controller": True}
-    replicas = create("/apis/apps/v1/namespaces/shop/replicasets", {"metadata": {"name": "web-abc", "ownerReferences": [owner]}, "spec": spec})
+    deployment = create(
+        "/apis/apps/v1/namespaces/shop/deployments", {"metadata": {"name": "web"}, "spec": spec}
+    )
+    owner = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "name": "web",
+        "uid": deployment["metadata"]["uid"],
+        "controller": True,
+    }
+    replicas = create(
+        "/apis/apps/v1/namespaces/shop/replicasets",
+        {"metadata": {"name": "web-abc", "ownerReferences": [owner]}, "spec": spec},
+    )
 
     def make_pod(number: int) -> Json:
         """Creates a pod with the address 127.0.1.NUMBER, from which a client can send. Returns the attributes that its lines must get."""
@@ -122,28 +195,72 @@ def check_attributes() -> None:
         body["metadata"]["ownerReferences"][0]["uid"] = replicas["metadata"]["uid"]
         made = create("/api/v1/namespaces/shop/pods", body, status)["metadata"]
         return {
-            "k8s.namespace.name": "shop", "k8s.pod.name": f"web-abc-{number}", "k8s.pod.uid": made["uid"], "k8s.pod.ip": f"127.0.1.{number}",
-            "k8s.pod.start_time": made["creationTimestamp"], "k8s.node.name": "n1", "k8s.node.uid": machine["metadata"]["uid"],
-            "k8s.replicaset.name": "web-abc", "k8s.replicaset.uid": replicas["metadata"]["uid"], "k8s.deployment.name": "web",
-            "k8s.deployment.uid": deployment["metadata"]["uid"], "k8s.cluster.uid": system["metadata"]["uid"], "label": "web",
-            "label.kubernetes.io/x-y": "1", "team": "red", "note": 'a "quoted" one'}
+            "k8s.namespace.name": "shop",
+            "k8s.pod.name": f"web-abc-{number}",
+            "k8s.pod.uid": made["uid"],
+            "k8s.pod.ip": f"127.0.1.{number}",
+            "k8s.pod.start_time": made["creationTimestamp"],
+            "k8s.node.name": "n1",
+            "k8s.node.uid": machine["metadata"]["uid"],
+            "k8s.replicaset.name": "web-abc",
+            "k8s.replicaset.uid": replicas["metadata"]["uid"],
+            "k8s.deployment.name": "web",
+            "k8s.deployment.uid": deployment["metadata"]["uid"],
+            "k8s.cluster.uid": system["metadata"]["uid"],
+            "label": "web",
+            "label.kubernetes.io/x-y": "1",
+            "team": "red",
+            "note": 'a "quoted" one',
+        }
 
     first = make_pod(1)
-    members = [{"addresses": [f"10.20.0.{number}"], "conditions": {"ready": number != 3}} for number in (1, 2, 3)]
-    create(SLICES, {"addressType": "IPv4", "metadata": {"name": "web-x", "labels": {"kubernetes.io/service-name": "web"}},
-                    "ports": [{"port": 4317}], "endpoints": members})
+    members = [
+        {"addresses": [f"10.20.0.{number}"], "conditions": {"ready": number != 3}}
+        for number in (1, 2, 3)
+    ]
+    create(
+        SLICES,
+        {
+            "addressType": "IPv4",
+            "metadata": {"name": "web-x", "labels": {"kubernetes.io/service-name": "web"}},
+            "ports": [{"port": 4317}],
+            "endpoints": members,
+        },
+    )
     start(ONE)
-    wait_until("two endpoints are known", lambda: ONE.total("otelcol_loadbalancer_num_backends") == 2)
+    wait_until(
+        "two endpoints are known", lambda: ONE.total("otelcol_loadbalancer_num_backends") == 2
+    )
     request("PATCH", f"{SLICES}/web-x", {"endpoints": members[:1]})
     wait_until("one endpoint is left", lambda: ONE.total("otelcol_loadbalancer_num_backends") == 1)
 
     by_id = {"k8s.pod.uid": first["k8s.pod.uid"]}
-    named = {"k8s.pod.name": "web-abc-1", "k8s.namespace.name": "shop", "k8s.container.name": "side"}
+    named = {
+        "k8s.pod.name": "web-abc-1",
+        "k8s.namespace.name": "shop",
+        "k8s.container.name": "side",
+    }
     expect("by the address of the connection", {}, 1, first)
     expect("by the ID of the pod", by_id, 0, first)
-    expect("a container by the names", named, 0, first | named | {"container.id": "side1", "container.image.name": "side", "container.image.tag": "2"})
-    expect("what is there stays", by_id | {"k8s.node.name": "mine"}, 0, first | {"k8s.node.name": "mine"})
-    if (stranger := seen({}, 9)) != {"k8s.pod.ip": "127.0.1.9", "k8s.node.name": "n1", "k8s.node.uid": first["k8s.node.uid"]}:
+    expect(
+        "a container by the names",
+        named,
+        0,
+        first
+        | named
+        | {"container.id": "side1", "container.image.name": "side", "container.image.tag": "2"},
+    )
+    expect(
+        "what is there stays",
+        by_id | {"k8s.node.name": "mine"},
+        0,
+        first | {"k8s.node.name": "mine"},
+    )
+    if (stranger := seen({}, 9)) != {
+        "k8s.pod.ip": "127.0.1.9",
+        "k8s.node.name": "n1",
+        "k8s.node.uid": first["k8s.node.uid"],
+    }:
         fail(f"a stranger has {stranger}")
     second = make_pod(2)
     wait_until("the second pod is known", lambda: "k8s.pod.uid" in seen({}, 2))
@@ -157,18 +274,32 @@ def check_attributes() -> None:
 def seen(resource: Json, client: int) -> Json:
     """Sends a line from the address of this pod, or from another one, and returns the attributes with which it arrives."""
     before = len(list(items(FOLDER / "lines", "logs")))
-    connection = http.client.HTTPConnection("127.0.0.1", 4318, timeout=60, source_address=(f"127.0.1.{client}" if client else "127.0.0.1", 0))
-    connection.request("POST", "/v1/logs", json.dumps(message("logs", resource, [{}])), {"Content-Type": "application/json"})
+    connection = http.client.HTTPConnection(
+        "127.0.0.1",
+        4318,
+        timeout=60,
+        source_address=(f"127.0.1.{client}" if client else "127.0.0.1", 0),
+    )
+    connection.request(
+        "POST",
+        "/v1/logs",
+        json.dumps(message("logs", resource, [{}])),
+        {"Content-Type": "application/json"},
+    )
     if (status := connection.getresponse().status) != 200:
         fail(f"a line is answered with {status}")
     connection.close()
-    resource, _, _ = wait_until("the line has arrived", lambda: list(items(FOLDER / "lines", "logs"))[before:])[0]
+    resource, _, _ = wait_until(
+        "the line has arrived", lambda: list(items(FOLDER / "lines", "logs"))[before:]
+    )[0]
     return plain(resource.get("attributes", []))
 
 
 def expect(what: str, resource: Json, client: int, wanted: Json) -> None:
     found = seen(resource, client)
-    if different := {name: (text, found.get(name)) for name, text in wanted.items() if found.get(name) != text}:
+    if different := {
+        name: (text, found.get(name)) for name, text in wanted.items() if found.get(name) != text
+    }:
         fail(f"{what}: expected and seen are {different}; all: {found}")
     say(f"{what}: {len(wanted)} attributes are right")
 

@@ -19,17 +19,48 @@ ROLES = ("pod", "node", "service", "endpoints", "endpointslice", "ingress")
 OTHERS = ("job", "__scheme__", "__metrics_path__", "__scrape_interval__", "__scrape_timeout__")
 Targets = set[frozenset[tuple[str, str]]]
 # Metadata of nodes and namespaces, as far as the role has it.
-METADATA = {role: {"node": role in ("pod", "endpoints", "endpointslice"), "namespace": role != "node"} for role in ROLES}
-PEER = Prometheus(config=json.dumps({"scrape_configs": [{"job_name": role, "relabel_configs": [{"action": "drop"}], "kubernetes_sd_configs": [{
-    "role": role, "api_server": "https://127.0.0.1:6443", "authorization": {"credentials": TOKEN}, "tls_config": {"insecure_skip_verify": True},
-    "attach_metadata": METADATA[role]}]} for role in ROLES]}))
-ONE = Agent("agent", "\n".join(
-    f'discovery.kubernetes "{role}" {{ role = "{role}"; {BY_HAND if role in ("pod", "node") else BY_FILE}; '
-    f'attach_metadata {{ node = {json.dumps(METADATA[role]["node"])}; namespace = {json.dumps(METADATA[role]["namespace"])} }} }}' for role in ROLES))
-SCOPED = Agent("scoped", f"""
+METADATA = {
+    role: {"node": role in ("pod", "endpoints", "endpointslice"), "namespace": role != "node"}
+    for role in ROLES
+}
+PEER = Prometheus(
+    config=json.dumps(
+        {
+            "scrape_configs": [
+                {
+                    "job_name": role,
+                    "relabel_configs": [{"action": "drop"}],
+                    "kubernetes_sd_configs": [
+                        {
+                            "role": role,
+                            "api_server": "https://127.0.0.1:6443",
+                            "authorization": {"credentials": TOKEN},
+                            "tls_config": {"insecure_skip_verify": True},
+                            "attach_metadata": METADATA[role],
+                        }
+                    ],
+                }
+                for role in ROLES
+            ]
+        }
+    )
+)
+ONE = Agent(
+    "agent",
+    "\n".join(
+        f'discovery.kubernetes "{role}" {{ role = "{role}"; {BY_HAND if role in ("pod", "node") else BY_FILE}; '
+        f"attach_metadata {{ node = {json.dumps(METADATA[role]['node'])}; namespace = {json.dumps(METADATA[role]['namespace'])} }} }}"
+        for role in ROLES
+    ),
+)
+SCOPED = Agent(
+    "scoped",
+    f"""
 discovery.kubernetes "own" {{ role = "pod"; {BY_FILE} }}
 discovery.kubernetes "all" {{ role = "pod"; all_nodes = true; {BY_FILE} }}
-""", environment={"ALLOY_DISCOVERY_NODE": "node-2"})
+""",
+    environment={"ALLOY_DISCOVERY_NODE": "node-2"},
+)
 
 
 def test() -> None:
@@ -50,8 +81,13 @@ def test() -> None:
     start(SCOPED)
     pods = found(ONE, "pod")
     own = {target for target in pods if ("__meta_kubernetes_pod_node_name", "node-2") in target}
-    wait_until("an agent on one node of many finds its own pods, unless it is told otherwise",
-               lambda: (len(found(SCOPED, "own")), len(found(SCOPED, "all"))) == (len(own), len(pods)) and own != pods)
+    wait_until(
+        "an agent on one node of many finds its own pods, unless it is told otherwise",
+        lambda: (
+            (len(found(SCOPED, "own")), len(found(SCOPED, "all"))) == (len(own), len(pods))
+            and own != pods
+        ),
+    )
     if "only what is on this node is discovered" not in SCOPED.said():
         fail("the agent does not say that it finds only what is on its node")
 
@@ -62,38 +98,98 @@ def make_objects() -> None:
     for number in (1, 2):
         create("/api/v1/nodes", *node(f"node-{number}", number))
     for number in range(6):
-        create(f"{SHOP}/pods", *pod(f"web-{number}", number, f"node-{number % 2 + 1}", is_ready=number != 3))
+        create(
+            f"{SHOP}/pods",
+            *pod(f"web-{number}", number, f"node-{number % 2 + 1}", is_ready=number != 3),
+        )
     create("/api/v1/namespaces/other/pods", *pod("lonely", 20, "node-1"))
     body, _ = pod("waits", 21, "")
     del body["spec"]["nodeName"]
     create(f"{SHOP}/pods", body)
     for name, metadata, spec in (
-        ("web", {"labels": {"app": "web"}, "annotations": {"a.b/c": "d"}}, {"ports": [{"name": "http", "port": 80, "targetPort": 8080}]}),
+        (
+            "web",
+            {"labels": {"app": "web"}, "annotations": {"a.b/c": "d"}},
+            {"ports": [{"name": "http", "port": 80, "targetPort": 8080}]},
+        ),
         ("headless", {}, {"clusterIP": "None", "ports": [{"port": 81}]}),
-        ("outside", {}, {"type": "ExternalName", "externalName": "example.com", "ports": [{"port": 82}]}),
+        (
+            "outside",
+            {},
+            {"type": "ExternalName", "externalName": "example.com", "ports": [{"port": 82}]},
+        ),
         ("balanced", {}, {"type": "LoadBalancer", "ports": [{"name": "x", "port": 83}]}),
     ):
         create(f"{SHOP}/services", {"metadata": {"name": name, **metadata}, "spec": spec})
     api.write_endpoints("POST", *range(6))
-    create(SLICES, {"addressType": "IPv6", "metadata": {"name": "empty", "labels": {"kubernetes.io/service-name": "none"}}, "endpoints": [], "ports": []})
-    create(SLICES, {"addressType": "IPv6", "metadata": {"name": "six"}, "endpoints": [{"addresses": ["fd00::1"]}], "ports": [{"port": 90}]})
-    backend = {"pathType": "ImplementationSpecific", "backend": {"service": {"name": "web", "port": {"number": 80}}}}
-    rules = [{"host": "a.example.com", "http": {"paths": [{"path": "/x", **backend}, {"path": "", **backend}]}},
-             {"host": "b.c.example.com", "http": {"paths": [{"path": "/y", **backend}]}}, {"host": "plain.org"}]
-    create("/apis/networking.k8s.io/v1/namespaces/shop/ingresses", {
-        "metadata": {"name": "front", "labels": {"a": "b"}, "annotations": {"k.l/m": "n"}},
-        "spec": {"ingressClassName": "nginx", "tls": [{"hosts": ["*.example.com"], "secretName": "s"}], "rules": rules}})
+    create(
+        SLICES,
+        {
+            "addressType": "IPv6",
+            "metadata": {"name": "empty", "labels": {"kubernetes.io/service-name": "none"}},
+            "endpoints": [],
+            "ports": [],
+        },
+    )
+    create(
+        SLICES,
+        {
+            "addressType": "IPv6",
+            "metadata": {"name": "six"},
+            "endpoints": [{"addresses": ["fd00::1"]}],
+            "ports": [{"port": 90}],
+        },
+    )
+    backend = {
+        "pathType": "ImplementationSpecific",
+        "backend": {"service": {"name": "web", "port": {"number": 80}}},
+    }
+    rules = [
+        {
+            "host": "a.example.com",
+            "http": {"paths": [{"path": "/x", **backend}, {"path": "", **backend}]},
+        },
+        {"host": "b.c.example.com", "http": {"paths": [{"path": "/y", **backend}]}},
+        {"host": "plain.org"},
+    ]
+    create(
+        "/apis/networking.k8s.io/v1/namespaces/shop/ingresses",
+        {
+            "metadata": {"name": "front", "labels": {"a": "b"}, "annotations": {"k.l/m": "n"}},
+            "spec": {
+                "ingressClassName": "nginx",
+                "tls": [{"hosts": ["*.example.com"], "secretName": "s"}],
+                "rules": rules,
+            },
+        },
+    )
 
 
 def found(agent: Agent, label: str) -> Targets:
     """Returns the targets that a component of an agent exports."""
-    targets = agent.json(f"/api/v0/web/components/discovery.kubernetes.{label}")["exports"][0]["value"]["value"]
-    return {frozenset((pair["key"], pair["value"]["value"]) for pair in target["value"] if pair["value"]["value"]) for target in targets}
+    targets = agent.json(f"/api/v0/web/components/discovery.kubernetes.{label}")["exports"][0][
+        "value"
+    ]["value"]
+    return {
+        frozenset(
+            (pair["key"], pair["value"]["value"])
+            for pair in target["value"]
+            if pair["value"]["value"]
+        )
+        for target in targets
+    }
 
 
 def found_by_prometheus(role: str) -> Targets:
-    labels = [target["discoveredLabels"] for target in PEER.ask("targets", state="dropped")["droppedTargets"]]
-    return {frozenset((name, text) for name, text in one.items() if text and name not in OTHERS) for one in labels if one["job"] == role}
+    labels = [
+        target["discoveredLabels"]
+        for target in PEER.ask("targets", state="dropped")["droppedTargets"]
+    ]
+    return {
+        frozenset((name, text) for name, text in one.items() if text and name not in OTHERS)
+        for one in labels
+        if one["job"] == role
+    }
 
 
 def compare(when: str, has: str, lacks: str = "nobody") -> None:
@@ -101,13 +197,26 @@ def compare(when: str, has: str, lacks: str = "nobody") -> None:
     begun = time.time()
     while True:
         both = {role: (found(ONE, role), found_by_prometheus(role)) for role in ROLES}
-        pods = {text for target in both["pod"][0] for name, text in target if name == "__meta_kubernetes_pod_name"}
-        if all(ours and ours == theirs for ours, theirs in both.values()) and has in pods and lacks not in pods:
-            return say(f"{when}: the same as Prometheus after {time.time() - begun:.0f} s: {({role: len(ours) for role, (ours, _) in both.items()})}")
+        pods = {
+            text
+            for target in both["pod"][0]
+            for name, text in target
+            if name == "__meta_kubernetes_pod_name"
+        }
+        if (
+            all(ours and ours == theirs for ours, theirs in both.values())
+            and has in pods
+            and lacks not in pods
+        ):
+            return say(
+                f"{when}: the same as Prometheus after {time.time() - begun:.0f} s: { ({role: len(ours) for role, (ours, _) in both.items()}) }"
+            )
         if time.time() > begun + PATIENCE_S:
             for role, (ours, theirs) in both.items():
                 for one, other in zip(ours - theirs, theirs - ours):
-                    print(f"{role}: the agent has {sorted(one - other)}, Prometheus {sorted(other - one)}")
+                    print(
+                        f"{role}: the agent has {sorted(one - other)}, Prometheus {sorted(other - one)}"
+                    )
             fail(f"{when}: not the same targets as Prometheus")
         time.sleep(0.5)
 
@@ -117,7 +226,9 @@ def change() -> None:
     api.request("PATCH", f"{SHOP}/pods/web-3/status", {"status": pod("web-3", 3, "node-2")[1]})
     api.request("PATCH", f"{SHOP}/pods/web-4", {"metadata": {"labels": {"new": "label"}}})
     api.request("DELETE", f"{SHOP}/pods/web-5?gracePeriodSeconds=0")
-    api.request("PATCH", "/api/v1/nodes/node-1", {"metadata": {"labels": {"zone/a.b": "elsewhere"}}})
+    api.request(
+        "PATCH", "/api/v1/nodes/node-1", {"metadata": {"labels": {"zone/a.b": "elsewhere"}}}
+    )
     api.request("PATCH", f"{SHOP}/services/web", {"metadata": {"annotations": {"a.b/c": "e"}}})
     api.request("DELETE", f"{SHOP}/services/headless")
     api.write_endpoints("PATCH", 0, 1, 2, 3, 4, 6)
@@ -149,8 +260,17 @@ def cut_off() -> None:
 
 def has_discovery() -> str:
     program = pathlib.Path(find("prometheus") or "").read_bytes()
-    return "" if b"discovery/kubernetes" in program else "this Prometheus finds no pods; ALLOY_TEST_PROMETHEUS names another one"
+    return (
+        ""
+        if b"discovery/kubernetes" in program
+        else "this Prometheus finds no pods; ALLOY_TEST_PROMETHEUS names another one"
+    )
 
 
 if __name__ == "__main__":
-    main(test, "OK: the same targets as Prometheus, through all of it.", (*NEEDS, "prometheus"), has_discovery)
+    main(
+        test,
+        "OK: the same targets as Prometheus, through all of it.",
+        (*NEEDS, "prometheus"),
+        has_discovery,
+    )

@@ -16,8 +16,15 @@ from lib.received import SINK, Received
 from lib.servers import Quiet, make_certificate, serve
 
 # The lines of each container with their times, by pod and name.
-LOGS = {(f"log-{number}", container): list[tuple[str, str]]() for number in range(8) for container in ("web", "side")}
-AGENTS = cluster(["lena", "mats"], SINK + f"""
+LOGS = {
+    (f"log-{number}", container): list[tuple[str, str]]()
+    for number in range(8)
+    for container in ("web", "side")
+}
+AGENTS = cluster(
+    ["lena", "mats"],
+    SINK
+    + f"""
 discovery.kubernetes "pods" {{ role = "pod"; {BY_FILE}; namespaces {{ names = ["logs"] }} }}
 loki.source.kubernetes "logs" {{
   targets = discovery.kubernetes.pods.targets; forward_to = [loki.write.sink.receiver]; client {{ {BY_FILE} }}; clustering {{ enabled = true }}
@@ -25,7 +32,8 @@ loki.source.kubernetes "logs" {{
 loki.source.kubernetes_events "events" {{
   namespaces = ["logs"]; forward_to = [loki.write.sink.receiver]; client {{ {BY_FILE} }}; clustering {{ enabled = true }}
 }}
-""")
+""",
+)
 WRITTEN, IS_OVER = list[str](), threading.Event()
 
 
@@ -64,15 +72,27 @@ def test() -> None:
     start(*AGENTS)
     writing = threading.Thread(target=write, daemon=True)
     writing.start()
-    wait_until("both read some containers, and none is read twice", lambda: all(shares()) and sum(shares()) == len(LOGS))
+    wait_until(
+        "both read some containers, and none is read twice",
+        lambda: all(shares()) and sum(shares()) == len(LOGS),
+    )
     events = []
     for what, act in (
-        ("at the start", lambda: None), ("after all streams ended", lambda: setattr(Kubelet, "life", 1)), ("after the API server was killed", restart_server),
-        ("after one agent has left", mats.stop), ("after it is back", lambda: (start(mats), wait_until("it has its share again", lambda: shares()[1]))),
+        ("at the start", lambda: None),
+        ("after all streams ended", lambda: setattr(Kubelet, "life", 1)),
+        ("after the API server was killed", restart_server),
+        ("after one agent has left", mats.stop),
+        (
+            "after it is back",
+            lambda: (start(mats), wait_until("it has its share again", lambda: shares()[1])),
+        ),
     ):
         act()
         events.append(make_event(len(events)))
-        wait_until(f"lines and events arrive {what}", lambda newest={events[-1], WRITTEN[-1]}: received.texts().keys() >= newest)
+        wait_until(
+            f"lines and events arrive {what}",
+            lambda newest={events[-1], WRITTEN[-1]}: received.texts().keys() >= newest,
+        )
         say(f"{what}: lines and events arrive")
     IS_OVER.set()
     writing.join()
@@ -86,8 +106,14 @@ def shares() -> list[float]:
 def write() -> None:
     """Writes lines into all logs: several with one time, and some a little out of order."""
     while not IS_OVER.wait(0.002):
-        key, at_ns = random.choice(list(LOGS)), time.time_ns() - (random.randrange(50_000) if random.random() < 0.1 else 0)
-        at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(at_ns // 10**9)) + f".{at_ns % 10**9:09d}Z"
+        key, at_ns = (
+            random.choice(list(LOGS)),
+            time.time_ns() - (random.randrange(50_000) if random.random() < 0.1 else 0),
+        )
+        at = (
+            time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(at_ns // 10**9))
+            + f".{at_ns % 10**9:09d}Z"
+        )
         for _ in range(random.choice((1, 1, 1, 2, 5))):
             WRITTEN.append(f"line {len(WRITTEN)} of {key}")
             LOGS[key].append((at, WRITTEN[-1]))
@@ -96,12 +122,29 @@ def write() -> None:
 def make_event(number: int) -> str:
     """Returns the line of the event."""
     now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    made = create("/api/v1/namespaces/logs/events", {
-        "metadata": {"name": f"e.{number}"}, "involvedObject": {"kind": "Pod", "namespace": "logs", "name": "log-0", "apiVersion": "v1"},
-        "reason": f"test-{number}", "message": 'said "so"', "type": "Normal", "count": 1, "source": {"component": "test"},
-        "firstTimestamp": now, "lastTimestamp": now})
-    return (f'name=log-0 kind=Pod objectAPIversion=v1 eventRV={made["metadata"]["resourceVersion"]} sourcecomponent=test reason=test-{number} '
-            'type=Normal count=1 msg="said \\"so\\"" ')
+    made = create(
+        "/api/v1/namespaces/logs/events",
+        {
+            "metadata": {"name": f"e.{number}"},
+            "involvedObject": {
+                "kind": "Pod",
+                "namespace": "logs",
+                "name": "log-0",
+                "apiVersion": "v1",
+            },
+            "reason": f"test-{number}",
+            "message": 'said "so"',
+            "type": "Normal",
+            "count": 1,
+            "source": {"component": "test"},
+            "firstTimestamp": now,
+            "lastTimestamp": now,
+        },
+    )
+    return (
+        f"name=log-0 kind=Pod objectAPIversion=v1 eventRV={made['metadata']['resourceVersion']} sourcecomponent=test reason=test-{number} "
+        'type=Normal count=1 msg="said \\"so\\"" '
+    )
 
 
 if __name__ == "__main__":

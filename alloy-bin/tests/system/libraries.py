@@ -66,7 +66,9 @@ def build() -> None:
         if OPTIONS.source == "package":
             for library in LIBRARIES:
                 cargo(ROOT, "package", "--quiet", "--no-verify", "--allow-dirty", "-p", library)
-                with tarfile.open(max(BUILT.glob(f"package/{library}-*.crate"), key=os.path.getmtime)) as archive:
+                with tarfile.open(
+                    max(BUILT.glob(f"package/{library}-*.crate"), key=os.path.getmtime)
+                ) as archive:
                     archive.extractall(outside)
                 package = next(outside.glob(f"{library}-*"))
                 cargo(package, "test", "--quiet", "--doc")
@@ -84,7 +86,11 @@ def build() -> None:
 
 
 def start(*names: str) -> None:
-    program = pathlib.Path(OPTIONS.alloy).parent / "examples/feeds" if OPTIONS.source == "workspace" else BUILT / "debug/feeds"
+    program = (
+        pathlib.Path(OPTIONS.alloy).parent / "examples/feeds"
+        if OPTIONS.source == "workspace"
+        else BUILT / "debug/feeds"
+    )
     for name in names:
         join = ",".join(ADDRESSES.values()) if MEMBERS else ADDRESSES[name]
         MEMBERS[name] = Program(name, [program, name, ADDRESSES[name], join, FOLDER / name, *FEEDS])
@@ -105,7 +111,9 @@ def said(text: str) -> int:
 def entries(*names: str) -> collections.Counter[tuple[str, int]]:
     """Returns how often each entry was printed by these members, or by all."""
     text = "".join(MEMBERS[name].said() for name in names or MEMBERS)
-    return collections.Counter((feed, int(number)) for feed, number in re.findall(r"entry (\S+) (\d+) x", text))
+    return collections.Counter(
+        (feed, int(number)) for feed, number in re.findall(r"entry (\S+) (\d+) x", text)
+    )
 
 
 def positions() -> dict[str, int]:
@@ -116,7 +124,12 @@ def positions() -> dict[str, int]:
 def wait_for_progress(*names: str) -> None:
     """Waits until each of these members prints entries, and then until each feed has ten more."""
     printed = {name: entries(name).total() for name in names}
-    wait_until(f"{', '.join(names)} print entries", lambda: all(MEMBERS[name].is_alive() and entries(name).total() > printed[name] for name in names))
+    wait_until(
+        f"{', '.join(names)} print entries",
+        lambda: all(
+            MEMBERS[name].is_alive() and entries(name).total() > printed[name] for name in names
+        ),
+    )
     before = positions()
 
     def has_advanced() -> bool:
@@ -131,7 +144,9 @@ def drill(title: str, has_crash: bool = False) -> Iterator[None]:
     """Checks that no entry is printed twice, except for the last ones before a crash."""
     before, stalls = entries(), said("Rejoined")
     yield
-    doubled = collections.Counter(feed for (feed, number), count in entries().items() if count > max(before[feed, number], 1))
+    doubled = collections.Counter(
+        feed for (feed, number), count in entries().items() if count > max(before[feed, number], 1)
+    )
     # A member that a busy machine has stalled counts as crashed.
     allowed = DOUBLED_MAX if has_crash or said("Rejoined") > stalls else 0
     if max(doubled.values(), default=0) > allowed:
@@ -153,8 +168,14 @@ def fill(path: pathlib.Path) -> None:
 def test() -> None:
     if (lines := len(SOURCE.read_text().splitlines())) > LINES_MAX:
         fail(f"{SOURCE} has {lines} lines")
-    socketserver.ThreadingTCPServer.daemon_threads, socketserver.TCPServer.request_queue_size = True, 128
-    threading.Thread(target=socketserver.ThreadingTCPServer(("127.0.0.1", 9000), Feeds).serve_forever, daemon=True).start()
+    socketserver.ThreadingTCPServer.daemon_threads, socketserver.TCPServer.request_queue_size = (
+        True,
+        128,
+    )
+    threading.Thread(
+        target=socketserver.ThreadingTCPServer(("127.0.0.1", 9000), Feeds).serve_forever,
+        daemon=True,
+    ).start()
     (FOLDER / "c").mkdir()
     run("mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", FOLDER / "c")
     start("a")
@@ -180,7 +201,10 @@ def test() -> None:
     with drill("the third stops, and starts after the two with old states", has_crash=True):
         stop("c")
         start("a", "b")
-        wait_until("a and b wait for c", lambda: all("WaitsForMembers" in MEMBERS[name].said() for name in "ab"))
+        wait_until(
+            "a and b wait for c",
+            lambda: all("WaitsForMembers" in MEMBERS[name].said() for name in "ab"),
+        )
         start("c")
         wait_for_progress("a", "b", "c")
 
@@ -221,4 +245,9 @@ def test() -> None:
 
 
 if __name__ == "__main__":
-    main(test, "OK: the program on both libraries has passed its drills.", fetch=build, source="workspace")
+    main(
+        test,
+        "OK: the program on both libraries has passed its drills.",
+        fetch=build,
+        source="workspace",
+    )

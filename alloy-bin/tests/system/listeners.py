@@ -31,7 +31,9 @@ loki.source.syslog "a" { listener { address = "HOST:2009" }; listener { address 
 """
 TCP, UDP = range(2000, 2010), range(3000, 3003)
 # The names of components that receive data.
-RECEIVER = re.compile(r"receiver$|receive_http$|^otelcol\.receiver\.(?!filelog|loki|prometheus)|^loki\.source\.(api|syslog)$")
+RECEIVER = re.compile(
+    r"receiver$|receive_http$|^otelcol\.receiver\.(?!filelog|loki|prometheus)|^loki\.source\.(api|syslog)$"
+)
 SYSCTL = pathlib.Path("/proc/sys/net/ipv6")
 
 
@@ -53,19 +55,30 @@ def test() -> None:
     check("a kernel without IPv6", "0.0.0.0", only_ipv4, only_ipv4)
 
 
-def check(name: str, host: str, clients: list[str], members: list[str], advertised: str = "") -> None:
+def check(
+    name: str, host: str, clients: list[str], members: list[str], advertised: str = ""
+) -> None:
     """Runs two members. The first has all components and shares its port with the cluster, the second has a port for the cluster."""
     one, two = Agent("one", CONFIG.replace("HOST", host)), Agent("two", "")
     one.storage, two.storage = one.storage / str(one.port), two.storage / str(two.port)
     address = f"[{advertised}]" if advertised else "10.1.1.1"
     for agent in (one, two):
-        agent.flags = [f"--server.http.listen-addr={host}:{agent.port}", "--cluster.enabled", f"--cluster.node-name={agent.name}",
-                       f"--cluster.join-addresses={address}:{one.port}", "--cluster.rejoin-interval=0s", "--cluster.advertise-interfaces=none,lo",
-                       f"--cluster.advertise-address={advertised}"]
+        agent.flags = [
+            f"--server.http.listen-addr={host}:{agent.port}",
+            "--cluster.enabled",
+            f"--cluster.node-name={agent.name}",
+            f"--cluster.join-addresses={address}:{one.port}",
+            "--cluster.rejoin-interval=0s",
+            "--cluster.advertise-interfaces=none,lo",
+            f"--cluster.advertise-address={advertised}",
+        ]
     two.flags.append(f"--cluster.listen-addr={host}:4000")
     start(one, two)
     members_agree([one, two])
-    if (found := {peer["addr"] for peer in one.json("/api/v0/web/peers")}) != {f"{address}:{one.port}", f"{address}:4000"}:
+    if (found := {peer["addr"] for peer in one.json("/api/v0/web/peers")}) != {
+        f"{address}:{one.port}",
+        f"{address}:4000",
+    }:
         fail(f"{name}: the members are at {found}")
     for hosts, tcp, udp in ((clients, [*TCP, one.port], UDP), (members, [4000], [4000, one.port])):
         for client in hosts:
@@ -73,7 +86,10 @@ def check(name: str, host: str, clients: list[str], members: list[str], advertis
                 wait_until(f"{name}: TCP {client} {port} accepts", partial(accepts, (client, port)))
             for port in udp:
                 wait_until(f"{name}: UDP {client} {port} is open", partial(is_open, (client, port)))
-    if problems := one.json("/api/v0/cluster/members")["problems"] + two.json("/api/v0/cluster/members")["problems"]:
+    if (
+        problems := one.json("/api/v0/cluster/members")["problems"]
+        + two.json("/api/v0/cluster/members")["problems"]
+    ):
         fail(f"{name}: {problems}")
     one.kill()
     two.kill()
@@ -87,7 +103,9 @@ def accepts(place: tuple[str, int]) -> bool:
 
 def is_open(place: tuple[str, int]) -> bool:
     """On loopback, the kernel refuses a datagram for a closed port at once."""
-    with socket.socket(socket.AF_INET6 if ":" in place[0] else socket.AF_INET, socket.SOCK_DGRAM) as udp:
+    with socket.socket(
+        socket.AF_INET6 if ":" in place[0] else socket.AF_INET, socket.SOCK_DGRAM
+    ) as udp:
         udp.connect(place)
         udp.send(b"")
         return udp.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0
@@ -98,13 +116,25 @@ def remove_ipv6() -> None:
     load, skip_unless, answer = 0x20, 0x15, 0x06
     socket_call = {"x86_64": 41, "aarch64": 198}[platform.machine()]
     # A filter of seccomp(2): the number of the call is at offset 0, its first argument at 16.
-    steps = [(load, 0, 0, 0), (skip_unless, 0, 3, socket_call), (load, 0, 0, 16), (skip_unless, 0, 1, socket.AF_INET6),
-             (answer, 0, 0, 0x50000 | errno.EAFNOSUPPORT), (answer, 0, 0, 0x7FFF0000)]
+    steps = [
+        (load, 0, 0, 0),
+        (skip_unless, 0, 3, socket_call),
+        (load, 0, 0, 16),
+        (skip_unless, 0, 1, socket.AF_INET6),
+        (answer, 0, 0, 0x50000 | errno.EAFNOSUPPORT),
+        (answer, 0, 0, 0x7FFF0000),
+    ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     set_seccomp, with_filter = 22, 2
-    if ctypes.CDLL(None, use_errno=True).prctl(set_seccomp, with_filter, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0):
+    if ctypes.CDLL(None, use_errno=True).prctl(
+        set_seccomp, with_filter, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0
+    ):
         fail(f"no filter of system calls: {os.strerror(ctypes.get_errno())}")
 
 
 if __name__ == "__main__":
-    main(test, "OK: all listeners serve both families.", fetch=lambda: "" if SYSCTL.exists() else "this kernel has no IPv6")
+    main(
+        test,
+        "OK: all listeners serve both families.",
+        fetch=lambda: "" if SYSCTL.exists() else "this kernel has no IPv6",
+    )

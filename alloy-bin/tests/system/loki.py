@@ -32,7 +32,9 @@ analytics: {{reporting_enabled: false}}
 REJECTED = "alloy_loki_write_rejected_entries_total"
 OVERRIDES = "overrides: {limits: {max_line_size: 1000, max_global_streams_per_user: 2, reject_old_samples_max_age: 1h}}"
 NUMBER = 'stage.regex { expression = "line (?P<number>[0-9]+)" }; stage.structured_metadata { values = { number = "" } }'
-ONE = Agent("agent", f"""
+ONE = Agent(
+    "agent",
+    f"""
 local.file_match "logs" {{ path_targets = [
   {{ __path__ = "{FOLDER}/a.txt", job = "logs", team = "a" }}, {{ __path__ = "{FOLDER}/b.txt", job = "logs", team = "b" }},
   {{ __path__ = "{FOLDER}/backlog.txt", job = "backlog", team = "backlog" }},
@@ -50,14 +52,21 @@ loki.write "loki" {{
     url = "http://127.0.0.1:3100/loki/api/v1/push"; batch_wait = "200ms"; min_backoff_period = "100ms"; max_backoff_period = "1s"; tenant_id = "nobody"
   }}
 }}
-""")
+""",
+)
 # What Loki must have, by tenant.
-EXPECTED: dict[str, set[str]] = {tenant: set() for tenant in ("a", "b", "hand", "limits", "large", "collector")}
+EXPECTED: dict[str, set[str]] = {
+    tenant: set() for tenant in ("a", "b", "hand", "limits", "large", "collector")
+}
 EXPECTED["backlog"] = {f"line {number} {LONG}" for number in range(20_000)}
 
 
 def test() -> None:
-    for name, text in (("loki.yml", CONFIG), ("overrides.yml", OVERRIDES), ("backlog.txt", "\n".join(sorted(EXPECTED["backlog"])) + "\n")):
+    for name, text in (
+        ("loki.yml", CONFIG),
+        ("overrides.yml", OVERRIDES),
+        ("backlog.txt", "\n".join(sorted(EXPECTED["backlog"])) + "\n"),
+    ):
         (FOLDER / name).write_text(text)
     start(LOKI, ONE)
     writer = Writer(FOLDER / "a.txt", FOLDER / "b.txt")
@@ -77,19 +86,33 @@ def test() -> None:
     written = writer.end()
     EXPECTED["b"], EXPECTED["a"] = set(written[0::2]), set(written[1::2])
     for tenant, expected in EXPECTED.items():
-        wait_until(f"all {len(expected)} lines of {tenant} are there", lambda tenant=tenant, expected=expected: expected <= lines(tenant).keys())
+        wait_until(
+            f"all {len(expected)} lines of {tenant} are there",
+            lambda tenant=tenant, expected=expected: expected <= lines(tenant).keys(),
+        )
         found = lines(tenant)
         doubled = [line for line, times in found.items() if len(times) > 1]
         say(f"{tenant:<10} {len(expected):>7} lines, {len(doubled)} doubled")
         if doubled or found.keys() != expected:
-            fail(f"{tenant} has lines that are doubled or strange: {[line[:80] for line in doubled or found.keys() - expected][:3]}")
+            fail(
+                f"{tenant} has lines that are doubled or strange: {[line[:80] for line in doubled or found.keys() - expected][:3]}"
+            )
 
 
 def push(tenant: str, *streams: list[Any]) -> None:
     """Pushes lines of numbered streams, with their times and metadata."""
-    body = json.dumps({"streams": [{"stream": {"job": tenant, "stream": str(number)}, "values": values} for number, values in enumerate(streams)]}).encode()
+    body = json.dumps(
+        {
+            "streams": [
+                {"stream": {"job": tenant, "stream": str(number)}, "values": values}
+                for number, values in enumerate(streams)
+            ]
+        }
+    ).encode()
     headers = {"Content-Type": "application/json", "X-Scope-OrgID": tenant}
-    urllib.request.urlopen(urllib.request.Request("http://127.0.0.1:3500/loki/api/v1/push", body, headers), timeout=60).close()
+    urllib.request.urlopen(
+        urllib.request.Request("http://127.0.0.1:3500/loki/api/v1/push", body, headers), timeout=60
+    ).close()
 
 
 def good(tenant: str, count: int, more: str = "") -> list[Any]:
@@ -114,21 +137,40 @@ def push_twice() -> None:
 
 def push_what_is_refused() -> None:
     """Beside good lines of the same push: too long, too old, of a third stream where two are allowed."""
-    push("limits", good("limits", 25) + stamped(["line 0 " + "x" * 2000] * 2) + good("limits", 25), good("limits", 30))
+    push(
+        "limits",
+        good("limits", 25) + stamped(["line 0 " + "x" * 2000] * 2) + good("limits", 25),
+        good("limits", 30),
+    )
     wait_until("both streams are there", lambda: len(lines("limits")) == 80)
     push("limits", stamped(["line 0 old"] * 3, 7200))
     # Loki 3.5 answers 204 if the last stream of a request is a good one, and drops the others without a word.
     push("limits", good("limits", 20), [], stamped(["line 0 third"] * 7))
     # The answer does not tell how many lines the third stream had.
     for reason, count in {"too_large": 2, "out_of_order": 3, "stream_limit": 1}.items():
-        wait_until(f"{count} lines are refused for {reason}", lambda count=count, label=f'reason="{reason}"': ONE.total(REJECTED, label) == count)
+        wait_until(
+            f"{count} lines are refused for {reason}",
+            lambda count=count, label=f'reason="{reason}"': ONE.total(REJECTED, label) == count,
+        )
 
 
 def push_what_is_large() -> None:
     """More than Loki takes at once, from clients that have not done anything odd: 8 MB, and what a Collector sends at once unless it is told otherwise."""
     push("large", good("large", 13_000, LONG))
-    names = ("service.name", "k8s.namespace.name", "k8s.pod.name", "k8s.pod.uid", "k8s.node.name", "k8s.container.name", "host.name", "os.description")
-    records = [{"timeUnixNano": at, "severityText": "INFO", "body": {"stringValue": line}} for at, line, _ in good("collector", 8192, "a request was served")]
+    names = (
+        "service.name",
+        "k8s.namespace.name",
+        "k8s.pod.name",
+        "k8s.pod.uid",
+        "k8s.node.name",
+        "k8s.container.name",
+        "host.name",
+        "os.description",
+    )
+    records = [
+        {"timeUnixNano": at, "severityText": "INFO", "body": {"stringValue": line}}
+        for at, line, _ in good("collector", 8192, "a request was served")
+    ]
     post("logs", message("logs", {name: f"{name}-{'0123456789' * 6}" for name in names}, records))
 
 
@@ -137,10 +179,24 @@ def lines(tenant: str) -> dict[str, set[int]]:
     found: dict[str, set[int]] = {}
     start_ns = time.time_ns() - 20 * 60 * 10**9
     while True:
-        query = {"query": '{job=~".+"}', "start": start_ns, "end": time.time_ns() + 10**10, "limit": PAGE_LINES, "direction": "forward"}
-        answer = json.loads(LOKI.get("/loki/api/v1/query_range?" + urllib.parse.urlencode(query), {
-            "X-Scope-OrgID": tenant, "X-Loki-Response-Encoding-Flags": "categorize-labels"}))
-        page = [(int(at), line, rest.get("structuredMetadata", {})) for stream in answer["data"]["result"] for at, line, rest in stream["values"]]
+        query = {
+            "query": '{job=~".+"}',
+            "start": start_ns,
+            "end": time.time_ns() + 10**10,
+            "limit": PAGE_LINES,
+            "direction": "forward",
+        }
+        answer = json.loads(
+            LOKI.get(
+                "/loki/api/v1/query_range?" + urllib.parse.urlencode(query),
+                {"X-Scope-OrgID": tenant, "X-Loki-Response-Encoding-Flags": "categorize-labels"},
+            )
+        )
+        page = [
+            (int(at), line, rest.get("structuredMetadata", {}))
+            for stream in answer["data"]["result"]
+            for at, line, rest in stream["values"]
+        ]
         for at, line, metadata in page:
             # Of a record of OTLP the whole record is the line.
             line = json.loads(line)["body"] if line.startswith("{") else line

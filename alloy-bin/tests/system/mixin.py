@@ -7,7 +7,9 @@ import re
 from lib import FOLDER, ROOT, Agent, fail, main, run, say, start
 
 MIXIN = ROOT / "docs/mixin"
-OURS = re.compile(r"\b(?:alloy|cluster|prometheus_remote|prometheus_scrape|loki|otelcol)_[a-z0-9_]+")
+OURS = re.compile(
+    r"\b(?:alloy|cluster|prometheus_remote|prometheus_scrape|loki|otelcol)_[a-z0-9_]+"
+)
 TRANSPORT = "rx_bytes_total rx_packets_failed_total rx_packets_total tx_bytes_total tx_packets_failed_total tx_packets_total"
 # The metrics that Grafana's dashboards and alerts for Alloy use, by what their names begin with. docs/guides/from-alloy.md lists the others,
 # which this agent does not have.
@@ -16,7 +18,8 @@ GRAFANAS = {
         component_evaluation_slow_seconds config_hash resources_machine_rx_bytes_total resources_machine_tx_bytes_total
         resources_process_cpu_seconds_total resources_process_resident_memory_bytes""",
     "cluster_": "minimum_size node_gossip_health_score node_gossip_received_events_total node_info node_peers transport_streams",
-    "cluster_transport_": TRANSPORT, "cluster_transport_stream_": TRANSPORT,
+    "cluster_transport_": TRANSPORT,
+    "cluster_transport_stream_": TRANSPORT,
     "loki_": """source_file_files_active_total source_file_read_lines_total write_dropped_bytes_total write_entry_propagation_latency_seconds
         write_request_duration_seconds write_request_size_bytes write_sent_bytes_total""",
     "otelcol_exporter_": """send_failed_log_records_total send_failed_metric_points_total send_failed_spans_total sent_log_records_total
@@ -30,9 +33,15 @@ GRAFANAS = {
 }
 # promtool would name these otherwise; dashboards and alerts for Alloy know them so.
 ALLOYS_OWN_NAMES = {
-    "alloy_component_evaluation_slow_seconds", "loki_source_file_file_bytes_total", "loki_source_file_files_active_total", "prometheus_scrape_targets_gauge"}
+    "alloy_component_evaluation_slow_seconds",
+    "loki_source_file_file_bytes_total",
+    "loki_source_file_files_active_total",
+    "prometheus_scrape_targets_gauge",
+}
 # One of each kind of component that the mixin speaks of. Nobody answers them.
-ONE = Agent("agent", f"""
+ONE = Agent(
+    "agent",
+    f"""
 prometheus.exporter.self "a" {{ }}
 prometheus.scrape "a" {{
   targets = prometheus.exporter.self.a.targets; forward_to = [prometheus.remote_write.a.receiver]; scrape_interval = "1s"; scrape_timeout = "1s"
@@ -45,21 +54,31 @@ loki.source.syslog "a" {{ listener {{ address  = "127.0.0.1:6000"; protocol = "u
 otelcol.receiver.otlp "a" {{ http {{ endpoint = "127.0.0.1:4318" }}; output {{ metrics = [otelcol.processor.batch.a.input] }} }}
 otelcol.processor.batch "a" {{ output {{ metrics = [otelcol.exporter.otlphttp.a.input] }} }}
 otelcol.exporter.otlphttp "a" {{ client {{ endpoint = "http://127.0.0.1:1" }} }}
-""", "--cluster.enabled=true")
+""",
+    "--cluster.enabled=true",
+)
 
 
 def test() -> None:
     start(ONE)
-    complaints = run("sh", "-c", "promtool check metrics 2>&1 || true", text=ONE.get("/metrics")).splitlines()
+    complaints = run(
+        "sh", "-c", "promtool check metrics 2>&1 || true", text=ONE.get("/metrics")
+    ).splitlines()
     if complaints := [line for line in complaints if line.split(" ")[0] not in ALLOYS_OWN_NAMES]:
         fail(f"promtool does not like the agent's metrics: {'; '.join(complaints)}")
     run("promtool", "check", "rules", MIXIN / "alerts.yaml")
     run("promtool", "test", "rules", MIXIN / "alerts_test.yaml")
-    queries = [target["expr"] for panel in json.loads((MIXIN / "dashboard.json").read_text())["panels"] for target in panel["targets"]]
+    queries = [
+        target["expr"]
+        for panel in json.loads((MIXIN / "dashboard.json").read_text())["panels"]
+        for target in panel["targets"]
+    ]
     alerts = re.findall(r"^ +expr: (.*)$", (MIXIN / "alerts.yaml").read_text(), re.MULTILINE)
     used = {name for text in queries + alerts for name in OURS.findall(text)}
     grafanas = {beginning + name for beginning, names in GRAFANAS.items() for name in names.split()}
-    unknown = (used | grafanas) - set(re.findall(r"^# TYPE (\S+)", ONE.get("/metrics"), re.MULTILINE))
+    unknown = (used | grafanas) - set(
+        re.findall(r"^# TYPE (\S+)", ONE.get("/metrics"), re.MULTILINE)
+    )
     if not queries or not alerts or unknown:
         fail(f"no agent shows {sorted(unknown)}")
     # promtool reads each query as if it were a rule.

@@ -9,62 +9,177 @@ from typing import Any
 from lib.otlp import Json, attributes, message, value
 
 RESOURCE = {
-    "service.name": "shop", "service_name": "shop-old", "k8s.pod.name": "shop-7d9", "k8s.namespace.name": "prod", "host.ip": ["10.0.0.1", "fe80::1"],
-    "process.command_line": "run --password=secret --verbose", "process.pid": 17, "empty": "",
+    "service.name": "shop",
+    "service_name": "shop-old",
+    "k8s.pod.name": "shop-7d9",
+    "k8s.namespace.name": "prod",
+    "host.ip": ["10.0.0.1", "fe80::1"],
+    "process.command_line": "run --password=secret --verbose",
+    "process.pid": 17,
+    "empty": "",
 }
 SCOPE = {"name": "lib", "version": "1.2", "attributes": attributes({"s": "t"})}
 T0 = 1_700_000_000_123_456_789
 ATTRIBUTES = {
-    "text": "Hello, Wörld", "name": "HTTPServerName2 x", "int": 42, "negative": -7, "double": 1.5, "whole": 3.0, "tiny": 1e-9, "huge": 1e25, "yes": True,
-    "digits": "123", "json": '{"a":1,"b":{"c":[true,null,"<x>"]},"d":1.5}', "pairs": 'k1=v1 k2="a b" k3=\'c\'', "csv": 'a,"b,c",d',
-    "list": ["x", "y", "z"], "numbers": [3, 1, 2], "objects": [{"k": "a", "v": 1}, {"k": "b", "v": 2}],
-    "map": {"inner": {"deep": "v"}, "n": 1, "t": "u"}, "path": "/user/42/list/7", "time": "2023-05-26 12:34:56",
-    "url": "https://me:pw@www.example.com:8080/a/b.html?x=1#top", "service_name": "from-item", "deployment_environment": "staging",
-    "http.request.method": "GET", "http.route": "/user/{id}",
+    "text": "Hello, Wörld",
+    "name": "HTTPServerName2 x",
+    "int": 42,
+    "negative": -7,
+    "double": 1.5,
+    "whole": 3.0,
+    "tiny": 1e-9,
+    "huge": 1e25,
+    "yes": True,
+    "digits": "123",
+    "json": '{"a":1,"b":{"c":[true,null,"<x>"]},"d":1.5}',
+    "pairs": "k1=v1 k2=\"a b\" k3='c'",
+    "csv": 'a,"b,c",d',
+    "list": ["x", "y", "z"],
+    "numbers": [3, 1, 2],
+    "objects": [{"k": "a", "v": 1}, {"k": "b", "v": 2}],
+    "map": {"inner": {"deep": "v"}, "n": 1, "t": "u"},
+    "path": "/user/42/list/7",
+    "time": "2023-05-26 12:34:56",
+    "url": "https://me:pw@www.example.com:8080/a/b.html?x=1#top",
+    "service_name": "from-item",
+    "deployment_environment": "staging",
+    "http.request.method": "GET",
+    "http.route": "/user/{id}",
 }
 
 
 def span(number: int, name: str, kind: int, more: Json) -> Json:
-    events = [{"timeUnixNano": str(T0), "name": name, "attributes": attributes({"e": value})} for name, value in (("exception", number), ("log", "x"))]
+    events = [
+        {"timeUnixNano": str(T0), "name": name, "attributes": attributes({"e": value})}
+        for name, value in (("exception", number), ("log", "x"))
+    ]
     return {
-        "traceId": f"{number:032x}", "spanId": f"{number:016x}", "parentSpanId": "" if number == 1 else f"{1:016x}", "traceState": "a=1,b=2",
-        "name": name, "kind": kind, "startTimeUnixNano": str(T0), "endTimeUnixNano": str(T0 + number * 250_000_000),
-        "attributes": attributes(ATTRIBUTES | more), "status": {"code": number % 3, "message": "m"} if number > 1 else {}, "events": events,
-        "links": [{"traceId": f"{9:032x}", "spanId": f"{9:016x}"}], "flags": 1,
+        "traceId": f"{number:032x}",
+        "spanId": f"{number:016x}",
+        "parentSpanId": "" if number == 1 else f"{1:016x}",
+        "traceState": "a=1,b=2",
+        "name": name,
+        "kind": kind,
+        "startTimeUnixNano": str(T0),
+        "endTimeUnixNano": str(T0 + number * 250_000_000),
+        "attributes": attributes(ATTRIBUTES | more),
+        "status": {"code": number % 3, "message": "m"} if number > 1 else {},
+        "events": events,
+        "links": [{"traceId": f"{9:032x}", "spanId": f"{9:016x}"}],
+        "flags": 1,
     }
 
 
 def record(number: int, severity: int, body: Any) -> Json:
     return {
-        "timeUnixNano": str(T0 + number), "observedTimeUnixNano": str(T0 + 1000), "severityNumber": severity, "severityText": "Info", "body": value(body),
-        "attributes": attributes(ATTRIBUTES), "traceId": f"{number:032x}", "spanId": f"{number:016x}", "flags": 1,
+        "timeUnixNano": str(T0 + number),
+        "observedTimeUnixNano": str(T0 + 1000),
+        "severityNumber": severity,
+        "severityText": "Info",
+        "body": value(body),
+        "attributes": attributes(ATTRIBUTES),
+        "traceId": f"{number:032x}",
+        "spanId": f"{number:016x}",
+        "flags": 1,
     }
 
 
 def metric(name: str, unit: str, kind: str, *points: Json, **more: Any) -> Json:
     times = {"startTimeUnixNano": str(T0), "timeUnixNano": str(T0 + 10**9)}
-    points = [times | {"attributes": attributes({"cpu": str(number), "job_name": "j"})} | point for number, point in enumerate(points)]
+    points = [
+        times | {"attributes": attributes({"cpu": str(number), "job_name": "j"})} | point
+        for number, point in enumerate(points)
+    ]
     return {"name": name, "unit": unit, kind: {"dataPoints": points} | more}
 
 
 MESSAGES = {
-    "traces": message("traces", RESOURCE, [
-        span(1, "GET /health", 2, {}), span(2, "query", 3, {"db.system": "postgresql", "db.name": "shop", "http.request.method": "POST"}),
-        span(3, "work", 1, {"only.third": "here"}),
-    ], SCOPE),
-    "logs": message("logs", RESOURCE, [
-        record(1, 9, '{"level":"warn","msg":"hi","nested":{"k":"v"}}'), record(2, 17, "request failed with password=abc123"),
-        record(3, 5, {"object": {"a": 1}, "text": "x"}), record(4, 13, 12.25),
-    ], SCOPE),
-    "metrics": message("metrics", RESOURCE, [
-        metric("kube_pod_info", "1", "gauge", {"asDouble": 1.5}, {"asDouble": 2.5}, {"asInt": "3"}) | {"description": "d"},
-        metric("requests", "1", "sum", {"asInt": "5"}, {"asInt": "7"}, aggregationTemporality=2, isMonotonic=True),
-        metric("latency", "s", "histogram", {"count": "6", "sum": 21.5, "bucketCounts": ["1", "2", "3"], "explicitBounds": [1.0, 5.0], "min": 0.5, "max": 9.0},
-               aggregationTemporality=1),
-        metric("sizes", "By", "exponentialHistogram", {"count": "4", "sum": 10.0, "scale": 1, "zeroCount": "1",
-                                                       "positive": {"offset": 2, "bucketCounts": ["1", "2"]}}, aggregationTemporality=2),
-        metric("gc", "s", "summary", {"count": "3", "sum": 4.5, "quantileValues": [{"quantile": 0.5, "value": 2.0}, {"quantile": 0.99, "value": 8.0}]}),
-    ], SCOPE),
+    "traces": message(
+        "traces",
+        RESOURCE,
+        [
+            span(1, "GET /health", 2, {}),
+            span(
+                2,
+                "query",
+                3,
+                {"db.system": "postgresql", "db.name": "shop", "http.request.method": "POST"},
+            ),
+            span(3, "work", 1, {"only.third": "here"}),
+        ],
+        SCOPE,
+    ),
+    "logs": message(
+        "logs",
+        RESOURCE,
+        [
+            record(1, 9, '{"level":"warn","msg":"hi","nested":{"k":"v"}}'),
+            record(2, 17, "request failed with password=abc123"),
+            record(3, 5, {"object": {"a": 1}, "text": "x"}),
+            record(4, 13, 12.25),
+        ],
+        SCOPE,
+    ),
+    "metrics": message(
+        "metrics",
+        RESOURCE,
+        [
+            metric(
+                "kube_pod_info", "1", "gauge", {"asDouble": 1.5}, {"asDouble": 2.5}, {"asInt": "3"}
+            )
+            | {"description": "d"},
+            metric(
+                "requests",
+                "1",
+                "sum",
+                {"asInt": "5"},
+                {"asInt": "7"},
+                aggregationTemporality=2,
+                isMonotonic=True,
+            ),
+            metric(
+                "latency",
+                "s",
+                "histogram",
+                {
+                    "count": "6",
+                    "sum": 21.5,
+                    "bucketCounts": ["1", "2", "3"],
+                    "explicitBounds": [1.0, 5.0],
+                    "min": 0.5,
+                    "max": 9.0,
+                },
+                aggregationTemporality=1,
+            ),
+            metric(
+                "sizes",
+                "By",
+                "exponentialHistogram",
+                {
+                    "count": "4",
+                    "sum": 10.0,
+                    "scale": 1,
+                    "zeroCount": "1",
+                    "positive": {"offset": 2, "bucketCounts": ["1", "2"]},
+                },
+                aggregationTemporality=2,
+            ),
+            metric(
+                "gc",
+                "s",
+                "summary",
+                {
+                    "count": "3",
+                    "sum": 4.5,
+                    "quantileValues": [
+                        {"quantile": 0.5, "value": 2.0},
+                        {"quantile": 0.99, "value": 8.0},
+                    ],
+                },
+            ),
+        ],
+        SCOPE,
+    ),
 }
 # Each expression is stored in an attribute of its own. One that fails leaves none.
 EXPRESSIONS = {
@@ -225,9 +340,20 @@ def lines(text: str) -> list[str]:
 def cases() -> Iterator[tuple[str, str, str, Json]]:
     """Returns the name, the signal, the component and its settings, which are the same for the agent and for the Collector."""
     for signal, context in (("traces", "span"), ("logs", "log"), ("metrics", "datapoint")):
-        texts = [f'set(attributes["out.{number:03}"], {text})' for number, text in enumerate(lines(EXPRESSIONS["all"]) + lines(EXPRESSIONS[context]))]
-        texts += [f'set(attributes["is.{number:03}"], true) where {text}' for number, text in enumerate(lines(COMPARISONS))]
-        yield f"{signal}_expressions", signal, "transform", settings("statements", signal, context, texts)
+        texts = [
+            f'set(attributes["out.{number:03}"], {text})'
+            for number, text in enumerate(lines(EXPRESSIONS["all"]) + lines(EXPRESSIONS[context]))
+        ]
+        texts += [
+            f'set(attributes["is.{number:03}"], true) where {text}'
+            for number, text in enumerate(lines(COMPARISONS))
+        ]
+        yield (
+            f"{signal}_expressions",
+            signal,
+            "transform",
+            settings("statements", signal, context, texts),
+        )
     for block in STATEMENTS.split("\n== ")[1:]:
         head, _, body = block.partition(":")
         component, name, *places = head.split()

@@ -18,13 +18,23 @@ from lib.servers import Quiet, serve, tls
 CERTIFICATE = FOLDER / "cert.pem"
 # What the site answers.
 ANSWERS: dict[str, tuple[int, bytes, dict[str, str]]] = {
-    "/redirect": (302, b"", {"Location": "/page"}), "/loop": (302, b"", {"Location": "/loop"}),
+    "/redirect": (302, b"", {"Location": "/page"}),
+    "/loop": (302, b"", {"Location": "/loop"}),
     "/login": (302, b"", {"Location": "/members", "Set-Cookie": "session=1; Path=/"}),
-    "/sets": (302, b"", {"Location": "/needs?Cookie=own%3D1&Cookie=route%3D2", "Set-Cookie": "route=2"}),
+    "/sets": (
+        302,
+        b"",
+        {"Location": "/needs?Cookie=own%3D1&Cookie=route%3D2", "Set-Cookie": "route=2"},
+    ),
     "/private": (302, b"", {"Location": "/needs?Host=shop.test#http://shop.test/private"}),
     "http://localhost:8080/proxied": (200, b"by name", {}),
-    "/app": (302, b"", {"Location": "myapp://open"}), "/many": (200, b"", {f"X-{number}": "1" for number in range(120)}),
-    "/page": (200, b"hello world\n", {"Last-Modified": "Wed, 21 Oct 2015 07:28:00 GMT", "X-Kind": "page"}),
+    "/app": (302, b"", {"Location": "myapp://open"}),
+    "/many": (200, b"", {f"X-{number}": "1" for number in range(120)}),
+    "/page": (
+        200,
+        b"hello world\n",
+        {"Last-Modified": "Wed, 21 Oct 2015 07:28:00 GMT", "X-Kind": "page"},
+    ),
 }
 
 
@@ -43,9 +53,16 @@ class Site(Quiet):
         elif self.path.startswith("/needs?"):
             # The names of the headers must have exactly this case.
             wanted = urllib.parse.parse_qsl(self.path.partition("?")[2])
-            self.answer(200 if all(part in dict(self.headers.items()).get(name, "") for name, part in wanted) else 400, b"checked")
+            self.answer(
+                200
+                if all(part in dict(self.headers.items()).get(name, "") for name, part in wanted)
+                else 400,
+                b"checked",
+            )
         elif self.path == "/secret":
-            self.answer(200 if self.headers.get("Authorization") == "Basic bWU6cGFzcw==" else 401, b"secret")
+            self.answer(
+                200 if self.headers.get("Authorization") == "Basic bWU6cGFzcw==" else 401, b"secret"
+            )
         else:
             status, body, headers = ANSWERS.get(self.path, (404, b"there is no such page", {}))
             self.answer(status, body, **headers)
@@ -71,7 +88,15 @@ class Greeter(socketserver.StreamRequestHandler):
 
 
 # What each kind of probe is told, beside its prober and its timeout, and then its targets. A word in capitals is the port of a server.
-PORTS = {"WEB": 8080, "SECURE": 8443, "MAIL": 2525, "DNS": 53, "GRPC": 2379, "CLOSED": 1, "NEWER": 9443}
+PORTS = {
+    "WEB": 8080,
+    "SECURE": 8443,
+    "MAIL": 2525,
+    "DNS": 53,
+    "GRPC": 2379,
+    "CLOSED": 1,
+    "NEWER": 9443,
+}
 PROBES = r"""
 http {preferred_ip_protocol: ip4} -> http://127.0.0.1:WEB/page http://127.0.0.1:WEB/redirect http://127.0.0.1:WEB/login http://127.0.0.1:WEB/loop \
  http://127.0.0.1:WEB/chunks http://127.0.0.1:WEB/none localhost:WEB/page http://127.0.0.1:CLOSED/ http://name.invalid/
@@ -118,14 +143,29 @@ icmp_ip4 {preferred_ip_protocol: ip4, payload_size: 1000, dont_fragment: true, t
 grpc {preferred_ip_protocol: ip4} -> 127.0.0.1:GRPC 127.0.0.1:CLOSED
 grpc_other {service: nobody} -> 127.0.0.1:GRPC
 """.replace("\\\n", "").strip()
-ROWS = [re.fullmatch(r"(([a-z]+)\w*) (.*) -> (.*)", line) or fail(line) for line in PROBES.splitlines()]
-MODULES = "modules:\n" + "".join(f"  {row[1]}: {{prober: {row[2]}, timeout: 5s, {row[2]}: {row[3]}}}\n" for row in ROWS)
-TARGETS = [(row[1], re.sub(r"[A-Z]{3,}", lambda word: str(PORTS[word[0]]), target)) for row in ROWS for target in row[4].split()]
+ROWS = [
+    re.fullmatch(r"(([a-z]+)\w*) (.*) -> (.*)", line) or fail(line) for line in PROBES.splitlines()
+]
+MODULES = "modules:\n" + "".join(
+    f"  {row[1]}: {{prober: {row[2]}, timeout: 5s, {row[2]}: {row[3]}}}\n" for row in ROWS
+)
+TARGETS = [
+    (row[1], re.sub(r"[A-Z]{3,}", lambda word: str(PORTS[word[0]]), target))
+    for row in ROWS
+    for target in row[4].split()
+]
 BLACKBOX = ["prometheus-blackbox-exporter", f"--config.file={FOLDER}/modules.yml"]
 PEER = Program("blackbox", [*BLACKBOX, "--web.listen-address=127.0.0.1:9115"], 9115)
 # The agent probes only what its configuration names.
-ONE = Agent("alloy", f'prometheus.exporter.blackbox "here" {{ config_file = "{FOLDER}/modules.yml"\n' + "\n".join(
-    f'target {{ name = "t{number}"; address = "{target}"; module = "{module}" }}' for number, (module, target) in enumerate(TARGETS)) + "\n}\n")
+ONE = Agent(
+    "alloy",
+    f'prometheus.exporter.blackbox "here" {{ config_file = "{FOLDER}/modules.yml"\n'
+    + "\n".join(
+        f'target {{ name = "t{number}"; address = "{target}"; module = "{module}" }}'
+        for number, (module, target) in enumerate(TARGETS)
+    )
+    + "\n}\n",
+)
 
 
 def test() -> None:
@@ -133,14 +173,40 @@ def test() -> None:
     make_certificates()
     serve(Site, PORTS["WEB"])
     serve(Site, PORTS["SECURE"], certificate=CERTIFICATE)
-    threading.Thread(target=socketserver.ThreadingTCPServer(("127.0.0.1", PORTS["MAIL"]), Greeter).serve_forever, daemon=True).start()
-    dns = dnsmasq("--listen-address=127.0.0.1,127.0.0.2", "--bind-interfaces", "--local=/test/", "--address=/www.example.test/192.0.2.1",
-                  "--mx-host=example.test,mail.example.test,50", "--txt-record=example.test,v=spf1,a b",
-                  "--dns-rr=ds.example.test,43,01020802abcd", "--dns-rr=key.example.test,48,01010308abcd",
-                  "--srv-host=_ldap._tcp.example.test,ldap.example.test,389,1,2", "--auth-server=ns.zone.test,127.0.0.2", "--auth-zone=zone.test")
+    threading.Thread(
+        target=socketserver.ThreadingTCPServer(("127.0.0.1", PORTS["MAIL"]), Greeter).serve_forever,
+        daemon=True,
+    ).start()
+    dns = dnsmasq(
+        "--listen-address=127.0.0.1,127.0.0.2",
+        "--bind-interfaces",
+        "--local=/test/",
+        "--address=/www.example.test/192.0.2.1",
+        "--mx-host=example.test,mail.example.test,50",
+        "--txt-record=example.test,v=spf1,a b",
+        "--dns-rr=ds.example.test,43,01020802abcd",
+        "--dns-rr=key.example.test,48,01010308abcd",
+        "--srv-host=_ldap._tcp.example.test,ldap.example.test,389,1,2",
+        "--auth-server=ns.zone.test,127.0.0.2",
+        "--auth-zone=zone.test",
+    )
     # The same program is a server in Go that speaks HTTP/2.
-    newer = Program("newer", [*BLACKBOX, f"--web.listen-address=127.0.0.1:{PORTS['NEWER']}", "--web.config.file=web.yml"], ready=str(FOLDER))
-    start(Program("etcd", ["etcd", f"--data-dir={FOLDER}/etcd"], PORTS["GRPC"], "/health"), dns, PEER, newer, ONE)
+    newer = Program(
+        "newer",
+        [
+            *BLACKBOX,
+            f"--web.listen-address=127.0.0.1:{PORTS['NEWER']}",
+            "--web.config.file=web.yml",
+        ],
+        ready=str(FOLDER),
+    )
+    start(
+        Program("etcd", ["etcd", f"--data-dir={FOLDER}/etcd"], PORTS["GRPC"], "/health"),
+        dns,
+        PEER,
+        newer,
+        ONE,
+    )
     # First with raw sockets, then with ping sockets.
     compare("without ping sockets")
     pathlib.Path("/proc/sys/net/ipv4/ping_group_range").write_text("0 0")
@@ -150,11 +216,54 @@ def test() -> None:
 def make_certificates() -> None:
     """Makes an authority, and a certificate of it for localhost."""
     key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    run("openssl", "req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-days", "30", "-subj", "/C=DE/O=Test, Inc./CN=Authority")
-    run("openssl", "req", *key, "-keyout", "cert.key", "-out", "request.pem", "-subj", "/C=DE/O=Test; Co/OU=One/OU=Two/CN=localhost/emailAddress=a@b.test")
-    (FOLDER / "names").write_text("subjectAltName=DNS:localhost,DNS:www.example.test,IP:127.0.0.1\n")
-    run("openssl", "x509", "-req", "-in", "request.pem", "-CA", "ca.pem", "-CAkey", "ca.key", "-out", "cert.pem", "-days", "10", "-extfile", "names")
-    (FOLDER / "web.yml").write_text("tls_server_config: {cert_file: cert.pem, key_file: cert.key}\n")
+    run(
+        "openssl",
+        "req",
+        "-x509",
+        *key,
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.pem",
+        "-days",
+        "30",
+        "-subj",
+        "/C=DE/O=Test, Inc./CN=Authority",
+    )
+    run(
+        "openssl",
+        "req",
+        *key,
+        "-keyout",
+        "cert.key",
+        "-out",
+        "request.pem",
+        "-subj",
+        "/C=DE/O=Test; Co/OU=One/OU=Two/CN=localhost/emailAddress=a@b.test",
+    )
+    (FOLDER / "names").write_text(
+        "subjectAltName=DNS:localhost,DNS:www.example.test,IP:127.0.0.1\n"
+    )
+    run(
+        "openssl",
+        "x509",
+        "-req",
+        "-in",
+        "request.pem",
+        "-CA",
+        "ca.pem",
+        "-CAkey",
+        "ca.key",
+        "-out",
+        "cert.pem",
+        "-days",
+        "10",
+        "-extfile",
+        "names",
+    )
+    (FOLDER / "web.yml").write_text(
+        "tls_server_config: {cert_file: cert.pem, key_file: cert.key}\n"
+    )
 
 
 def compare(when: str) -> None:
@@ -162,12 +271,21 @@ def compare(when: str) -> None:
     wrong, count, successes = [], 0, 0
     for module, target in TARGETS:
         query = urllib.parse.urlencode({"module": module, "target": target})
-        theirs, ours = parse(PEER.get(f"/probe?{query}")), parse(ONE.page("prometheus.exporter.blackbox.here", query))
+        theirs, ours = (
+            parse(PEER.get(f"/probe?{query}")),
+            parse(ONE.page("prometheus.exporter.blackbox.here", query)),
+        )
         successes += int(ours.value("probe_success"))
         count += len(theirs.series)
         # Durations differ from probe to probe.
-        wrong += [f"{module} {target}: {text}" for text in differences(ours, theirs, slack=lambda name, _: 60 if "duration" in name or "lookup" in name else 0)
-                  .values()]
+        wrong += [
+            f"{module} {target}: {text}"
+            for text in differences(
+                ours,
+                theirs,
+                slack=lambda name, _: 60 if "duration" in name or "lookup" in name else 0,
+            ).values()
+        ]
     say(f"{len(TARGETS)} probes {when}, {successes} succeed: {count} series, {len(wrong)} differ")
     if wrong:
         fail("\n".join(["the probes differ:", *wrong]))

@@ -11,22 +11,36 @@ import time
 
 from lib import Agent, Program, Prometheus, fail, main, need, say, start, wait_until
 
-SINK, SOURCE = Prometheus("sink", port=9091), Prometheus("source", """\
+SINK, SOURCE = (
+    Prometheus("sink", port=9091),
+    Prometheus(
+        "source",
+        """\
 global: {scrape_interval: 1s, scrape_timeout: 1s, external_labels: {from: source}}
 scrape_configs:
   - {job_name: both, static_configs: [{targets: ["127.0.0.1:9090", "127.0.0.1:9100"]}]}
 remote_write:
   - url: http://127.0.0.1:9000/api/v1/metrics/write
     send_exemplars: true
-""")
-EXPORTER = Program("exporter", ["prometheus-node-exporter", "--web.listen-address=127.0.0.1:9100"], 9100)
-RECEIVER = Agent("receiver", SINK.component + """
+""",
+    ),
+)
+EXPORTER = Program(
+    "exporter", ["prometheus-node-exporter", "--web.listen-address=127.0.0.1:9100"], 9100
+)
+RECEIVER = Agent(
+    "receiver",
+    SINK.component
+    + """
 prometheus.receive_http "all" { http { listen_address = "127.0.0.1"; listen_port = 9000 }; forward_to = [prometheus.remote_write.store.receiver] }
-""")
+""",
+)
 
 
 def test() -> None:
-    about = subprocess.run([need("prometheus"), "--help"], capture_output=True, check=False, text=True)
+    about = subprocess.run(
+        [need("prometheus"), "--help"], capture_output=True, check=False, text=True
+    )
     version = "2.0" if "accepted-protobuf-messages" in about.stdout + about.stderr else "1.0"
     if version == "2.0":
         SOURCE.config += "    protobuf_message: io.prometheus.write.v2.Request\n"
@@ -45,8 +59,10 @@ def test() -> None:
     theirs, ours = (samples(program, begun, ended) for program in (SOURCE, SINK))
     wrong = [key for key in theirs if theirs[key] != ours.get(key)]
     refused = SOURCE.total("prometheus_remote_storage_samples_failed_total")
-    say(f"remote write {version}: {len(theirs)} samples of {len({key[0] for key in theirs})} series in {ended - begun:.0f} s, while the agent was killed "
-        f"four times: {len(wrong)} are lost or have other values, {refused:.0f} were given up by the sender")
+    say(
+        f"remote write {version}: {len(theirs)} samples of {len({key[0] for key in theirs})} series in {ended - begun:.0f} s, while the agent was killed "
+        f"four times: {len(wrong)} are lost or have other values, {refused:.0f} were given up by the sender"
+    )
     if wrong or refused or len(theirs) < 5000:
         fail(f"the samples are not the same, such as {sorted(wrong)[:3]}")
 
@@ -60,7 +76,14 @@ def newest() -> float:
 def samples(program: Prometheus, begun: float, ended: float) -> dict[tuple[str, float], str]:
     """Returns the value of each series at each time. The sink has the external label, too."""
     rows = program.query(f'{{__name__=~".+"}}[{int(ended - begun)}s]', time=ended)
-    return {(str(sorted((name, text) for name, text in row["metric"].items() if name != "from")), at): value for row in rows for at, value in row["values"]}
+    return {
+        (
+            str(sorted((name, text) for name, text in row["metric"].items() if name != "from")),
+            at,
+        ): value
+        for row in rows
+        for at, value in row["values"]
+    }
 
 
 if __name__ == "__main__":

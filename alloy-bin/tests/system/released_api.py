@@ -21,10 +21,46 @@ Key = tuple[str, str]
 
 # cargo-semver-checks compares these.
 LIBRARIES = ("alloy_cluster", "alloy_wal")
-PRELUDE = ("Option", "Result", "Vec", "String", "Box", "Send", "Sync", "Sized", "Clone", "Copy", "Default", "Eq", "PartialEq", "Ord", "PartialOrd", "Fn",
-           "FnMut", "FnOnce", "Into", "From", "AsRef", "Iterator", "IntoIterator", "ExactSizeIterator", "DoubleEndedIterator", "Future", "Extend",
-           "FromIterator", "TryFrom")
-UNCHECKED_TRAITS = ("Drop", "Freeze", "StructuralPartialEq", "Unpin", "UnsafeUnpin", "UnwindSafe", "RefUnwindSafe")
+PRELUDE = (
+    "Option",
+    "Result",
+    "Vec",
+    "String",
+    "Box",
+    "Send",
+    "Sync",
+    "Sized",
+    "Clone",
+    "Copy",
+    "Default",
+    "Eq",
+    "PartialEq",
+    "Ord",
+    "PartialOrd",
+    "Fn",
+    "FnMut",
+    "FnOnce",
+    "Into",
+    "From",
+    "AsRef",
+    "Iterator",
+    "IntoIterator",
+    "ExactSizeIterator",
+    "DoubleEndedIterator",
+    "Future",
+    "Extend",
+    "FromIterator",
+    "TryFrom",
+)
+UNCHECKED_TRAITS = (
+    "Drop",
+    "Freeze",
+    "StructuralPartialEq",
+    "Unpin",
+    "UnsafeUnpin",
+    "UnwindSafe",
+    "RefUnwindSafe",
+)
 # rustdoc names an item of another project by its definition. These patterns remove the private modules from such a path.
 FOREIGN_PATHS = (
     (r"^(core|alloc)::", "std::"),
@@ -36,7 +72,10 @@ FOREIGN_PATHS = (
     (r"^rustls::verify::Server", "rustls::client::danger::Server"),
     (r"^tokio::runtime::task::", "tokio::task::"),
     (r"^std::fmt::Debug$", "Debug"),
-    (r"^(std::(collections|ffi|net|ops|io|num|iter|str|future|os::fd)|tokio::(net|task|time|sync::mpsc)|tokio_util::sync)::.*::", r"\1::"),
+    (
+        r"^(std::(collections|ffi|net|ops|io|num|iter|str|future|os::fd)|tokio::(net|task|time|sync::mpsc)|tokio_util::sync)::.*::",
+        r"\1::",
+    ),
     (r"^(axum::response|hyper::body|http_body_util::combinators|rustls::pki_types)::.*::", r"\1::"),
     (r"^(bytes|clap|maxminddb|prost|regex|serde_json)::.*::", r"\1::"),
     (r"::(once_lock|poison::mutex|semaphore|client::client_conn|server::server_conn)::", "::"),
@@ -54,7 +93,9 @@ class Api:
     """The public items of all crates, with their paths."""
 
     def __init__(self, folder: pathlib.Path) -> None:
-        self.crates: dict[str, Json] = {file.stem: json.loads(file.read_text()) for file in sorted(folder.glob("alloy_*.json"))}
+        self.crates: dict[str, Json] = {
+            file.stem: json.loads(file.read_text()) for file in sorted(folder.glob("alloy_*.json"))
+        }
         self.items: dict[Key, tuple[Json, Json]] = {}
         for crate in self.crates.values():
             for number, item in crate["index"].items():
@@ -64,7 +105,10 @@ class Api:
         for name in self.crates:
             self.add_module(name, (name, "module"))
         self.paths: dict[Key, str] = {}
-        for module in sorted(self.modules, key=lambda path: (path.startswith("alloy_bin"), path.count("::"), len(path))):
+        for module in sorted(
+            self.modules,
+            key=lambda path: (path.startswith("alloy_bin"), path.count("::"), len(path)),
+        ):
             for name, key in self.modules[module]:
                 self.paths.setdefault(key, f"{module}::{name}")
 
@@ -86,7 +130,11 @@ class Api:
             elif use["is_glob"]:
                 from_globs |= self.members(key_of(crate, use["id"]))
             else:
-                named[use["name"]] = key_of(crate, use["id"]) if str(use["id"]) in crate["paths"] else (use["source"], "hidden")
+                named[use["name"]] = (
+                    key_of(crate, use["id"])
+                    if str(use["id"]) in crate["paths"]
+                    else (use["source"], "hidden")
+                )
         return from_globs | named
 
 
@@ -119,7 +167,9 @@ class Writer:
         if key not in self.api.paths:
             raise Unnameable(key[0])
         local_names = [name for name, member in self.api.modules[self.module] if member == key]
-        return (local_names[0] if local_names else self.api.paths[key]) + self.arguments(path["args"])
+        return (local_names[0] if local_names else self.api.paths[key]) + self.arguments(
+            path["args"]
+        )
 
     def lifetime(self, name: str | None) -> str:
         return name if name not in (None, "'_") else self.elided or name or ""
@@ -128,23 +178,33 @@ class Writer:
         if not arguments:
             return ""
         if "parenthesized" in arguments:
-            return self.callable(arguments["parenthesized"]["inputs"], arguments["parenthesized"]["output"])
+            return self.callable(
+                arguments["parenthesized"]["inputs"], arguments["parenthesized"]["output"]
+            )
         parts = []
         for argument in arguments["angle_bracketed"]["args"]:
             if "lifetime" in argument:
                 parts.append(self.lifetime(argument["lifetime"]))
             else:
-                parts.append(self.type(argument["type"]) if "type" in argument else argument["const"]["expr"])
+                parts.append(
+                    self.type(argument["type"]) if "type" in argument else argument["const"]["expr"]
+                )
         for constraint in arguments["angle_bracketed"]["constraints"]:
             binding = constraint["binding"]
-            value = f" = {self.type(binding['equality']['type'])}" if "equality" in binding else f": {self.bounds(binding['constraint'])}"
+            value = (
+                f" = {self.type(binding['equality']['type'])}"
+                if "equality" in binding
+                else f": {self.bounds(binding['constraint'])}"
+            )
             parts.append(constraint["name"] + value)
         return angled(parts)
 
     def callable(self, inputs: list[Json], output: Json | None) -> str:
         outer = self.elided
         self.elided = ""
-        text = f"({', '.join(map(self.type, inputs))})" + (f" -> {self.type(output)}" if output else "")
+        text = f"({', '.join(map(self.type, inputs))})" + (
+            f" -> {self.type(output)}" if output else ""
+        )
         self.elided = outer
         return text
 
@@ -152,11 +212,17 @@ class Writer:
         parts = []
         for bound in bounds:
             if trait := bound.get("trait_bound"):
-                parts.append(binder(trait["generic_params"]) + ("?" if trait["modifier"] == "maybe" else "") + self.path(trait["trait"]))
+                parts.append(
+                    binder(trait["generic_params"])
+                    + ("?" if trait["modifier"] == "maybe" else "")
+                    + self.path(trait["trait"])
+                )
             elif "outlives" in bound:
                 parts.append(self.lifetime(bound["outlives"]))
             else:
-                parts.append(f"use<{', '.join(self.lifetime(*captured.values()) for captured in bound['use'])}>")
+                parts.append(
+                    f"use<{', '.join(self.lifetime(*captured.values()) for captured in bound['use'])}>"
+                )
         return " + ".join(parts)
 
     def type(self, type: Json) -> str:
@@ -174,15 +240,33 @@ class Writer:
                 return f"[{self.type(inner['type'])}; {inner['len']}]"
             case "borrowed_ref":
                 target = self.type(inner["type"])
-                target = f"({target})" if target.startswith(("dyn ", "impl ")) and " + " in target else target
-                return "&" + f"{self.lifetime(inner['lifetime'])} {'mut ' * inner['is_mutable']}{target}".lstrip()
+                target = (
+                    f"({target})"
+                    if target.startswith(("dyn ", "impl ")) and " + " in target
+                    else target
+                )
+                return (
+                    "&"
+                    + f"{self.lifetime(inner['lifetime'])} {'mut ' * inner['is_mutable']}{target}".lstrip()
+                )
             case "impl_trait":
                 return f"impl {self.bounds(inner)}"
             case "dyn_trait":
-                traits = [binder(one["generic_params"]) + self.path(one["trait"]) for one in inner["traits"]]
-                return "dyn " + " + ".join(traits + ([self.lifetime(inner["lifetime"])] if inner["lifetime"] else []))
+                traits = [
+                    binder(one["generic_params"]) + self.path(one["trait"])
+                    for one in inner["traits"]
+                ]
+                return "dyn " + " + ".join(
+                    traits + ([self.lifetime(inner["lifetime"])] if inner["lifetime"] else [])
+                )
             case "function_pointer":
-                return binder(inner["generic_params"]) + "fn" + self.callable([type for _, type in inner["sig"]["inputs"]], inner["sig"]["output"])
+                return (
+                    binder(inner["generic_params"])
+                    + "fn"
+                    + self.callable(
+                        [type for _, type in inner["sig"]["inputs"]], inner["sig"]["output"]
+                    )
+                )
             case "qualified_path":
                 return f"{self.type(inner['self_type'])}::{inner['name']}{self.arguments(inner['args'])}"
         raise ValueError(f"unknown kind of type: {kind}")
@@ -197,13 +281,21 @@ class Writer:
                 if kind == "const":
                     parameters.append(f"const {parameter['name']}: {self.type(inner['type'])}")
                 elif not inner.get("is_synthetic") and parameter["name"] != "'_":
-                    bounds = " + ".join(inner["outlives"]) if kind == "lifetime" else self.bounds(inner["bounds"])
+                    bounds = (
+                        " + ".join(inner["outlives"])
+                        if kind == "lifetime"
+                        else self.bounds(inner["bounds"])
+                    )
                     parameters.append(parameter["name"] + (f": {bounds}" if bounds else ""))
             for predicate in generics["where_predicates"]:
                 if bound := predicate.get("bound_predicate"):
-                    predicates.append(f"{binder(bound['generic_params'])}{self.type(bound['type'])}: {self.bounds(bound['bounds'])}")
+                    predicates.append(
+                        f"{binder(bound['generic_params'])}{self.type(bound['type'])}: {self.bounds(bound['bounds'])}"
+                    )
                 else:
-                    predicates.append(f"{predicate['lifetime_predicate']['lifetime']}: {' + '.join(predicate['lifetime_predicate']['outlives'])}")
+                    predicates.append(
+                        f"{predicate['lifetime_predicate']['lifetime']}: {' + '.join(predicate['lifetime_predicate']['outlives'])}"
+                    )
         return sorted(parameters, key=lambda parameter: not parameter.startswith("'")), predicates
 
     def call(self, callee: str, function: Json, *outer_generics: Json) -> str:
@@ -213,10 +305,20 @@ class Writer:
         types = [self.type(type) for _, type in inputs]
         output = function["sig"]["output"]
         # Only a method can leave out the lifetime that its result shares with `self`, if another argument has a lifetime, too.
-        borrows_self = bool(inputs) and inputs[0][0] == "self" and types[0].startswith("&") and not types[0].startswith("&'")
+        borrows_self = (
+            bool(inputs)
+            and inputs[0][0] == "self"
+            and types[0].startswith("&")
+            and not types[0].startswith("&'")
+        )
         if output and self.type_if_public(output) == "_":
             output = None
-        if output and borrows_self and len(re.findall("[&']", "".join(types))) > 1 and re.search("&|'_|impl ", self.type(output)):
+        if (
+            output
+            and borrows_self
+            and len(re.findall("[&']", "".join(types))) > 1
+            and re.search("&|'_|impl ", self.type(output))
+        ):
             self.elided = "'s"
             types[0] = f"&'s {types[0][1:]}"
             parameters.insert(0, "'s")
@@ -236,7 +338,9 @@ class Writer:
         numbers = inner if "tuple" in kind else inner["fields"]
         fields = [self.item(number) for number in numbers if number is not None]
         is_complete = None not in numbers if "tuple" in kind else not inner["has_stripped_fields"]
-        return [(field["name"], self.type_if_public(field["inner"]["struct_field"])) for field in fields], is_complete
+        return [
+            (field["name"], self.type_if_public(field["inner"]["struct_field"])) for field in fields
+        ], is_complete
 
     def type_if_public(self, type: Json) -> str:
         try:
@@ -257,7 +361,9 @@ class Writer:
         for variant in map(self.item, item["inner"]["enum"]["variants"]):
             fields, is_complete = self.fields(variant["inner"]["variant"]["kind"])
             rest = "" if is_complete and "non_exhaustive" not in variant["attrs"] else ".."
-            arms.append(f"{pattern(name + '::' + variant['name'], fields, rest)} => {{{typed(fields).rstrip()}}}")
+            arms.append(
+                f"{pattern(name + '::' + variant['name'], fields, rest)} => {{{typed(fields).rstrip()}}}"
+            )
         if "non_exhaustive" in item["attrs"] or item["inner"]["enum"]["has_stripped_variants"]:
             arms.append("_ => {}")
         yield f"fn #{angled(parameters)}(a: {self.self_type}){where(predicates)} {{ match a {{ {' '.join(arms)} }} }}"
@@ -268,10 +374,20 @@ class Writer:
         for block in (self.item(number)["inner"]["impl"] for number in numbers):
             if block["trait"] is None:
                 yield from self.associated_items(block)
-            elif not (is_generic or block["blanket_impl"] or block["is_negative"] or block["generics"]["params"] or "resolved_path" not in block["for"]):
+            elif not (
+                is_generic
+                or block["blanket_impl"]
+                or block["is_negative"]
+                or block["generics"]["params"]
+                or "resolved_path" not in block["for"]
+            ):
                 try:
                     trait = self.path(block["trait"])
-                    if self.type(block["for"]) == own_type and trait.split("::")[-1] not in UNCHECKED_TRAITS and "&" not in trait:
+                    if (
+                        self.type(block["for"]) == own_type
+                        and trait.split("::")[-1] not in UNCHECKED_TRAITS
+                        and "&" not in trait
+                    ):
                         traits.append(trait)
                 except Unnameable:
                     continue
@@ -284,7 +400,9 @@ class Writer:
         for item in map(self.item, block["items"]):
             try:
                 if "function" in item["inner"]:
-                    yield self.call(f"{owner}::{item['name']}", item["inner"]["function"], block["generics"])
+                    yield self.call(
+                        f"{owner}::{item['name']}", item["inner"]["function"], block["generics"]
+                    )
                 else:
                     yield f"const _: {self.type(item['inner']['assoc_const']['type'])} = {owner}::{item['name']};"
             except Unnameable:
@@ -295,7 +413,10 @@ class Writer:
         parameters, predicates = self.generics(trait["generics"])
         full_name = name + angled(names_of(trait["generics"]))
         # An implementation for all types leaves no room for another one.
-        is_blanket = any("generic" in self.item(number)["inner"]["impl"]["for"] for number in trait["implementations"])
+        is_blanket = any(
+            "generic" in self.item(number)["inner"]["impl"]["for"]
+            for number in trait["implementations"]
+        )
         required = []
         provided = []
         for item in map(self.item, trait["items"]):
@@ -303,24 +424,38 @@ class Writer:
             if kind == "assoc_type":
                 required.append(f"type {item['name']} = Any::{item['name']};")
             elif kind == "assoc_const":
-                required.append(f"const {item['name']}: {self.type(inner['type'])} = Any::{item['name']};")
+                required.append(
+                    f"const {item['name']}: {self.type(inner['type'])} = Any::{item['name']};"
+                )
             elif inner["has_body"] or is_blanket:
                 provided.append(item)
             else:
                 required.append(self.method(item["name"], inner))
-        own_predicates = [*predicates, f"Self: {self.bounds(trait['bounds'])}"] if trait["bounds"] else predicates
+        own_predicates = (
+            [*predicates, f"Self: {self.bounds(trait['bounds'])}"]
+            if trait["bounds"]
+            else predicates
+        )
         if not is_blanket:
             yield f"impl{angled([*parameters, 'Any: ' + full_name])} {full_name} for Own<Any>{where(own_predicates)} {{"
             yield from required
             yield "}"
         self.self_type = "Any"
-        implementor = {"params": [{"name": f"Any: {full_name}", "kind": {"type": {"bounds": []}}}], "where_predicates": []}
+        implementor = {
+            "params": [{"name": f"Any: {full_name}", "kind": {"type": {"bounds": []}}}],
+            "where_predicates": [],
+        }
         for item in provided:
-            yield self.call(f"Any::{item['name']}", item["inner"]["function"], trait["generics"], implementor)
+            yield self.call(
+                f"Any::{item['name']}", item["inner"]["function"], trait["generics"], implementor
+            )
 
     def method(self, name: str, function: Json) -> str:
         parameters, predicates = self.generics(function["generics"])
-        inputs = [f"{'self' if name == 'self' else '_'}: {self.type(type)}" for name, type in function["sig"]["inputs"]]
+        inputs = [
+            f"{'self' if name == 'self' else '_'}: {self.type(type)}"
+            for name, type in function["sig"]["inputs"]
+        ]
         result = f" -> {self.type(function['sig']['output'])}" if function["sig"]["output"] else ""
         body = "async { panic!() }" if result.startswith(" -> impl Future") else "panic!()"
         return f"{'async ' * function['header']['is_async']}fn {name}{angled(parameters)}({', '.join(inputs)}){result}{where(predicates)} {{ {body} }}"
@@ -349,11 +484,21 @@ def foreign_path(path: str) -> str:
     for private, public in FOREIGN_PATHS:
         path = re.sub(private, public, path)
     name = path.split("::")[-1]
-    return name if path.startswith("std::") and name in PRELUDE and not path.startswith(("std::io", "std::fmt")) else path
+    return (
+        name
+        if path.startswith("std::")
+        and name in PRELUDE
+        and not path.startswith(("std::io", "std::fmt"))
+        else path
+    )
 
 
 def names_of(generics: Json) -> list[str]:
-    return [parameter["name"] for parameter in generics["params"] if not parameter["kind"].get("type", {}).get("is_synthetic")]
+    return [
+        parameter["name"]
+        for parameter in generics["params"]
+        if not parameter["kind"].get("type", {}).get("is_synthetic")
+    ]
 
 
 def angled(parts: list[str]) -> str:
@@ -377,7 +522,9 @@ def variable(field: str) -> str:
 
 
 def pattern(name: str, fields: list[tuple[str, str]], rest: str) -> str:
-    parts = [f"{field}: _{field}" if field.isdigit() else variable(field) for field, _ in fields] + [rest] * bool(rest)
+    parts = [
+        f"{field}: _{field}" if field.isdigit() else variable(field) for field, _ in fields
+    ] + [rest] * bool(rest)
     return f"{name} {{ {', '.join(parts)} }}" if parts else f"{name} {{}}"
 
 
@@ -397,7 +544,9 @@ def filled(uses: list[str]) -> list[str]:
 
 
 def module_code(api: Api, module: str) -> str:
-    names = ", ".join(name for name, key in api.modules[module] if key[1] != "module" or key not in api.items)
+    names = ", ".join(
+        name for name, key in api.modules[module] if key[1] != "module" or key not in api.items
+    )
     uses: list[str] = []
     for name, key in api.modules[module]:
         if key not in api.items or api.paths[key] != f"{module}::{name}":
@@ -409,7 +558,9 @@ def module_code(api: Api, module: str) -> str:
             print(f"{module}::{name} is only imported: {error} has no public path", file=sys.stderr)
     head = f"mod {module.replace('::', '__')} {{ use {module}::{{{names}}};{' use super::{Debug, Own};' * bool(uses)}"
     numbered = [use.replace("fn #", f"fn f{number}") for number, use in enumerate(uses)]
-    return "\n".join([*textwrap.wrap(head, WIDTH, subsequent_indent="    "), *filled(numbered)]) + " }"
+    return (
+        "\n".join([*textwrap.wrap(head, WIDTH, subsequent_indent="    "), *filled(numbered)]) + " }"
+    )
 
 
 def main() -> None:

@@ -54,11 +54,20 @@ destination d {{ FORWARD; }};
 log {{ source(s); destination(d); }};
 """
 TLS = f'; tls_config {{ cert_file = "{FOLDER}/cert.pem"; key_file = "{FOLDER}/cert.key" }}'
-ONE = Agent("agent", SINK + """
+ONE = Agent(
+    "agent",
+    SINK
+    + """
 loki.relabel "syslog" { forward_to = []; rule { action = "labelmap"; regex = "__syslog_message_(.+)" } }
 loki.source.syslog "all" { relabel_rules = loki.relabel.syslog.rules; forward_to = [loki.write.sink.receiver]
-""" + "\n".join(f'listener {{ address = "127.0.0.1:{port}"; protocol = "{"tcp" if way in STREAMS else "udp"}"; labels = {{ way = "{way}" }}'
-                f'{TLS if "-tls" in way else ""} }}' for port, way in enumerate(WAYS, 6000)) + "\n}\n")
+"""
+    + "\n".join(
+        f'listener {{ address = "127.0.0.1:{port}"; protocol = "{"tcp" if way in STREAMS else "udp"}"; labels = {{ way = "{way}" }}'
+        f"{TLS if '-tls' in way else ''} }}"
+        for port, way in enumerate(WAYS, 6000)
+    )
+    + "\n}\n",
+)
 
 
 def test() -> None:
@@ -75,7 +84,9 @@ def test() -> None:
     write(range(LINES + 700, LINES + 1400), STREAMS)
     ONE.launch()
     write(range(LINES + 1400, 2 * LINES), STREAMS)
-    wait_until("all lines have arrived over streams", lambda: is_complete(received, STREAMS, 2 * LINES))
+    wait_until(
+        "all lines have arrived over streams", lambda: is_complete(received, STREAMS, 2 * LINES)
+    )
     # A line that is doubled may come later.
     time.sleep(3)
     found, wrong = arrived(received), []
@@ -83,9 +94,16 @@ def test() -> None:
     for way in WAYS:
         doubled = found[way].total() - len(found[way])
         say(f"{way:<22} {len(found[way])} lines, {doubled} doubled  {labels[way]}")
-        if doubled or (label(labels[way], "app_name"), label(labels[way], "severity")) != ("counter", "notice"):
+        if doubled or (label(labels[way], "app_name"), label(labels[way], "severity")) != (
+            "counter",
+            "notice",
+        ):
             wrong.append(f"{way} has lines twice, or other labels")
-    wrong += [f"{text!r} has arrived" for text in received.texts() if "line " in text and not LINE.fullmatch(text)][:3]
+    wrong += [
+        f"{text!r} has arrived"
+        for text in received.texts()
+        if "line " in text and not LINE.fullmatch(text)
+    ][:3]
     if wrong or ONE.total("loki_source_syslog_parsing_errors_total"):
         fail("; ".join([*wrong, "some messages were refused"]))
 
@@ -94,13 +112,33 @@ def sender(way: str, port: int) -> Program:
     """Returns an rsyslog or a syslog-ng that reads the socket of this way."""
     config, root = FOLDER / f"{way}.conf", pathlib.Path(OPTIONS.rsyslog)
     text = SYSLOG_NG if way.startswith("syslog-ng") else RSYSLOG
-    config.write_text(text.replace("WAY", way).replace("FORWARD", WAYS[way].replace("PORT", str(port))))
+    config.write_text(
+        text.replace("WAY", way).replace("FORWARD", WAYS[way].replace("PORT", str(port)))
+    )
     if way.startswith("syslog-ng"):
         own = [f"--{kind}={FOLDER}/{way}.{kind}" for kind in ("persist-file", "pidfile", "control")]
-        command = ["syslog-ng", "--foreground", "--no-caps", "--stderr", f"--cfgfile={config}", *own]
+        command = [
+            "syslog-ng",
+            "--foreground",
+            "--no-caps",
+            "--stderr",
+            f"--cfgfile={config}",
+            *own,
+        ]
     else:
-        modules = next(root.glob("usr/lib/*/rsyslog"), None) or fail(f"there is no rsyslog in {root}")
-        command = [f"{root}/usr/sbin/rsyslogd", "-n", "-f", str(config), "-i", f"{FOLDER}/{way}.pid", "-M", str(modules)]
+        modules = next(root.glob("usr/lib/*/rsyslog"), None) or fail(
+            f"there is no rsyslog in {root}"
+        )
+        command = [
+            f"{root}/usr/sbin/rsyslogd",
+            "-n",
+            "-f",
+            str(config),
+            "-i",
+            f"{FOLDER}/{way}.pid",
+            "-M",
+            str(modules),
+        ]
     return Program(way, command, ready=f"{FOLDER}/{way}.sock")
 
 
@@ -111,7 +149,9 @@ def write(numbers: range, ways: list[str]) -> None:
         one.connect(f"{FOLDER}/{way}.sock")
     for number in numbers:
         for one in sockets:
-            one.send(f"<13>{time.strftime('%b %e %H:%M:%S')} counter[{number % 9 + 1}]: line {number} é \"quoted\"".encode())
+            one.send(
+                f'<13>{time.strftime("%b %e %H:%M:%S")} counter[{number % 9 + 1}]: line {number} é "quoted"'.encode()
+            )
         # Datagrams to the agent cannot wait: faster than this, the kernel may drop some.
         if number % 10 == 0:
             time.sleep(0.01)
@@ -122,7 +162,13 @@ def is_complete(received: Received, ways: Iterable[str], count: int) -> bool:
     found = arrived(received)
     missing = {way: sorted(set(range(count)) - found[way].keys()) for way in ways}
     if any(missing.values()):
-        raise ValueError("; ".join(f"{way} lacks {len(lines)} lines, the first is {lines[0]}" for way, lines in missing.items() if lines))
+        raise ValueError(
+            "; ".join(
+                f"{way} lacks {len(lines)} lines, the first is {lines[0]}"
+                for way, lines in missing.items()
+                if lines
+            )
+        )
     return True
 
 

@@ -41,8 +41,26 @@ ls usr/share/man/man1/alloy{,-run,-validate,-fmt,-cluster,-completion,-tools}.1 
 : >etc/machine-id
 exec chroot . env -i container=other PATH="$PATH" /lib/systemd/systemd --system --unit=alloy.service --log-target=console --show-status=no
 """
-MACHINE = Program("machine", ["unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--fork", "--kill-child", "bash", "-euo", "pipefail", "-c", INSTALL],
-                  12345, "/-/ready")
+MACHINE = Program(
+    "machine",
+    [
+        "unshare",
+        "--mount",
+        "--pid",
+        "--cgroup",
+        "--uts",
+        "--ipc",
+        "--fork",
+        "--kill-child",
+        "bash",
+        "-euo",
+        "pipefail",
+        "-c",
+        INSTALL,
+    ],
+    12345,
+    "/-/ready",
+)
 
 
 def test() -> None:
@@ -60,16 +78,37 @@ def test() -> None:
     if run(*inside, "ps", "-o", "user=", "-p", shown("MainPID")).strip() != "alloy":
         fail("it is not the user alloy")
     run(*inside, "systemd-analyze", "verify", "--man=no", "alloy.service")
-    say(run(*inside, "systemd-analyze", "security", "--no-pager", "--threshold=25", "alloy.service").splitlines()[-1])
+    say(
+        run(
+            *inside, "systemd-analyze", "security", "--no-pager", "--threshold=25", "alloy.service"
+        ).splitlines()[-1]
+    )
 
     as_alloy = [*inside, "runuser", "-u", "alloy", "--"]
-    other = Program("without-a-sandbox", [*as_alloy, "/usr/bin/alloy", "run", "/etc/alloy/config.alloy", "--storage.path=/tmp/other",
-                                          "--server.http.listen-addr=127.0.0.1:12346"], 12346, "/-/ready")
+    other = Program(
+        "without-a-sandbox",
+        [
+            *as_alloy,
+            "/usr/bin/alloy",
+            "run",
+            "/etc/alloy/config.alloy",
+            "--storage.path=/tmp/other",
+            "--server.http.listen-addr=127.0.0.1:12346",
+        ],
+        12346,
+        "/-/ready",
+    )
     start(other)
     if os.path.exists(BUS):
         run(*inside, "systemctl", "start", "dbus.socket")
-    working, free = (sorted(line for line in page(agent).splitlines() if line.startswith("node_scrape_collector_success") and line.endswith(" 1"))
-                     for agent in (MACHINE, other))
+    working, free = (
+        sorted(
+            line
+            for line in page(agent).splitlines()
+            if line.startswith("node_scrape_collector_success") and line.endswith(" 1")
+        )
+        for agent in (MACHINE, other)
+    )
     if working != free or not any("timex" in line for line in working):
         fail(f"collectors do not work in the sandbox: {set(working) ^ set(free)}")
     if os.path.exists(BUS) and find("prometheus-node-exporter"):
@@ -79,11 +118,16 @@ def test() -> None:
 
     write_config("logging")
     run(*inside, "systemctl", "reload", "alloy")
-    wait_until("the status says that the configuration is refused", lambda: "does not run" in shown("StatusText") and shown("ActiveState") == "active")
+    wait_until(
+        "the status says that the configuration is refused",
+        lambda: "does not run" in shown("StatusText") and shown("ActiveState") == "active",
+    )
     write_config("logging { }\n")
     killed = shown("MainPID")
     run(*inside, "kill", "-KILL", killed)
-    wait_until("it runs again", lambda: shown("ActiveState") == "active" and shown("MainPID") != killed)
+    wait_until(
+        "it runs again", lambda: shown("ActiveState") == "active" and shown("MainPID") != killed
+    )
     run(*inside, "systemctl", "stop", "alloy")
     if (shown("Result"), shown("ActiveState")) != ("success", "inactive"):
         fail("it did not stop in an orderly way")
@@ -94,7 +138,11 @@ def make_tarballs() -> None:
     os.environ["SOURCE_DATE_EPOCH"] = "1700000000"
     # Without its symbols, the agent is packed in a third of the time.
     run("strip", "-o", "alloy", OPTIONS.alloy)
-    for folder, program in (("one", "/bin/true"), ("two", "/bin/true"), ("three", FOLDER / "alloy")):
+    for folder, program in (
+        ("one", "/bin/true"),
+        ("two", "/bin/true"),
+        ("three", FOLDER / "alloy"),
+    ):
         run(ROOT / "charts/image/tarball.py", FOLDER / folder, OPTIONS.alloy, f"test={program}")
     run("diff", "-r", "one", "two")
     run("sh", "-c", "cd three && sha256sum --quiet --check SHA256SUMS")
@@ -107,25 +155,51 @@ def page(agent: Program) -> str:
 def compare_units(as_alloy: list[str]) -> None:
     """Asks both until nothing changes between the two questions. The tasks of a unit change at any time."""
     # Debian's leaves targets out, too, unless told what is left out by default elsewhere.
-    peer = Program("node-exporter", [
-        *as_alloy, "prometheus-node-exporter", "--web.listen-address=127.0.0.1:9100", "--collector.disable-defaults", "--collector.systemd",
-        "--collector.systemd.unit-exclude", r".+\.(automount|device|mount|scope|slice)", "--collector.systemd.enable-restarts-metrics",
-        "--collector.systemd.enable-start-time-metrics", "--collector.systemd.enable-task-metrics"], 9100)
+    peer = Program(
+        "node-exporter",
+        [
+            *as_alloy,
+            "prometheus-node-exporter",
+            "--web.listen-address=127.0.0.1:9100",
+            "--collector.disable-defaults",
+            "--collector.systemd",
+            "--collector.systemd.unit-exclude",
+            r".+\.(automount|device|mount|scope|slice)",
+            "--collector.systemd.enable-restarts-metrics",
+            "--collector.systemd.enable-start-time-metrics",
+            "--collector.systemd.enable-task-metrics",
+        ],
+        9100,
+    )
     start(peer)
 
     def are_same() -> int:
         ours, theirs = parse(page(MACHINE)), parse(peer.get("/metrics"))
-        found = differences(ours, theirs, left_out="(?!node_systemd_).*", slack=lambda name, _: 1e9 if "tasks_current" in name else 0.001)
+        found = differences(
+            ours,
+            theirs,
+            left_out="(?!node_systemd_).*",
+            slack=lambda name, _: 1e9 if "tasks_current" in name else 0.001,
+        )
         units = sum(name == "node_systemd_unit_state" for name, _ in ours.series)
         return 0 if found else units
 
-    say(f"{wait_until('both say the same of the units', are_same)} states of units are the same as a node exporter's")
+    say(
+        f"{wait_until('both say the same of the units', are_same)} states of units are the same as a node exporter's"
+    )
 
 
 def has_systemd() -> str:
-    has_groups = Path("/sys/fs/cgroup/systemd").exists() or Path("/sys/fs/cgroup/cgroup.controllers").exists()
+    has_groups = (
+        Path("/sys/fs/cgroup/systemd").exists()
+        or Path("/sys/fs/cgroup/cgroup.controllers").exists()
+    )
     return "" if has_groups and Path(SYSTEMD).exists() else "no systemd here, or no control groups"
 
 
 if __name__ == "__main__":
-    main(test, "OK: the agent is a good service, and its sandbox costs no collector.", fetch=has_systemd)
+    main(
+        test,
+        "OK: the agent is a good service, and its sandbox costs no collector.",
+        fetch=has_systemd,
+    )

@@ -43,20 +43,34 @@ def value(any_value: Json) -> Any:
 
 
 def attributes(holder: Json, name: str = "values") -> Json:
-    return {pair["key"]: value(pair.get("value", {})) for pair in sorted(holder.get(name, []), key=lambda pair: pair["key"])}
+    return {
+        pair["key"]: value(pair.get("value", {}))
+        for pair in sorted(holder.get(name, []), key=lambda pair: pair["key"])
+    }
 
 
 def fill_filelog(folder: Path) -> None:
     path = ROOT / "alloy-bin/crates/components/otelcol/src/filelog/table.json"
     rows = json.loads(path.read_text())
-    config: Json = {"receivers": {}, "exporters": {}, "service": {"pipelines": {}, "telemetry": {"metrics": {"level": "none"}}}}
+    config: Json = {
+        "receivers": {},
+        "exporters": {},
+        "service": {"pipelines": {}, "telemetry": {"metrics": {"level": "none"}}},
+    }
     for number, row in enumerate(rows):
         log = folder / str(number) / row.get("path", "app.log")
         log.parent.mkdir(parents=True)
         log.write_text("".join(f"{line}\n" for line in row["lines"]))
-        config["receivers"][f"filelog/{number}"] = {"include": [str(log)], "start_at": "beginning", **row["arguments"]}
+        config["receivers"][f"filelog/{number}"] = {
+            "include": [str(log)],
+            "start_at": "beginning",
+            **row["arguments"],
+        }
         config["exporters"][f"file/{number}"] = {"path": f"{folder}/{number}.json"}
-        config["service"]["pipelines"][f"logs/{number}"] = {"receivers": [f"filelog/{number}"], "exporters": [f"file/{number}"]}
+        config["service"]["pipelines"][f"logs/{number}"] = {
+            "receivers": [f"filelog/{number}"],
+            "exporters": [f"file/{number}"],
+        }
     (folder / "config.yaml").write_text(json.dumps(config))
     with subprocess.Popen([need("otelcol"), "--config", folder / "config.yaml"]) as collector:
         # Entries that may continue are complete after five seconds.
@@ -65,13 +79,22 @@ def fill_filelog(folder: Path) -> None:
     for number, row in enumerate(rows):
         row["expected"] = []
         for resource, scope, record in items(folder / f"{number}.json", "logs"):
-            found = {name: content for name, content in record.items() if name != "observedTimeUnixNano" and content != ""}
+            found = {
+                name: content
+                for name, content in record.items()
+                if name != "observedTimeUnixNano" and content != ""
+            }
             if "body" in found:
                 found["body"] = value(found["body"])
-            found |= {"attributes": attributes(record, "attributes"), "resource": attributes(resource, "attributes")}
+            found |= {
+                "attributes": attributes(record, "attributes"),
+                "resource": attributes(resource, "attributes"),
+            }
             if scope.get("name", "") not in ("", OWN_SCOPE):
                 found["scope"] = scope["name"]
-            row["expected"].append(json.loads(json.dumps(found).replace(f"{folder}/{number}/", "FOLDER/")))
+            row["expected"].append(
+                json.loads(json.dumps(found).replace(f"{folder}/{number}/", "FOLDER/"))
+            )
     path.write_text(json.dumps(rows, indent=1) + "\n")
 
 
@@ -89,15 +112,25 @@ def fill_operator(_: Path) -> None:
     jobs: dict[str, list[Json]] = {}
     for job in yaml.safe_load(made)["scrape_configs"]:
         # How targets are found is proven where there are some.
-        job = {name: content for name, content in job.items() if not name.endswith(("_sd_configs", "static_configs"))}
+        job = {
+            name: content
+            for name, content in job.items()
+            if not name.endswith(("_sd_configs", "static_configs"))
+        }
         # Nor are there shards, and a Probe's ingresses are selected by their labels themselves.
         others = ("__tmp_hash", "__meta_kubernetes_ingress_labelpresent_")
-        job["relabel_configs"] = [rule for rule in job["relabel_configs"] if not any(name in json.dumps(rule) for name in others)]
+        job["relabel_configs"] = [
+            rule
+            for rule in job["relabel_configs"]
+            if not any(name in json.dumps(rule) for name in others)
+        ]
         jobs.setdefault("/".join(job["job_name"].split("/")[1:3]), []).append(job)
     rows = []
     for row in table["rows"]:
         expected = ",\n    ".join(map(json.dumps, jobs[name_of(row)]))
-        rows.append(f'  {{"plural": {json.dumps(row["plural"])}, "monitor": {json.dumps(row["monitor"])},\n   "expected": [\n    {expected}]}}')
+        rows.append(
+            f'  {{"plural": {json.dumps(row["plural"])}, "monitor": {json.dumps(row["monitor"])},\n   "expected": [\n    {expected}]}}'
+        )
     held = [f'"{kind}": {json.dumps(table[kind])}' for kind in ("secrets", "configmaps")]
     path.write_text("{" + ",\n ".join(held) + ',\n "rows": [\n' + ",\n".join(rows) + "\n]}\n")
 

@@ -20,13 +20,30 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 TARGETS, PATIENCE_MS = 5000, 120_000
 CHROMIUM, AXE = os.environ.get("CHROMIUM", "/usr/bin/chromium"), ["axe-core@4.14.1"]
-ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-             "--disable-sync"]
+ARGUMENTS = [
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+]
 # Each page is looked at in both.
 SIZES = {"phone": (390, 844, "dark"), "desk": (1440, 900, "light")}
-PAGES = ["/", "/targets", "/ownership", "/components", "/component/prometheus.scrape.many", "/debug/loki.echo.lines", "/logs"]
+PAGES = [
+    "/",
+    "/targets",
+    "/ownership",
+    "/components",
+    "/component/prometheus.scrape.many",
+    "/debug/loki.echo.lines",
+    "/logs",
+]
 # Nobody listens at port 1. Only the first agent shows what passes.
-ANNA, BERT, CARL = AGENTS = cluster(["anna", "bert", "carl"], f"""
+ANNA, BERT, CARL = AGENTS = cluster(
+    ["anna", "bert", "carl"],
+    f"""
 livedebugging {{ enabled = sys.env("LIVE") == "yes" }}
 loki.source.api "lines" {{ http {{ listen_address = sys.env("ADDRESS"); listen_port = 3500 }}; forward_to = [loki.echo.lines.receiver] }}
 loki.echo "lines" {{ }}
@@ -40,16 +57,29 @@ prometheus.scrape "many" {{
   targets = discovery.relabel.many.output; forward_to = [prometheus.remote_write.store.receiver]; scrape_interval = "20s"; clustering {{ enabled = true }}
 }}
 prometheus.remote_write "store" {{ endpoint {{ url = "http://127.0.0.1:1/write"; basic_auth {{ username = "me"; password = "never-shown" }} }} }}
-""")
+""",
+)
 
 
 def test() -> None:
-    targets = [{"targets": ["127.0.0.1:1"], "labels": {"__metrics_path__": f"/node-{index}", "node": f"node-{index}", "__meta_team": "blue"}}
-               for index in range(TARGETS)]
+    targets = [
+        {
+            "targets": ["127.0.0.1:1"],
+            "labels": {
+                "__metrics_path__": f"/node-{index}",
+                "node": f"node-{index}",
+                "__meta_team": "blue",
+            },
+        }
+        for index in range(TARGETS)
+    ]
     targets.append({"targets": ["127.0.0.1:1"], "labels": {"node": "spare"}})
     (FOLDER / "targets.json").write_text(json.dumps(targets))
     for number, agent in enumerate(AGENTS, 2):
-        agent.environment = {"ADDRESS": f"127.0.0.{number}", "LIVE": "yes" if agent is ANNA else "no"}
+        agent.environment = {
+            "ADDRESS": f"127.0.0.{number}",
+            "LIVE": "yes" if agent is ANNA else "no",
+        }
     start(*AGENTS)
     members_agree(AGENTS)
     expect.set_options(PATIENCE_MS)
@@ -58,7 +88,12 @@ def test() -> None:
         for size in SIZES:
             look(browser, size)
         say("all pages were looked at, dark on a phone and light on a desk")
-        for what, act in (("many rows were read", read_rows), ("all targets are down", see_targets), ("lines come", see_lines), ("one has died", see_death)):
+        for what, act in (
+            ("many rows were read", read_rows),
+            ("all targets are down", see_targets),
+            ("lines come", see_lines),
+            ("one has died", see_death),
+        ):
             act(browser)
             say(what)
         browser.close()
@@ -75,7 +110,9 @@ def open_page(browser: Browser, path: str, port: int = ANNA.port, size: str = "d
 def look(browser: Browser, size: str) -> None:
     page, errors = open_page(browser, "/", size=size), list[str]()
     page.on("pageerror", lambda error: errors.append(str(error)))
-    page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
+    page.on(
+        "console", lambda message: errors.append(message.text) if message.type == "error" else None
+    )
     for path in PAGES:
         page.goto(f"http://127.0.0.1:{ANNA.port}{path}")
         if "never-shown" in page.content():
@@ -88,15 +125,31 @@ def look(browser: Browser, size: str) -> None:
 
 def judge(page: Page, size: str, name: str) -> None:
     """What a page looks like, whatever is on it."""
-    if (wide := page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")) > 0:
+    if (
+        wide := page.evaluate(
+            "document.documentElement.scrollWidth - document.documentElement.clientWidth"
+        )
+    ) > 0:
         fail(f"{name} is {wide} px too wide for a {size}")
     # The page's own policy forbids scripts from elsewhere, and this one is: it is run beside the page's.
-    page.evaluate((pathlib.Path(str(node_modules("axe", AXE))) / "node_modules/axe-core/axe.min.js").read_text() + "; 0")
+    page.evaluate(
+        (
+            pathlib.Path(str(node_modules("axe", AXE))) / "node_modules/axe-core/axe.min.js"
+        ).read_text()
+        + "; 0"
+    )
     found = page.evaluate("axe.run()")["violations"]
-    if serious := [f"{one['help']}: {one['nodes'][0]['html']}" for one in found if one["impact"] in ("serious", "critical")]:
+    if serious := [
+        f"{one['help']}: {one['nodes'][0]['html']}"
+        for one in found
+        if one["impact"] in ("serious", "critical")
+    ]:
         fail(f"{name} is not accessible on a {size}: {serious}")
     if OPTIONS.screenshots:
-        page.screenshot(path=pathlib.Path(OPTIONS.screenshots, f"{size}{name.replace('/', '_')}.png"), full_page=name not in ("/ownership", "/targets"))
+        page.screenshot(
+            path=pathlib.Path(OPTIONS.screenshots, f"{size}{name.replace('/', '_')}.png"),
+            full_page=name not in ("/ownership", "/targets"),
+        )
 
 
 def search(page: Page, text: str) -> None:
@@ -130,14 +183,20 @@ def see_targets(browser: Browser) -> None:
     page = open_page(browser, "/targets", CARL.port)
     deadline = time.monotonic() + 180
     # Each target fails at its first scrape.
-    while (tiles := page.locator(".tiles b").all_text_contents()) != [str(TARGETS), str(TARGETS), "0"]:
+    while (tiles := page.locator(".tiles b").all_text_contents()) != [
+        str(TARGETS),
+        str(TARGETS),
+        "0",
+    ]:
         if time.monotonic() > deadline:
             fail(f"not all targets are down: {tiles}")
         page.wait_for_timeout(2000)
         page.reload()
     search(page, f'node="node-{TARGETS - 1}"')
     expect(page.locator("tbody")).to_contain_text("refused")
-    expect(page.get_by_role("link", name="1 dropped by")).to_have_attribute("href", "/component/discovery.relabel.many")
+    expect(page.get_by_role("link", name="1 dropped by")).to_have_attribute(
+        "href", "/component/discovery.relabel.many"
+    )
     page.click("tbody a")
     expect(page.locator("main")).to_contain_text('__meta_team="blue"')
     expect(page.locator("main ol ins")).to_have_text('"blue"')
@@ -151,7 +210,12 @@ def see_targets(browser: Browser) -> None:
 def push(*lines: str) -> None:
     values = [[str(time.time_ns() + index), line] for index, line in enumerate(lines)]
     body = json.dumps({"streams": [{"stream": {"app": "shop"}, "values": values}]}).encode()
-    urllib.request.urlopen(urllib.request.Request("http://127.0.0.2:3500/loki/api/v1/push", body, {"Content-Type": "application/json"}), timeout=60).close()
+    urllib.request.urlopen(
+        urllib.request.Request(
+            "http://127.0.0.2:3500/loki/api/v1/push", body, {"Content-Type": "application/json"}
+        ),
+        timeout=60,
+    ).close()
 
 
 def see_lines(browser: Browser) -> None:
@@ -192,7 +256,13 @@ def see_death(browser: Browser) -> None:
     page.evaluate("globalThis.isSamePage = true")
 
     def share(name: str) -> float:
-        return int(page.locator("tbody tr", has_text=name).first.locator("td.number a").text_content() or 0) / TARGETS
+        return (
+            int(
+                page.locator("tbody tr", has_text=name).first.locator("td.number a").text_content()
+                or 0
+            )
+            / TARGETS
+        )
 
     if abs(share("bert") - 1 / 3) > 0.05:
         fail(f"bert has a share of {share('bert')}")

@@ -16,7 +16,9 @@ from lib import FOLDER, OPTIONS, ROOT, fail, main, say
 from lib.programs import PATIENCE_S, Failure
 
 PAGES = ("docs/tutorial.md", "docs/guides/secure-gossip.md", "docs/guides/size-the-volume.md")
-BLOCK = re.compile(r"(?:<!-- test: (?P<mark>[^\n]*) -->\n)?```(?P<kind>\w+)\n(?P<text>.*?)```\n", re.DOTALL)
+BLOCK = re.compile(
+    r"(?:<!-- test: (?P<mark>[^\n]*) -->\n)?```(?P<kind>\w+)\n(?P<text>.*?)```\n", re.DOTALL
+)
 END = "@@ END "
 
 
@@ -33,17 +35,34 @@ def walk(page: str) -> str | None:
     os.symlink(OPTIONS.alloy, f"{folder}/bin/alloy")
     # The namespace of processes takes all of them along when the shell ends.
     shell = subprocess.Popen(
-        ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash"], cwd=folder, text=True,
-        env={**os.environ, "PATH": f"{folder}/bin:{os.environ['PATH']}"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash"],
+        cwd=folder,
+        text=True,
+        env={**os.environ, "PATH": f"{folder}/bin:{os.environ['PATH']}"},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
     try:
         execute(shell, "ip link set lo up; set -o pipefail", None)
         text, count = (ROOT / page).read_text(), 0
-        blocks = [block for block in BLOCK.finditer(text) if (block["kind"], block["mark"]) == ("text", "output")
-                  or block["kind"] == "sh" and not (block["mark"] or "").startswith("not run")]
+        blocks = [
+            block
+            for block in BLOCK.finditer(text)
+            if (block["kind"], block["mark"]) == ("text", "output")
+            or block["kind"] == "sh"
+            and not (block["mark"] or "").startswith("not run")
+        ]
         for block, after in zip(blocks, [*blocks[1:], None]):
             if block["kind"] == "sh":
-                say(f"{page}:{text[:block.start()].count(chr(10)) + 1}: {block['text'].splitlines()[0]}")
-                execute(shell, block["text"], after["text"] if after and after["kind"] == "text" else None)
+                say(
+                    f"{page}:{text[: block.start()].count(chr(10)) + 1}: {block['text'].splitlines()[0]}"
+                )
+                execute(
+                    shell,
+                    block["text"],
+                    after["text"] if after and after["kind"] == "text" else None,
+                )
                 count += 1
         return None if count >= 3 else f"{page}: only {count} blocks"
     except Failure as failure:
@@ -70,7 +89,7 @@ def execute(shell: subprocess.Popen[str], commands: str, output: str | None) -> 
 def once(shell: subprocess.Popen[str], commands: str) -> tuple[str, int]:
     """Returns what the commands print, and their exit code."""
     assert shell.stdin and shell.stdout
-    shell.stdin.write(f"{{\n{commands}\n}} 2>&1 </dev/null\necho \"{END}$?\"\n")
+    shell.stdin.write(f'{{\n{commands}\n}} 2>&1 </dev/null\necho "{END}$?"\n')
     shell.stdin.flush()
     printed = ""
     for line in shell.stdout:
@@ -84,7 +103,9 @@ def once(shell: subprocess.Popen[str], commands: str) -> tuple[str, int]:
 def is_like(printed: str, output: str) -> bool:
     """Whether the lines of the page are there, in this order."""
     lines = iter(" ".join(line.split()) for line in printed.splitlines())
-    wanted = [" ".join(line.split()) for line in output.splitlines() if line.strip() not in ("", "...")]
+    wanted = [
+        " ".join(line.split()) for line in output.splitlines() if line.strip() not in ("", "...")
+    ]
     patterns = [".*".join(re.escape(part) for part in line.split("...")) for line in wanted]
     return all(any(re.fullmatch(pattern, line) for line in lines) for pattern in patterns)
 

@@ -23,15 +23,28 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 # What it says of retries is not the test's business.
 logging.disable(logging.CRITICAL)
-resource, http = Resource.create({"service.name": "sdk", "service.instance.id": "py"}), "http://127.0.0.1:4318/v1"
+resource, http = (
+    Resource.create({"service.name": "sdk", "service.instance.id": "py"}),
+    "http://127.0.0.1:4318/v1",
+)
 exporters = {
-    "grpc": [kind(endpoint="127.0.0.1:4317", insecure=True, timeout=5) for kind in (GrpcMetrics, GrpcLogs, GrpcSpans)],
-    "http": [HttpMetrics(f"{http}/metrics", compression=Compression.Gzip, timeout=5), HttpLogs(f"{http}/logs", compression=Compression.Deflate, timeout=5),
-             HttpSpans(f"{http}/traces", timeout=5)],
+    "grpc": [
+        kind(endpoint="127.0.0.1:4317", insecure=True, timeout=5)
+        for kind in (GrpcMetrics, GrpcLogs, GrpcSpans)
+    ],
+    "http": [
+        HttpMetrics(f"{http}/metrics", compression=Compression.Gzip, timeout=5),
+        HttpLogs(f"{http}/logs", compression=Compression.Deflate, timeout=5),
+        HttpSpans(f"{http}/traces", timeout=5),
+    ],
 }
 for number in range(int(sys.argv[1])):
     for transport, (metric_exporter, log_exporter, span_exporter) in exporters.items():
-        reader, logs, spans = InMemoryMetricReader(), InMemoryLogRecordExporter(), InMemorySpanExporter()
+        reader, logs, spans = (
+            InMemoryMetricReader(),
+            InMemoryLogRecordExporter(),
+            InMemorySpanExporter(),
+        )
         meters = MeterProvider(metric_readers=[reader], resource=resource)
         loggers, tracers = LoggerProvider(resource=resource), TracerProvider(resource=resource)
         loggers.add_log_record_processor(SimpleLogRecordProcessor(logs))
@@ -40,10 +53,15 @@ for number in range(int(sys.argv[1])):
         for index, name in enumerate(names):
             # The name tells the value, so that both ends can compare.
             meters.get_meter("test").create_up_down_counter("m." + name).add(index * 3 - 7)
-            loggers.get_logger("test").emit(LogRecord(timestamp=time.time_ns(), body="l." + name, attributes={"i": index}))
+            loggers.get_logger("test").emit(
+                LogRecord(timestamp=time.time_ns(), body="l." + name, attributes={"i": index})
+            )
             tracers.get_tracer("test").start_span("t." + name).end()
-        for kind, result in (("m.", metric_exporter.export(reader.get_metrics_data())), ("l.", log_exporter.export(logs.get_finished_logs())),
-                             ("t.", span_exporter.export(spans.get_finished_spans()))):
+        for kind, result in (
+            ("m.", metric_exporter.export(reader.get_metrics_data())),
+            ("l.", log_exporter.export(logs.get_finished_logs())),
+            ("t.", span_exporter.export(spans.get_finished_spans())),
+        ):
             if result.name == "SUCCESS":
                 print("\n".join(kind + name for name in names), flush=True)
         meters.shutdown()

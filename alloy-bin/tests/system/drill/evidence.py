@@ -84,7 +84,9 @@ class Evidence:
     # The timestamps and values of `up`, by target.
     ups: dict[int, list[tuple[float, float]]] = dataclasses.field(default_factory=dict)
     # For each line its copies, by labels and timestamp: Loki keeps one of the lines in which these are equal.
-    stored_lines: dict[tuple[int, int], dict[tuple[str, bytes], Arrival]] = dataclasses.field(default_factory=dict)
+    stored_lines: dict[tuple[int, int], dict[tuple[str, bytes], Arrival]] = dataclasses.field(
+        default_factory=dict
+    )
     # By the number of the trace and the span's place in it.
     stored_spans: dict[tuple[int, int], list[Arrival]] = dataclasses.field(default_factory=dict)
     # The requests that Prometheus has answered with status 400.

@@ -71,7 +71,14 @@ class Faults:
 
     def join(self, member: Member) -> None:
         with member.lock:
-            self.start(member, next(event for event in self.world.evidence.of("absent") if member.name in event.members))
+            self.start(
+                member,
+                next(
+                    event
+                    for event in self.world.evidence.of("absent")
+                    if member.name in event.members
+                ),
+            )
 
     def start(self, member: Member, absence: Event) -> None:
         with self.event("starting", member.name):
@@ -144,8 +151,12 @@ class Faults:
         """Members on one side of a split reach the sources and endpoints, and each other. A member that is cut off reaches nothing."""
         inside = [ADDRESSES[name] for name in fault.members]
         others = [name for name in ADDRESSES if name not in fault.members]
-        outside = [ADDRESSES[name] for name in others] + ([WORLD] if fault.kind == "cut off" else [])
-        rules: list[tuple[str | None, list[str]]] = [(None, inside)] if fault.kind == "cut off" else []
+        outside = [ADDRESSES[name] for name in others] + (
+            [WORLD] if fault.kind == "cut off" else []
+        )
+        rules: list[tuple[str | None, list[str]]] = (
+            [(None, inside)] if fault.kind == "cut off" else []
+        )
         rules += [(name, outside) for name in fault.members] + [(name, inside) for name in others]
         with self.event(fault.kind, *fault.members):
             for receiver, senders in rules:

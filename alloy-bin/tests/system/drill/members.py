@@ -56,17 +56,32 @@ otelcol.exporter.otlphttp "store" {{
 def make_network() -> None:
     # `ip netns` keeps its names below /run. This mount is seen by the drill alone.
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
-    run("ip", "-batch", "-", text=f"link add name drill type bridge\naddress add {WORLD}/24 dev drill\nlink set drill up\n")
+    run(
+        "ip",
+        "-batch",
+        "-",
+        text=f"link add name drill type bridge\naddress add {WORLD}/24 dev drill\nlink set drill up\n",
+    )
 
 
 class Member(Program):
     def __init__(self, name: str, program: str) -> None:
         self.volume, self.config = FOLDER / f"{name}-volume", FOLDER / f"{name}.alloy"
-        flags = [f"--storage.path={self.volume}", f"--server.http.listen-addr={ADDRESSES[name]}:12345", "--cluster.enabled",
-                 f"--cluster.node-name={name}", f"--cluster.join-addresses={','.join(ADDRESSES.values())}"]
+        flags = [
+            f"--storage.path={self.volume}",
+            f"--server.http.listen-addr={ADDRESSES[name]}:12345",
+            "--cluster.enabled",
+            f"--cluster.node-name={name}",
+            f"--cluster.join-addresses={','.join(ADDRESSES.values())}",
+        ]
         if "--cluster.backlog-wait" in run(program, "run", "--help"):
             flags.append(f"--cluster.backlog-wait={BACKLOG_WAIT_S}s")
-        super().__init__(name, ["nsenter", f"--net=/run/netns/{name}", program, "run", self.config, *flags], 12345, "/-/ready")
+        super().__init__(
+            name,
+            ["nsenter", f"--net=/run/netns/{name}", program, "run", self.config, *flags],
+            12345,
+            "/-/ready",
+        )
         self.host, self.log = ADDRESSES[name], LOGS / f"{name}.log"
         # Held by the fault that signals or starts the process.
         self.lock = threading.Lock()
@@ -75,8 +90,20 @@ class Member(Program):
         self.configure("first", 0)
         self.volume.mkdir()
         self.mount_volume()
-        run("ip", "-batch", "-", text=f"netns add {name}\nlink add name {name} type veth peer name eth0 netns {name}\nlink set {name} master drill up\n")
-        run("ip", "-netns", name, "-batch", "-", text=f"address add {self.host}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
+        run(
+            "ip",
+            "-batch",
+            "-",
+            text=f"netns add {name}\nlink add name {name} type veth peer name eth0 netns {name}\nlink set {name} master drill up\n",
+        )
+        run(
+            "ip",
+            "-netns",
+            name,
+            "-batch",
+            "-",
+            text=f"address add {self.host}/24 dev eth0\nlink set eth0 up\nlink set lo up\n",
+        )
 
     def configure(self, label: str, revision: int) -> None:
         draft = self.config.with_suffix(".draft")
@@ -97,4 +124,14 @@ class Member(Program):
 def filter_packets(action: str, receiver: str | None, senders: list[str]) -> None:
     """Adds (`-A`) or deletes (`-D`) rules by which a member, or else the drill itself, drops the packets from these addresses."""
     enter = ["nsenter", f"--net=/run/netns/{receiver}"] if receiver else []
-    run(*enter, "iptables", "--wait", action, "INPUT", "--source", ",".join(senders), "--jump", "DROP")
+    run(
+        *enter,
+        "iptables",
+        "--wait",
+        action,
+        "INPUT",
+        "--source",
+        ",".join(senders),
+        "--jump",
+        "DROP",
+    )

@@ -23,7 +23,9 @@ class Report:
     others: int
 
 
-def differences(report: Report, evidence: Evidence, found: list[Difference]) -> Iterator[Difference]:
+def differences(
+    report: Report, evidence: Evidence, found: list[Difference]
+) -> Iterator[Difference]:
     """Losses of a process that has ended are not compared, because its counters are gone."""
     name, since = report.member, report.started + 1
 
@@ -32,27 +34,57 @@ def differences(report: Report, evidence: Evidence, found: list[Difference]) -> 
 
     def is_only_full(at: float) -> bool:
         """In other faults a member drops a scrape on purpose, because it may no longer own the target."""
-        kinds = {event.kind for event in evidence.events if event.covers(at) and (name in event.members or not event.members)}
+        kinds = {
+            event.kind
+            for event in evidence.events
+            if event.covers(at) and (name in event.members or not event.members)
+        }
         return kinds - {"endpoint away", "discovery away"} == {"full disk"}
 
-    known = sum(one.kind == "scrape lost" and one.member == name and one.at > since and is_only_full(one.at) for one in found)
+    known = sum(
+        one.kind == "scrape lost" and one.member == name and one.at > since and is_only_full(one.at)
+        for one in found
+    )
     if report.without_room + report.rejected < known * SCRAPE_SAMPLES_MIN:
-        yield wrong("loss not reported", f"{known} scrapes found no room, and {report.without_room} samples are reported")
+        yield wrong(
+            "loss not reported",
+            f"{known} scrapes found no room, and {report.without_room} samples are reported",
+        )
 
-    unstored = sum(answer.member == name and answer.at > report.started - 1 and answer.number not in evidence.samples for answer in evidence.answers)
-    was_full = any(name in event.members and event.end > report.started for event in evidence.of("full disk"))
+    unstored = sum(
+        answer.member == name
+        and answer.at > report.started - 1
+        and answer.number not in evidence.samples
+        for answer in evidence.answers
+    )
+    was_full = any(
+        name in event.members and event.end > report.started for event in evidence.of("full disk")
+    )
     # Each target can also lose the markers that end its series.
     if report.without_room > (unstored + TARGETS) * SCRAPE_SAMPLES_MAX * was_full:
-        yield wrong("false loss reported", f"{unstored} scrapes are not stored, and {report.without_room} samples are reported")
+        yield wrong(
+            "false loss reported",
+            f"{unstored} scrapes are not stored, and {report.without_room} samples are reported",
+        )
 
-    rejections = [one for one in evidence.rejections if one.member == name and one.at > report.started - 1]
+    rejections = [
+        one for one in evidence.rejections if one.member == name and one.at > report.started - 1
+    ]
     if report.rejected and not rejections:
-        yield wrong("false loss reported", f"Prometheus has rejected nothing, and {report.rejected} samples are reported")
-    if not report.rejected and any(since < one.at < evidence.end and not is_disturbed(evidence, one.at) for one in rejections):
+        yield wrong(
+            "false loss reported",
+            f"Prometheus has rejected nothing, and {report.rejected} samples are reported",
+        )
+    if not report.rejected and any(
+        since < one.at < evidence.end and not is_disturbed(evidence, one.at) for one in rejections
+    ):
         yield wrong("loss not reported", f"Prometheus has rejected {len(rejections)} requests")
 
     if report.others:
-        yield wrong("false loss reported", f"{report.others} items that are neither rejected nor without room")
+        yield wrong(
+            "false loss reported",
+            f"{report.others} items that are neither rejected nor without room",
+        )
 
 
 def is_disturbed(evidence: Evidence, at: float) -> bool:

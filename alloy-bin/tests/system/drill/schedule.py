@@ -40,7 +40,12 @@ LOSES_VOLUME = {"kill and lose the volume", "stop and lose the volume", *FOR_GOO
 # A process suffers one of these at a time.
 OF_PROCESSES = {"kill", "stop", "join", "stall", "rolling restart", "restart of all", *LOSES_VOLUME}
 # These take a member out of work.
-DISABLING = (OF_PROCESSES | {"full disk", "cut off", "targets unlisted"}) - {"join", "rolling restart", "restart of all", *FOR_GOOD}
+DISABLING = (OF_PROCESSES | {"full disk", "cut off", "targets unlisted"}) - {
+    "join",
+    "rolling restart",
+    "restart of all",
+    *FOR_GOOD,
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -51,7 +56,10 @@ class Fault:
     members: tuple[str, ...]
 
     def overlaps(self, other: "Fault") -> bool:
-        return self.at_s < other.at_s + other.lasts_s + RESTART_S and other.at_s < self.at_s + self.lasts_s + RESTART_S
+        return (
+            self.at_s < other.at_s + other.lasts_s + RESTART_S
+            and other.at_s < self.at_s + self.lasts_s + RESTART_S
+        )
 
     def __str__(self) -> str:
         return f"{self.at_s:5.1f} s  {self.kind}{': ' if self.members else ''}{', '.join(self.members)}{f', for {self.lasts_s} s' if self.lasts_s else ''}"
@@ -66,10 +74,21 @@ class Schedule:
 def draw(seed: int) -> Schedule:
     """Returns the schedule of a seed. Three in four have an outage of the endpoints, because most faults are harmless without a backlog."""
     chance = random.Random(seed)
-    founders = NAMES[:chance.choice((3, 4))]
+    founders = NAMES[: chance.choice((3, 4))]
     kinds = chance.choices(list(KINDS), [weight for weight, _, _ in KINDS.values()], k=20 * FAULTS)
-    faults = [Fault("endpoint away", round(chance.uniform(0, PERIOD_S / 2), 1), chance.randint(10, 22), ())] if chance.random() < 0.75 else []
-    present, newcomers = list(founders), list(NAMES[len(founders):])
+    faults = (
+        [
+            Fault(
+                "endpoint away",
+                round(chance.uniform(0, PERIOD_S / 2), 1),
+                chance.randint(10, 22),
+                (),
+            )
+        ]
+        if chance.random() < 0.75
+        else []
+    )
+    present, newcomers = list(founders), list(NAMES[len(founders) :])
     for at_s in sorted(round(chance.uniform(0, PERIOD_S), 1) for _ in range(FAULTS)):
         while kinds:
             kind = kinds.pop()
@@ -86,19 +105,25 @@ def draw(seed: int) -> Schedule:
     return Schedule(founders, sorted(faults, key=lambda fault: fault.at_s))
 
 
-def victims(kind: str, present: list[str], newcomers: list[str], chance: random.Random) -> tuple[str, ...]:
+def victims(
+    kind: str, present: list[str], newcomers: list[str], chance: random.Random
+) -> tuple[str, ...]:
     if kind in OF_NO_MEMBER:
         return ()
     if kind == "join":
         return tuple(newcomers[:1])
     if kind in OF_ALL_MEMBERS:
         return tuple(chance.sample(present, len(present)))
-    return tuple(chance.sample(present, chance.randint(1, len(present) // 2) if kind == "split" else 1))
+    return tuple(
+        chance.sample(present, chance.randint(1, len(present) // 2) if kind == "split" else 1)
+    )
 
 
 def fits(fault: Fault, earlier: list[Fault], present: list[str]) -> bool:
     """Says whether the fault can be made, and leaves a member that can work."""
-    if (fault.kind == "join" and not fault.members) or (fault.kind in FOR_GOOD and len(present) < 3):
+    if (fault.kind == "join" and not fault.members) or (
+        fault.kind in FOR_GOOD and len(present) < 3
+    ):
         return False
     meanwhile = [other for other in earlier if other.overlaps(fault)]
     for other in meanwhile:
@@ -109,5 +134,10 @@ def fits(fault: Fault, earlier: list[Fault], present: list[str]) -> bool:
         is_about_volume = "full disk" in kinds and bool(kinds & {"join", *LOSES_VOLUME})
         if set(fault.members) & set(other.members) and (kinds <= OF_PROCESSES or is_about_volume):
             return False
-    disabled = {name for other in [fault, *meanwhile] if other.kind in DISABLING | FOR_GOOD for name in other.members}
+    disabled = {
+        name
+        for other in [fault, *meanwhile]
+        if other.kind in DISABLING | FOR_GOOD
+        for name in other.members
+    }
     return bool(set(present) - disabled)

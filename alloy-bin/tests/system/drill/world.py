@@ -74,7 +74,10 @@ class World:
                 self.evidence.events.append(Event("machine stalled", (), begin, end))
 
     def is_now(self, kind: str, member: str) -> bool:
-        return any(event.covers(time.time()) and (not event.members or member in event.members) for event in self.evidence.of(kind))
+        return any(
+            event.covers(time.time()) and (not event.members or member in event.members)
+            for event in self.evidence.of(kind)
+        )
 
     def write_lines(self) -> None:
         with self.lock:
@@ -89,17 +92,30 @@ class World:
             self.rotations += 1
             for file in range(FILES):
                 for age in range(self.rotations, 0, -1):
-                    (SHARED / f"{file}.log{f'.{age - 1}' if age > 1 else ''}").rename(SHARED / f"{file}.log.{age}")
+                    (SHARED / f"{file}.log{f'.{age - 1}' if age > 1 else ''}").rename(
+                        SHARED / f"{file}.log.{age}"
+                    )
             self.write_lines()
 
     def push_delta(self) -> None:
         deltas = self.evidence.deltas
         push, delta = Push(round(time.time(), 3)), 5 + len(deltas) * 7 % 11
         since = deltas[-1][0].at if deltas else push.at - 1
-        point = {"startTimeUnixNano": f"{round(since * 1000)}000000", "timeUnixNano": f"{round(push.at * 1000)}000000", "asInt": delta}
+        point = {
+            "startTimeUnixNano": f"{round(since * 1000)}000000",
+            "timeUnixNano": f"{round(push.at * 1000)}000000",
+            "asInt": delta,
+        }
         with self.lock:
             deltas.append((push, delta))
-        self.push(push, "metrics", {"name": "orders", "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": [point]}})
+        self.push(
+            push,
+            "metrics",
+            {
+                "name": "orders",
+                "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": [point]},
+            },
+        )
 
     def push_trace(self) -> None:
         with self.lock:
@@ -108,18 +124,29 @@ class World:
             self.evidence.traces.append(trace)
         for place in range(2):
             trace.spans.append(Push(time.time()))
-            self.push(trace.spans[place], "traces", {
-                "traceId": f"{(number + 1) * 0x9E3779B97F4A7C15F39CC0605CEDC835 % 2**128:032x}", "spanId": f"{place + 1:016x}", "name": f"{number} {place}",
-                "status": {"code": 2 if place == trace.error else 0}, "attributes": otlp.attributes({"group": str(number // GROUP)}),
-            })
+            self.push(
+                trace.spans[place],
+                "traces",
+                {
+                    "traceId": f"{(number + 1) * 0x9E3779B97F4A7C15F39CC0605CEDC835 % 2**128:032x}",
+                    "spanId": f"{place + 1:016x}",
+                    "name": f"{number} {place}",
+                    "status": {"code": 2 if place == trace.error else 0},
+                    "attributes": otlp.attributes({"group": str(number // GROUP)}),
+                },
+            )
             time.sleep(0.5)
 
     def push(self, push: Push, signal: str, item: otlp.Json) -> None:
         """Sends an item to the members in turn, until one acknowledges it."""
-        body = json.dumps(otlp.message(signal, {"service.name": "shop", "service.instance.id": "1"}, [item]))
+        body = json.dumps(
+            otlp.message(signal, {"service.name": "shop", "service.instance.id": "1"}, [item])
+        )
         while True:
             in_service = [member for member in self.members if member.is_in_service]
-            if in_service and self.offer(push, in_service[next(self.turns) % len(in_service)], signal, body):
+            if in_service and self.offer(
+                push, in_service[next(self.turns) % len(in_service)], signal, body
+            ):
                 return
             time.sleep(0.2)
 
@@ -141,7 +168,10 @@ class World:
             push.member, push.acknowledged = member.name, time.time()
         else:
             push.was_repeated = True
-            self.note(member.name, f"does not acknowledge {signal} of {clock(push.at)}: {status or 'no answer'}")
+            self.note(
+                member.name,
+                f"does not acknowledge {signal} of {clock(push.at)}: {status or 'no answer'}",
+            )
         return status == 200
 
     def note(self, member: str, what: str) -> None:
@@ -150,7 +180,13 @@ class World:
 
     def list_targets(self, member: str) -> bytes:
         targets = range(0 if self.is_now("targets unlisted", member) else TARGETS)
-        groups = [{"targets": [f"{WORLD}:{WORLD_PORT}"], "labels": {"__metrics_path__": f"/page/{target}", "target": str(target)}} for target in targets]
+        groups = [
+            {
+                "targets": [f"{WORLD}:{WORLD_PORT}"],
+                "labels": {"__metrics_path__": f"/page/{target}", "target": str(target)},
+            }
+            for target in targets
+        ]
         return json.dumps(groups).encode()
 
     def page(self, target: int, member: str) -> tuple[int, bytes]:
@@ -158,11 +194,18 @@ class World:
             number = len(self.evidence.answers)
             self.evidence.answers.append(Answer(number, target, member, time.time()))
         self.note(member, f"scrapes target {target}: answer {number}")
-        padding = f'padding{{text="{os.urandom(PADDING_BYTES // 2).hex()}"}} 1\n' if self.is_now("full disk", member) else ""
+        padding = (
+            f'padding{{text="{os.urandom(PADDING_BYTES // 2).hex()}"}} 1\n'
+            if self.is_now("full disk", member)
+            else ""
+        )
         return number, f"answer {number}\n{padding}".encode()
 
     def store_samples(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
-        begin, connection = time.time(), http.client.HTTPConnection("127.0.0.1", self.prometheus.port)
+        begin, connection = (
+            time.time(),
+            http.client.HTTPConnection("127.0.0.1", self.prometheus.port),
+        )
         connection.request("POST", "/api/v1/write", body, headers)
         answer = connection.getresponse()
         said = answer.read()
@@ -176,25 +219,41 @@ class World:
                 for entry in fields(stream, 2):
                     _, file, _, number = text(entry, 2).split()
                     copies = self.evidence.stored_lines.setdefault((int(file), int(number)), {})
-                    copies.setdefault((text(stream, 1), fields(entry, 1)[0]), Arrival(member, time.time()))
+                    copies.setdefault(
+                        (text(stream, 1), fields(entry, 1)[0]), Arrival(member, time.time())
+                    )
 
     def store_spans(self, body: bytes, member: str) -> None:
         with self.lock:
-            for span in (span for resource in fields(body, 1) for scope in fields(resource, 2) for span in fields(scope, 2)):
+            for span in (
+                span
+                for resource in fields(body, 1)
+                for scope in fields(resource, 2)
+                for span in fields(scope, 2)
+            ):
                 number, place = text(span, 5).split()
-                self.evidence.stored_spans.setdefault((int(number), int(place)), []).append(Arrival(member, time.time()))
+                self.evidence.stored_spans.setdefault((int(number), int(place)), []).append(
+                    Arrival(member, time.time())
+                )
 
     def read_prometheus(self) -> None:
         """Copies what Prometheus has stored into the evidence."""
-        self.evidence.samples = {int(value): at for series in self.series("answer").values() for at, value in series}
-        self.evidence.ups = {int(dict(labels)["target"]): series for labels, series in self.series("up").items()}
+        self.evidence.samples = {
+            int(value): at for series in self.series("answer").values() for at, value in series
+        }
+        self.evidence.ups = {
+            int(dict(labels)["target"]): series for labels, series in self.series("up").items()
+        }
         self.evidence.totals = list(self.series("orders_total").values())
         self.evidence.calls = {}
         for labels, series in self.series("traces_span_metrics_calls_total").items():
             self.evidence.calls.setdefault(int(dict(labels)["group"]), []).append(series)
 
     def series(self, name: str) -> dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]:
-        return {tuple(row["metric"].items()): [(at, float(value)) for at, value in row["values"]] for row in self.prometheus.query(f"{name}[1h]")}
+        return {
+            tuple(row["metric"].items()): [(at, float(value)) for at, value in row["values"]]
+            for row in self.prometheus.query(f"{name}[1h]")
+        }
 
 
 class Handler(Quiet):
@@ -226,7 +285,9 @@ class Handler(Quiet):
     def is_reset(self) -> bool:
         """Says whether the client answers with a reset, as a connection does that was closed before the answer came."""
         self.wfile.flush()
-        if select.select([self.connection], [], [], 0.1)[0] and not self.connection.recv(1, socket.MSG_PEEK):
+        if select.select([self.connection], [], [], 0.1)[0] and not self.connection.recv(
+            1, socket.MSG_PEEK
+        ):
             time.sleep(0.1)
         return bool(self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
@@ -250,7 +311,9 @@ class Handler(Quiet):
             self.world.store_lines(body, member)
         else:
             self.world.store_spans(body, member)
-        self.world.note(member, f"sends {size} bytes to {self.path}: {status} {said.decode().strip()[:100]}")
+        self.world.note(
+            member, f"sends {size} bytes to {self.path}: {status} {said.decode().strip()[:100]}"
+        )
         # An endpoint of spans cannot recognize a repeated request, so its answers are never lost.
         if self.path != "/v1/traces" and self.world.is_now("answers lost", member):
             self.close_connection = True

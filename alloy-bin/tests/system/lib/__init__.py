@@ -13,10 +13,43 @@
 | `kubernetes.py` | an API server with etcd, and objects for it |
 """
 
-from .programs import CACHE, FOLDER, OPTIONS, ROOT, Agent, Program, Prometheus, cluster, dnsmasq, fail, find, members_agree, need, run, start, wait_until
+from .programs import (
+    CACHE,
+    FOLDER,
+    OPTIONS,
+    ROOT,
+    Agent,
+    Program,
+    Prometheus,
+    cluster,
+    dnsmasq,
+    fail,
+    find,
+    members_agree,
+    need,
+    run,
+    start,
+    wait_until,
+)
 from .testing import main, say
 
 __all__ = [
-    "CACHE", "FOLDER", "OPTIONS", "ROOT", "Agent", "Program", "Prometheus", "cluster", "dnsmasq", "fail", "find", "main", "members_agree", "need", "run",
-    "say", "start", "wait_until",
+    "CACHE",
+    "FOLDER",
+    "OPTIONS",
+    "ROOT",
+    "Agent",
+    "Program",
+    "Prometheus",
+    "cluster",
+    "dnsmasq",
+    "fail",
+    "find",
+    "main",
+    "members_agree",
+    "need",
+    "run",
+    "say",
+    "start",
+    "wait_until",
 ]

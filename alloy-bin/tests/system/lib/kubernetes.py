@@ -19,30 +19,63 @@ SHOP, SLICES = "/api/v1/namespaces/shop", "/apis/discovery.k8s.io/v1/namespaces/
 # How agents get to the API server, as arguments of components.
 BY_HAND = f'api_server = "https://{HOST}:6443"; bearer_token_file = "{FOLDER}/token"; tls_config {{ ca_file = "{CERTIFICATE}" }}'
 BY_FILE = f'kubeconfig_file = "{FOLDER}/kubeconfig"'
-SERVER = Program("kube-apiserver", [
-    "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=0.0.0.0", "--advertise-address=10.0.0.9",
-    f"--tls-cert-file={CERTIFICATE}", f"--tls-private-key-file={FOLDER}/api.key", "--service-account-issuer=https://kubernetes.default.svc",
-    f"--service-account-key-file={FOLDER}/api.key", f"--service-account-signing-key-file={FOLDER}/api.key", f"--token-auth-file={FOLDER}/tokens.csv",
-    "--authorization-mode=AlwaysAllow", "--service-cluster-ip-range=10.0.0.0/16", "--disable-admission-plugins=ServiceAccount",
-    "--kubelet-preferred-address-types=InternalIP", "--event-ttl=1h",
-])
+SERVER = Program(
+    "kube-apiserver",
+    [
+        "kube-apiserver",
+        "--etcd-servers=http://127.0.0.1:2379",
+        "--bind-address=0.0.0.0",
+        "--advertise-address=10.0.0.9",
+        f"--tls-cert-file={CERTIFICATE}",
+        f"--tls-private-key-file={FOLDER}/api.key",
+        "--service-account-issuer=https://kubernetes.default.svc",
+        f"--service-account-key-file={FOLDER}/api.key",
+        f"--service-account-signing-key-file={FOLDER}/api.key",
+        f"--token-auth-file={FOLDER}/tokens.csv",
+        "--authorization-mode=AlwaysAllow",
+        "--service-cluster-ip-range=10.0.0.0/16",
+        "--disable-admission-plugins=ServiceAccount",
+        "--kubelet-preferred-address-types=InternalIP",
+        "--event-ttl=1h",
+    ],
+)
 
 
 def start_api() -> None:
     make_certificate(CERTIFICATE, f"IP:127.0.0.1,IP:{HOST}")
     (FOLDER / "tokens.csv").write_text(f'{TOKEN},test,1,"system:masters"\n')
     (FOLDER / "token").write_text(TOKEN + "\n")
-    kubeconfig = {"apiVersion": "v1", "kind": "Config", "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "a", "user": "b"}}],
-                  "clusters": [{"name": "a", "cluster": {"server": f"https://{HOST}:6443", "certificate-authority": "api.crt"}}],
-                  "users": [{"name": "b", "user": {"tokenFile": "token"}}]}
+    kubeconfig = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "c",
+        "contexts": [{"name": "c", "context": {"cluster": "a", "user": "b"}}],
+        "clusters": [
+            {
+                "name": "a",
+                "cluster": {"server": f"https://{HOST}:6443", "certificate-authority": "api.crt"},
+            }
+        ],
+        "users": [{"name": "b", "user": {"tokenFile": "token"}}],
+    }
     (FOLDER / "kubeconfig").write_text(json.dumps(kubeconfig))
-    start(Program("etcd", ["etcd", f"--data-dir={FOLDER}/etcd", "--unsafe-no-fsync", "--log-level=error"], 2379, "/health"))
+    start(
+        Program(
+            "etcd",
+            ["etcd", f"--data-dir={FOLDER}/etcd", "--unsafe-no-fsync", "--log-level=error"],
+            2379,
+            "/health",
+        )
+    )
     start_server()
 
 
 def start_server() -> None:
     SERVER.launch()
-    wait_until("the API server is ready", lambda: SERVER.is_alive() and request("GET", "/readyz", is_sure=False) == "ok")
+    wait_until(
+        "the API server is ready",
+        lambda: SERVER.is_alive() and request("GET", "/readyz", is_sure=False) == "ok",
+    )
 
 
 def restart_server() -> None:
@@ -52,10 +85,20 @@ def restart_server() -> None:
 
 def request(method: str, path: str, body: Json | None = None, is_sure: bool = True) -> Any:
     """Returns the answer of the API server. Without `is_sure`, it may refuse."""
-    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
-    question = urllib.request.Request(f"https://127.0.0.1:6443{path}", json.dumps(body).encode() if body else None, headers, method=method)
+    headers = {
+        "Authorization": f"Bearer {TOKEN}",
+        "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
+    }
+    question = urllib.request.Request(
+        f"https://127.0.0.1:6443{path}",
+        json.dumps(body).encode() if body else None,
+        headers,
+        method=method,
+    )
     try:
-        with urllib.request.urlopen(question, timeout=60, context=ssl._create_unverified_context()) as answer:
+        with urllib.request.urlopen(
+            question, timeout=60, context=ssl._create_unverified_context()
+        ) as answer:
             text = answer.read().decode()
     except urllib.error.HTTPError as error:
         return fail(f"{method} {path}: {error.code} {error.read()[:300]!r}") if is_sure else None
@@ -65,52 +108,144 @@ def request(method: str, path: str, body: Json | None = None, is_sure: bool = Tr
 def create(path: str, body: Json, status: Json | None = None) -> Any:
     """Makes an object, and sets the status that nobody else would set. Returns the object."""
     made = request("POST", path, body)
-    return request("PATCH", f"{path}/{body['metadata']['name']}/status", {"status": status}) if status else made
+    return (
+        request("PATCH", f"{path}/{body['metadata']['name']}/status", {"status": status})
+        if status
+        else made
+    )
 
 
 def forget() -> None:
     """Has etcd forget what was before now: no watch can go on where it was."""
+
     def ask(path: str, body: Json) -> Any:
-        with urllib.request.urlopen(f"http://127.0.0.1:2379{path}", json.dumps(body).encode(), timeout=20) as answer:
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:2379{path}", json.dumps(body).encode(), timeout=20
+        ) as answer:
             return json.load(answer)
 
-    ask("/v3/kv/compaction", {"revision": ask("/v3/kv/range", {"key": "AA=="})["header"]["revision"]})
+    ask(
+        "/v3/kv/compaction",
+        {"revision": ask("/v3/kv/range", {"key": "AA=="})["header"]["revision"]},
+    )
 
 
 def keep_out(action: str = "-I") -> None:
     """Refuses new connections of agents, until this is taken back by the action -D."""
-    run("iptables", action, "INPUT", "-d", HOST, "-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset")
+    run(
+        "iptables",
+        action,
+        "INPUT",
+        "-d",
+        HOST,
+        "-p",
+        "tcp",
+        "-j",
+        "REJECT",
+        "--reject-with",
+        "tcp-reset",
+    )
 
 
 def freeze() -> None:
     """What is connected goes nowhere any more, without anybody being told."""
     for connection in run("ss", "-Htn", "src", HOST).splitlines():
-        run("iptables", "-I", "INPUT", "-s", HOST, "-p", "tcp", "--dport", connection.rpartition(":")[2].strip(), "-j", "DROP")
+        run(
+            "iptables",
+            "-I",
+            "INPUT",
+            "-s",
+            HOST,
+            "-p",
+            "tcp",
+            "--dport",
+            connection.rpartition(":")[2].strip(),
+            "-j",
+            "DROP",
+        )
 
 
 def node(name: str, number: int) -> tuple[Json, Json]:
     """Returns a node and its status."""
     addresses = [("InternalIP", "127.0.0.1"), ("InternalIP", "10.9.9.9"), ("Hostname", name)]
-    metadata = {"name": name, "labels": {"kubernetes.io/hostname": name, "zone/a.b": f"z{number}"}, "annotations": {"note": 'a "quoted" one'}}
-    return ({"metadata": metadata, "spec": {"providerID": f"test://{name}"}},
-            {"addresses": [{"type": kind, "address": address} for kind, address in addresses], "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}})
+    metadata = {
+        "name": name,
+        "labels": {"kubernetes.io/hostname": name, "zone/a.b": f"z{number}"},
+        "annotations": {"note": 'a "quoted" one'},
+    }
+    return (
+        {"metadata": metadata, "spec": {"providerID": f"test://{name}"}},
+        {
+            "addresses": [{"type": kind, "address": address} for kind, address in addresses],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+        },
+    )
 
 
-def pod(name: str, number: int, node_name: str, is_ready: bool = True, ip: str = "") -> tuple[Json, Json]:
+def pod(
+    name: str, number: int, node_name: str, is_ready: bool = True, ip: str = ""
+) -> tuple[Json, Json]:
     """Returns a pod and its status. It has two containers, one of them with two ports, and one that runs before."""
     ip = ip or address(number)
-    containers = [{"name": "web", "image": "web:1", "ports": [{"name": "http", "containerPort": 8080}, {"containerPort": 9090, "protocol": "UDP"}]},
-                  {"name": "side", "image": "side:2"}]
-    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "1-2", "controller": True}
-    body = {"metadata": {"name": name, "labels": {"app": "web", "app.kubernetes.io/x-y": "1"}, "annotations": {"prometheus.io/scrape": "true"},
-                         "ownerReferences": [owner]},
-            "spec": {"nodeName": node_name, "containers": containers,
-                     "initContainers": [{"name": "first", "image": "init:3", "ports": [{"containerPort": 7070}]}]}}
-    states = {container: {"name": container, "containerID": f"containerd://{container}{number}", "image": "x", "imageID": "y", "ready": True,
-                          "restartCount": 0, "state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}}} for container in ("web", "side", "first")}
-    status = {"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "hostIP": "10.9.9.9", "hostIPs": [{"ip": "10.9.9.9"}],
-              "conditions": [{"type": "PodScheduled", "status": "True"}, {"type": "Ready", "status": str(is_ready)}],
-              "startTime": "2026-01-02T03:04:05Z", "containerStatuses": [states["web"], states["side"]], "initContainerStatuses": [states["first"]]}
+    containers = [
+        {
+            "name": "web",
+            "image": "web:1",
+            "ports": [
+                {"name": "http", "containerPort": 8080},
+                {"containerPort": 9090, "protocol": "UDP"},
+            ],
+        },
+        {"name": "side", "image": "side:2"},
+    ]
+    owner = {
+        "apiVersion": "apps/v1",
+        "kind": "ReplicaSet",
+        "name": "web-abc",
+        "uid": "1-2",
+        "controller": True,
+    }
+    body = {
+        "metadata": {
+            "name": name,
+            "labels": {"app": "web", "app.kubernetes.io/x-y": "1"},
+            "annotations": {"prometheus.io/scrape": "true"},
+            "ownerReferences": [owner],
+        },
+        "spec": {
+            "nodeName": node_name,
+            "containers": containers,
+            "initContainers": [
+                {"name": "first", "image": "init:3", "ports": [{"containerPort": 7070}]}
+            ],
+        },
+    }
+    states = {
+        container: {
+            "name": container,
+            "containerID": f"containerd://{container}{number}",
+            "image": "x",
+            "imageID": "y",
+            "ready": True,
+            "restartCount": 0,
+            "state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}},
+        }
+        for container in ("web", "side", "first")
+    }
+    status = {
+        "phase": "Running",
+        "podIP": ip,
+        "podIPs": [{"ip": ip}],
+        "hostIP": "10.9.9.9",
+        "hostIPs": [{"ip": "10.9.9.9"}],
+        "conditions": [
+            {"type": "PodScheduled", "status": "True"},
+            {"type": "Ready", "status": str(is_ready)},
+        ],
+        "startTime": "2026-01-02T03:04:05Z",
+        "containerStatuses": [states["web"], states["side"]],
+        "initContainerStatuses": [states["first"]],
+    }
     return body, status
 
 
@@ -120,14 +255,46 @@ def address(number: int) -> str:
 
 def write_endpoints(method: str, *numbers: int) -> None:
     """Writes the endpoints of the service `web` in both forms that the API has: these pods, of which the third is not ready, and an address without one."""
-    pods = {number: {"nodeName": f"node-{number % 2 + 1}", "targetRef": {"kind": "Pod", "namespace": "shop", "name": f"web-{number}"}} for number in numbers}
-    addresses = {is_ready: [{"ip": address(number), **pods[number]} for number in numbers if (number != 3) == is_ready] for is_ready in (True, False)}
+    pods = {
+        number: {
+            "nodeName": f"node-{number % 2 + 1}",
+            "targetRef": {"kind": "Pod", "namespace": "shop", "name": f"web-{number}"},
+        }
+        for number in numbers
+    }
+    addresses = {
+        is_ready: [
+            {"ip": address(number), **pods[number]}
+            for number in numbers
+            if (number != 3) == is_ready
+        ]
+        for is_ready in (True, False)
+    }
     ports, extra = [{"name": "http", "port": 8080, "protocol": "TCP"}], "10.77.0.1"
-    endpoints = {"metadata": {"name": "web", "labels": {"app": "web"}}, "subsets": [
-        {"addresses": [*addresses[True], {"ip": extra, "hostname": "extra"}], "notReadyAddresses": addresses[False], "ports": ports}]}
-    members: list[Json] = [{"addresses": [address(number)], "conditions": {"ready": number != 3, "serving": True, "terminating": False}, "zone": "z",
-                            **pods[number]} for number in numbers]
-    slices = {"addressType": "IPv4", "metadata": {"name": "web-xyz", "labels": {"kubernetes.io/service-name": "web"}},
-              "ports": [{**ports[0], "appProtocol": "http"}], "endpoints": [*members, {"addresses": [extra], "hostname": "extra"}]}
+    endpoints = {
+        "metadata": {"name": "web", "labels": {"app": "web"}},
+        "subsets": [
+            {
+                "addresses": [*addresses[True], {"ip": extra, "hostname": "extra"}],
+                "notReadyAddresses": addresses[False],
+                "ports": ports,
+            }
+        ],
+    }
+    members: list[Json] = [
+        {
+            "addresses": [address(number)],
+            "conditions": {"ready": number != 3, "serving": True, "terminating": False},
+            "zone": "z",
+            **pods[number],
+        }
+        for number in numbers
+    ]
+    slices = {
+        "addressType": "IPv4",
+        "metadata": {"name": "web-xyz", "labels": {"kubernetes.io/service-name": "web"}},
+        "ports": [{**ports[0], "appProtocol": "http"}],
+        "endpoints": [*members, {"addresses": [extra], "hostname": "extra"}],
+    }
     for path, name, body in ((f"{SHOP}/endpoints", "web", endpoints), (SLICES, "web-xyz", slices)):
         request(method, path if method == "POST" else f"{path}/{name}", body)

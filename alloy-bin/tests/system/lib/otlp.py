@@ -12,7 +12,8 @@ from .programs import fail, wait_until
 Json = dict[str, Any]
 # The names of the lists in a message, by signal.
 LISTS = {
-    "traces": ("resourceSpans", "scopeSpans", "spans"), "logs": ("resourceLogs", "scopeLogs", "logRecords"),
+    "traces": ("resourceSpans", "scopeSpans", "spans"),
+    "logs": ("resourceLogs", "scopeLogs", "logRecords"),
     "metrics": ("resourceMetrics", "scopeMetrics", "metrics"),
 }
 KINDS = {bool: "boolValue", int: "intValue", float: "doubleValue", str: "stringValue"}
@@ -24,7 +25,11 @@ def value(content: Any) -> Json:
         return {"arrayValue": {"values": [value(member) for member in content]}}
     if isinstance(content, dict):
         return {"kvlistValue": {"values": attributes(content)}}
-    return {} if content is None else {KINDS[type(content)]: str(content) if type(content) is int else content}
+    return (
+        {}
+        if content is None
+        else {KINDS[type(content)]: str(content) if type(content) is int else content}
+    )
 
 
 def attributes(content: Json) -> list[Json]:
@@ -33,24 +38,39 @@ def attributes(content: Json) -> list[Json]:
 
 def plain(pairs: list[Json]) -> Json:
     """Returns attributes with simple values, the opposite of `attributes`."""
-    return {pair["key"]: int(content) if kind == "intValue" else content for pair in pairs for kind, content in pair["value"].items()}
+    return {
+        pair["key"]: int(content) if kind == "intValue" else content
+        for pair in pairs
+        for kind, content in pair["value"].items()
+    }
 
 
 def message(signal: str, resource: Json, items: list[Json], scope: Json | None = None) -> Json:
     """Returns a message with items of one resource and one scope."""
     resources, scopes, list_name = LISTS[signal]
-    return {resources: [{"resource": {"attributes": attributes(resource)}, scopes: [{"scope": scope or {}, list_name: items}]}]}
+    return {
+        resources: [
+            {
+                "resource": {"attributes": attributes(resource)},
+                scopes: [{"scope": scope or {}, list_name: items}],
+            }
+        ]
+    }
 
 
 def post(signal: str, body: Json | bytes, port: int = 4318) -> None:
     """Sends a message as soon as the receiver is there."""
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/{signal}", data, {"Content-Type": "application/json"})
+    request = urllib.request.Request(
+        f"http://127.0.0.1:{port}/v1/{signal}", data, {"Content-Type": "application/json"}
+    )
 
     def is_taken() -> bool:
         try:
             with urllib.request.urlopen(request, timeout=60) as answer:
-                return b"rejected" not in answer.read().lower() or fail(f"some {signal} were refused")
+                return b"rejected" not in answer.read().lower() or fail(
+                    f"some {signal} were refused"
+                )
         except urllib.error.HTTPError as error:
             fail(f"{signal} were refused: {error.code} {error.read()[:300]!r}")
 

@@ -31,7 +31,11 @@ def parse(text: str) -> Page:
             # A time may stand behind the value.
             head, _, rest = line.rpartition("} ") if "{" in line else line.partition(" ")
             name, _, labels = head.partition("{")
-            pairs = frozenset((key, str(float(text)) if key == "le" else text) for key, text in LABEL.findall(labels) if text)
+            pairs = frozenset(
+                (key, str(float(text)) if key == "le" else text)
+                for key, text in LABEL.findall(labels)
+                if text
+            )
             page.series[name, pairs] = float(rest.split(" ")[0])
     return page
 
@@ -40,14 +44,19 @@ def no_slack(name: str, value: float) -> float:
     return 0
 
 
-def differences(ours: Page, *theirs: Page, left_out: str = "", slack: Callable[[str, float], float] = no_slack) -> dict[str, str]:
+def differences(
+    ours: Page, *theirs: Page, left_out: str = "", slack: Callable[[str, float], float] = no_slack
+) -> dict[str, str]:
     """Returns how a page differs from that of another program, which was read once, or before and afterwards: then our values lie between.
 
     Metrics whose names are like `left_out` are not compared, and values may be outside by the `slack` for a name and a value.
     """
     found = {}
     for series in ours.series.keys() | theirs[0].series.keys():
-        value, others = ours.series.get(series), [page.series[series] for page in theirs if series in page.series]
+        value, others = (
+            ours.series.get(series),
+            [page.series[series] for page in theirs if series in page.series],
+        )
         room = slack(series[0], max(others, default=0))
         is_same = value is not None and others and min(others) - room <= value <= max(others) + room
         if not is_same and not re.fullmatch(left_out, series[0]):

@@ -22,5 +22,12 @@ def podman(*words: str) -> list[str]:
     (FOLDER / "containers.conf").write_text(PODMAN)
     for fixed in ("/run", "/var/lib"):
         run("mount", "-t", "tmpfs", "tmpfs", fixed)
-    return ["env", f"CONTAINERS_CONF={FOLDER}/containers.conf", need("podman"), f"--root={FOLDER}/root", f"--runroot={FOLDER}/runroot",
-            "--storage-driver=vfs", *words]
+    return [
+        "env",
+        f"CONTAINERS_CONF={FOLDER}/containers.conf",
+        need("podman"),
+        f"--root={FOLDER}/root",
+        f"--runroot={FOLDER}/runroot",
+        "--storage-driver=vfs",
+        *words,
+    ]

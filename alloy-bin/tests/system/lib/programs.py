@@ -17,7 +17,9 @@ from typing import Any, ClassVar, NoReturn, TypeVar
 
 T = TypeVar("T")
 ROOT = pathlib.Path(__file__).resolve().parents[4]
-CACHE = pathlib.Path(os.environ.get("ALLOY_CI_CACHE", pathlib.Path.home() / ".cache/alloy-ci")).absolute()
+CACHE = pathlib.Path(
+    os.environ.get("ALLOY_CI_CACHE", pathlib.Path.home() / ".cache/alloy-ci")
+).absolute()
 # What a test writes. Each sees its own folder here, and has its own network, so paths and ports are the same in every run.
 FOLDER = pathlib.Path("/tmp/alloy-test")
 # The test's arguments.
@@ -37,7 +39,9 @@ def fail(sentence: str) -> NoReturn:
 
 def find(program: str) -> str | None:
     """Returns the path of a program: the one that ALLOY_TEST_PROGRAM names, one that `.ci/build` has made, or one that is installed."""
-    return os.environ.get(variable_of(program)) or shutil.which(program, path=f"{CACHE}/bin:{os.environ['PATH']}")
+    return os.environ.get(variable_of(program)) or shutil.which(
+        program, path=f"{CACHE}/bin:{os.environ['PATH']}"
+    )
 
 
 def variable_of(program: str) -> str:
@@ -50,9 +54,22 @@ def need(program: str) -> str:
 
 def run(*command: object, text: str | None = None) -> str:
     """Runs a command that must succeed, and returns what it prints."""
-    ran = subprocess.run([str(word) for word in command], input=text, stdin=None if text else subprocess.DEVNULL, cwd=FOLDER,
-                         capture_output=True, text=True, check=False)
-    return ran.stdout if ran.returncode == 0 else fail(f"{' '.join(map(str, command))[:200]}: {ran.returncode} {ran.stdout[-2000:]}{ran.stderr[-2000:]}")
+    ran = subprocess.run(
+        [str(word) for word in command],
+        input=text,
+        stdin=None if text else subprocess.DEVNULL,
+        cwd=FOLDER,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return (
+        ran.stdout
+        if ran.returncode == 0
+        else fail(
+            f"{' '.join(map(str, command))[:200]}: {ran.returncode} {ran.stdout[-2000:]}{ran.stderr[-2000:]}"
+        )
+    )
 
 
 def wait_until(what: str, condition: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
@@ -75,8 +92,21 @@ class Program:
 
     started: ClassVar[list["Program"]] = []
 
-    def __init__(self, name: str, command: Sequence[object], port: int = 0, ready: str = "/metrics", environment: dict[str, str] | None = None) -> None:
-        self.name, self.command, self.port, self.ready, self.environment = name, command, port, ready, environment or {}
+    def __init__(
+        self,
+        name: str,
+        command: Sequence[object],
+        port: int = 0,
+        ready: str = "/metrics",
+        environment: dict[str, str] | None = None,
+    ) -> None:
+        self.name, self.command, self.port, self.ready, self.environment = (
+            name,
+            command,
+            port,
+            ready,
+            environment or {},
+        )
         self.host, self.log = "127.0.0.1", FOLDER / f"{name}.log"
         self.child: subprocess.Popen[bytes] | None = None
 
@@ -84,12 +114,20 @@ class Program:
         """Starts the program, and does not wait until it is ready."""
         program, *arguments = map(str, self.command)
         with self.log.open("ab") as log:
-            self.child = subprocess.Popen([need(program), *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=FOLDER,
-                                          env={**os.environ, **self.environment})
+            self.child = subprocess.Popen(
+                [need(program), *arguments],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                cwd=FOLDER,
+                env={**os.environ, **self.environment},
+            )
         Program.started.append(self)
 
     def is_ready(self) -> bool:
-        return self.is_alive() and (bool(self.get(self.ready, timeout_s=5)) if self.port else os.path.exists(self.ready))
+        return self.is_alive() and (
+            bool(self.get(self.ready, timeout_s=5)) if self.port else os.path.exists(self.ready)
+        )
 
     def is_alive(self) -> bool:
         """Fails if the program has ended by itself."""
@@ -116,7 +154,9 @@ class Program:
             fail(f"{self.name} was to end in an orderly way: exit code {code}")
 
     def get(self, path: str, headers: dict[str, str] | None = None, timeout_s: float = 60) -> str:
-        request = urllib.request.Request(f"http://{self.host}:{self.port}{path}", headers=headers or {})
+        request = urllib.request.Request(
+            f"http://{self.host}:{self.port}{path}", headers=headers or {}
+        )
         with urllib.request.urlopen(request, timeout=timeout_s) as answer:
             text: bytes = answer.read()
         return text.decode()
@@ -131,7 +171,11 @@ class Program:
     def total(self, metric: str, having: str = "") -> float:
         """Returns the sum of a metric over all its series, or over those whose labels have this text."""
         lines = self.get("/metrics").splitlines()
-        return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith((metric + " ", metric + "{")) and having in line)
+        return sum(
+            float(line.rsplit(" ", 1)[1])
+            for line in lines
+            if line.startswith((metric + " ", metric + "{")) and having in line
+        )
 
 
 def start(*programs: Program) -> None:
@@ -145,14 +189,27 @@ def start(*programs: Program) -> None:
 class Agent(Program):
     """An agent with a storage folder of its own. In its configuration, `; ` ends a line."""
 
-    def __init__(self, name: str, config: str, *flags: str, environment: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, name: str, config: str, *flags: str, environment: dict[str, str] | None = None
+    ) -> None:
         super().__init__(name, [], next(AGENTS_PORTS), "/-/ready", environment)
-        self.config, self.flags, self.storage, self.program = config, list(flags), FOLDER / f"{name}-data", ""
+        self.config, self.flags, self.storage, self.program = (
+            config,
+            list(flags),
+            FOLDER / f"{name}-data",
+            "",
+        )
 
     def launch(self) -> None:
         path = self.write(self.config)
-        self.command = [self.program or OPTIONS.alloy, "run", path, f"--storage.path={self.storage}", f"--server.http.listen-addr=127.0.0.1:{self.port}",
-                        *self.flags]
+        self.command = [
+            self.program or OPTIONS.alloy,
+            "run",
+            path,
+            f"--storage.path={self.storage}",
+            f"--server.http.listen-addr=127.0.0.1:{self.port}",
+            *self.flags,
+        ]
         super().launch()
 
     def write(self, config: str) -> pathlib.Path:
@@ -178,25 +235,58 @@ def cluster(names: Sequence[str], config: str) -> list[Agent]:
     agents = [Agent(name, config) for name in names]
     join = ",".join(f"127.0.0.1:{agent.port}" for agent in agents)
     for agent in agents:
-        agent.flags = ["--cluster.enabled", "--cluster.name=test", f"--cluster.join-addresses={join}", "--cluster.advertise-address=127.0.0.1",
-                       f"--cluster.node-name={agent.name}"]
+        agent.flags = [
+            "--cluster.enabled",
+            "--cluster.name=test",
+            f"--cluster.join-addresses={join}",
+            "--cluster.advertise-address=127.0.0.1",
+            f"--cluster.node-name={agent.name}",
+        ]
     return agents
 
 
 def members_agree(agents: Iterable[Program]) -> None:
     """Waits until each of these sees exactly these, all as participants."""
     names = sorted(agent.name for agent in agents)
-    wait_until(f"{', '.join(names)} see each other and nobody else", lambda: all(
-        sorted(peer["name"] for peer in agent.json("/api/v0/web/peers") if peer["state"] == "participant") == names for agent in agents))
+    wait_until(
+        f"{', '.join(names)} see each other and nobody else",
+        lambda: all(
+            sorted(
+                peer["name"]
+                for peer in agent.json("/api/v0/web/peers")
+                if peer["state"] == "participant"
+            )
+            == names
+            for agent in agents
+        ),
+    )
 
 
 class Prometheus(Program):
     """A real Prometheus. What agents write to it goes to `prometheus.remote_write.store`, a component in its `component`."""
 
-    def __init__(self, name: str = "prometheus", config: str = "{}", *flags: str, port: int = 9090, more: str = "") -> None:
+    def __init__(
+        self,
+        name: str = "prometheus",
+        config: str = "{}",
+        *flags: str,
+        port: int = 9090,
+        more: str = "",
+    ) -> None:
         self.config = config
-        super().__init__(name, ["prometheus", f"--config.file={FOLDER}/{name}.yml", f"--storage.tsdb.path={FOLDER}/{name}",
-                                f"--web.listen-address=127.0.0.1:{port}", "--web.enable-remote-write-receiver", *flags], port, "/-/ready")
+        super().__init__(
+            name,
+            [
+                "prometheus",
+                f"--config.file={FOLDER}/{name}.yml",
+                f"--storage.tsdb.path={FOLDER}/{name}",
+                f"--web.listen-address=127.0.0.1:{port}",
+                "--web.enable-remote-write-receiver",
+                *flags,
+            ],
+            port,
+            "/-/ready",
+        )
         self.component = f"""
 prometheus.remote_write "store" {{
   endpoint {{ url = "http://127.0.0.1:{port}/api/v1/write"; queue_config {{ batch_send_deadline = "500ms" }}; {more} }}
@@ -217,5 +307,20 @@ prometheus.remote_write "store" {{
 
 def dnsmasq(*flags: str) -> Program:
     """Returns a DNS server that knows what is in the file `hosts`, and what its flags say."""
-    return Program("dnsmasq", ["dnsmasq", "--keep-in-foreground", "--no-resolv", "--no-hosts", "--conf-file=/dev/null", "--user=root", "--group=root",
-                               "--pid-file=", "--local-ttl=0", f"--addn-hosts={FOLDER}/hosts", *flags], ready=str(FOLDER))
+    return Program(
+        "dnsmasq",
+        [
+            "dnsmasq",
+            "--keep-in-foreground",
+            "--no-resolv",
+            "--no-hosts",
+            "--conf-file=/dev/null",
+            "--user=root",
+            "--group=root",
+            "--pid-file=",
+            "--local-ttl=0",
+            f"--addn-hosts={FOLDER}/hosts",
+            *flags,
+        ],
+        ready=str(FOLDER),
+    )

@@ -41,7 +41,9 @@ class Received:
     def texts(self) -> collections.Counter[str]:
         """Returns how often each text has arrived, each time with another time."""
         with self.lock:
-            return collections.Counter(text for _, text in {(at, text) for _, at, text in self.lines})
+            return collections.Counter(
+                text for _, text in {(at, text) for _, at, text in self.lines}
+            )
 
     def label(self, name: str) -> set[str]:
         """Returns the values that a label has."""
@@ -101,7 +103,7 @@ def fields(message: bytes, wanted: int) -> list[bytes]:
     while at < len(message):
         key, size = varint(), varint()
         if key & 7 == 2:
-            found += [message[at:at + size]] if key >> 3 == wanted else []
+            found += [message[at : at + size]] if key >> 3 == wanted else []
             at += size
     return found
 
@@ -117,16 +119,18 @@ def unsnap(data: bytes) -> bytes:
         kind, rest = data[at] & 3, data[at] >> 2
         # Behind the first byte is the length of a long text, or how far back a copy begins.
         width = max(0, rest - 59) if kind == 0 else (1, 2, 4)[kind - 1]
-        number = int.from_bytes(data[at + 1:at + 1 + width], "little")
+        number = int.from_bytes(data[at + 1 : at + 1 + width], "little")
         at += 1 + width
         if kind == 0:
             size = (number if width else rest) + 1
-            out += data[at:at + size]
+            out += data[at : at + size]
             at += size
             continue
-        size, back = ((rest & 7) + 4, (rest >> 3) << 8 | number) if kind == 1 else (rest + 1, number)
+        size, back = (
+            ((rest & 7) + 4, (rest >> 3) << 8 | number) if kind == 1 else (rest + 1, number)
+        )
         # A copy may be longer than what it copies: then it repeats that.
         start = len(out) - back
-        copy = bytes(out[start:start + size])
+        copy = bytes(out[start : start + size])
         out += (copy * (size // len(copy) + 1))[:size]
     return bytes(out)

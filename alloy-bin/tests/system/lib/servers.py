@@ -44,7 +44,12 @@ class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 1024
 
 
-def serve(handler: type[http.server.BaseHTTPRequestHandler], port: int, address: str = "127.0.0.1", certificate: pathlib.Path | None = None) -> None:
+def serve(
+    handler: type[http.server.BaseHTTPRequestHandler],
+    port: int,
+    address: str = "127.0.0.1",
+    certificate: pathlib.Path | None = None,
+) -> None:
     """Serves until the test ends, with TLS if there is a certificate."""
     server = Server((address, port), handler)
     if certificate:
@@ -60,6 +65,24 @@ def tls(certificate: pathlib.Path) -> ssl.SSLContext:
 
 def make_certificate(path: pathlib.Path, names: str = "IP:127.0.0.1") -> pathlib.Path:
     """Makes a certificate that is its own authority. Its key is beside it, with the suffix `.key`."""
-    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=test", "-addext", f"subjectAltName={names}",
-        "-addext", "basicConstraints=critical,CA:FALSE", "-keyout", path.with_suffix(".key"), "-out", path)
+    run(
+        "openssl",
+        "req",
+        "-x509",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+        "-days",
+        "2",
+        "-subj",
+        "/CN=test",
+        "-addext",
+        f"subjectAltName={names}",
+        "-addext",
+        "basicConstraints=critical,CA:FALSE",
+        "-keyout",
+        path.with_suffix(".key"),
+        "-out",
+        path,
+    )
     return path

@@ -25,24 +25,43 @@ def say(text: str) -> None:
     print(f"{time.time() - STARTED:6.1f} s  {text}", flush=True)
 
 
-def main(test: Callable[[], object], verdict: str, needs: Sequence[str] = (), fetch: Callable[[], object] = str, **flags: str | bool) -> NoReturn:
+def main(
+    test: Callable[[], object],
+    verdict: str,
+    needs: Sequence[str] = (),
+    fetch: Callable[[], object] = str,
+    **flags: str | bool,
+) -> NoReturn:
     """Reads the command line, runs the test, says what it has shown, and ends.
 
     The test needs root. It has namespaces of its own for processes, mounts and the network: no port is taken by others, nothing leaves the machine,
     and nothing outlives the test. Without the programs in `needs` it is not run. `fetch` is called before, while there is a network, and may say why
     the test cannot run. `flags` are the test's own, with their defaults; its docstring says what they do.
     """
-    parser = ArgumentParser(description=sys.modules["__main__"].__doc__, formatter_class=RawDescriptionHelpFormatter)
-    parser.add_argument("--alloy", type=os.path.abspath, default=f"{os.environ.get('CARGO_TARGET_DIR', ROOT / 'target')}/debug/alloy", help="the agent")
+    parser = ArgumentParser(
+        description=sys.modules["__main__"].__doc__, formatter_class=RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--alloy",
+        type=os.path.abspath,
+        default=f"{os.environ.get('CARGO_TARGET_DIR', ROOT / 'target')}/debug/alloy",
+        help="the agent",
+    )
     for name, default in flags.items():
-        parser.add_argument(f"--{name}", default=default, action="store_true" if default is False else "store")
+        parser.add_argument(
+            f"--{name}", default=default, action="store_true" if default is False else "store"
+        )
     parser.parse_args(namespace=OPTIONS)
     if not os.access(OPTIONS.alloy, os.X_OK):
-        sys.exit(f"no agent at {OPTIONS.alloy}: build it (cargo build -p alloy-bin) or name it with --alloy")
+        sys.exit(
+            f"no agent at {OPTIONS.alloy}: build it (cargo build -p alloy-bin) or name it with --alloy"
+        )
     # The first process of a namespace has the number 1.
     if os.getpid() != 1:
         if missing := [program for program in needs if not find(program)]:
-            not_run(f"there is no {', '.join(missing)} here; {', '.join(map(variable_of, missing))} can name the program")
+            not_run(
+                f"there is no {', '.join(missing)} here; {', '.join(map(variable_of, missing))} can name the program"
+            )
         if isinstance(reason := fetch(), str) and reason:
             not_run(reason)
         enter_namespaces()
@@ -57,10 +76,15 @@ def not_run(reason: str) -> NoReturn:
 def enter_namespaces() -> NoReturn:
     """Runs this program again in namespaces of its own."""
     unshare = ["unshare", "--mount", "--pid", "--net", "--fork", "--kill-child", "--mount-proc"]
-    tried = subprocess.run([*unshare, "ip", "link", "set", "lo", "up"], capture_output=True, text=True, check=False)
+    tried = subprocess.run(
+        [*unshare, "ip", "link", "set", "lo", "up"], capture_output=True, text=True, check=False
+    )
     if tried.returncode:
         not_run(f"no namespaces can be made here: {tried.stderr.strip()}")
-    os.execvp(unshare[0], [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv])
+    os.execvp(
+        unshare[0],
+        [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv],
+    )
 
 
 def supervise(test: Callable[[], object], verdict: str) -> int:
@@ -76,7 +100,10 @@ def supervise(test: Callable[[], object], verdict: str) -> int:
         test()
     except BaseException as error:
         for log in sorted(FOLDER.glob("*.log")):
-            print(f"\n--- the end of {log.name}\n" + "\n".join(log.read_text(errors="replace").splitlines()[-10:]))
+            print(
+                f"\n--- the end of {log.name}\n"
+                + "\n".join(log.read_text(errors="replace").splitlines()[-10:])
+            )
         print(f"\nThe logs are in {folder}\nFAILED: {error or 'interrupted'}", flush=True)
         if isinstance(error, Failure | KeyboardInterrupt):
             return 1

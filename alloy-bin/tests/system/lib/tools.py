@@ -12,7 +12,11 @@ from collections.abc import Iterator, Sequence
 from .programs import CACHE
 
 # OpenTelemetry's SDK for Python.
-SDK = ["opentelemetry-sdk==1.46.2", "opentelemetry-exporter-otlp-proto-grpc==1.46.1", "opentelemetry-exporter-otlp-proto-http==1.46.1"]
+SDK = [
+    "opentelemetry-sdk==1.46.2",
+    "opentelemetry-exporter-otlp-proto-grpc==1.46.1",
+    "opentelemetry-exporter-otlp-proto-http==1.46.1",
+]
 
 
 @contextlib.contextmanager
@@ -40,7 +44,19 @@ def python_with(name: str, packages: Sequence[str]) -> pathlib.Path:
     with fetching(name, packages) as is_missing:
         if is_missing:
             subprocess.run([sys.executable, "-m", "venv", "--clear", CACHE / name], check=True)
-            subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check", *packages], check=True)
+            subprocess.run(
+                [
+                    python,
+                    "-m",
+                    "pip",
+                    "install",
+                    "--quiet",
+                    "--no-input",
+                    "--disable-pip-version-check",
+                    *packages,
+                ],
+                check=True,
+            )
     return python
 
 
@@ -58,5 +74,9 @@ def node_modules(name: str, packages: Sequence[str]) -> pathlib.Path | None:
     with fetching(name, packages) as is_missing:
         if is_missing:
             (CACHE / name / "package.json").write_text("{}")
-            subprocess.run(["npm", "install", "--silent", "--no-fund", "--no-audit", *packages], cwd=CACHE / name, check=True)
+            subprocess.run(
+                ["npm", "install", "--silent", "--no-fund", "--no-audit", *packages],
+                cwd=CACHE / name,
+                check=True,
+            )
     return CACHE / name
