@@ -38,7 +38,6 @@ pub(crate) fn keep_small() {
     // Without the thread, the agent only needs more memory.
     let _ = std::thread::Builder::new()
         .name("memory".to_owned())
-        .stack_size(64 << 10)
         .spawn(look);
 }
 
