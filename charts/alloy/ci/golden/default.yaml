@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -53,8 +53,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/ready.yaml
@@ -79,7 +79,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: alloy:0.2.0
+      image: alloy:0.3.0
       imagePullPolicy: IfNotPresent
       args:
         - tools
@@ -102,8 +102,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   minReadySeconds: 10
   revisionHistoryLimit: 10
@@ -134,7 +134,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.2.0
+          image: alloy:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - run

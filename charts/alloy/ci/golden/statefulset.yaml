@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 data:
   "config.alloy": |2
     logging {
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   selector:
     matchLabels:
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -77,8 +77,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -101,8 +101,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/ready.yaml
@@ -127,7 +127,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: alloy:0.2.0
+      image: alloy:0.3.0
       imagePullPolicy: IfNotPresent
       args:
         - tools
@@ -150,8 +150,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: alloy-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
 spec:
   replicas: 3
   serviceName: r-alloy-cluster
@@ -185,7 +185,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.2.0
+          image: alloy:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - run
