@@ -12,6 +12,7 @@ use crate::wal::backlog::Backlog;
 use crate::wal::unowned::Unowned;
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
+use alloy_system::internal::BoxFuture;
 use alloy_system::{Condition, Fault, essential};
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
@@ -166,18 +167,8 @@ impl<X> Group<X> {
     /// all have the same time, and delay no other component.
     pub async fn run(&self, stop: CancellationToken) {
         let mut reporting = self.report();
-        let mut running = self.spawn(|outbox| {
-            let (stop, removal) = (stop.clone(), self.removal.clone());
-            // A component that replaces this one continues with its logs.
-            let patience = move || {
-                if removal.has_successor() {
-                    Duration::ZERO
-                } else {
-                    STOP_PATIENCE
-                }
-            };
-            async move { outbox.run(stop, patience).await }
-        });
+        let mut running =
+            self.spawn(|outbox| run_outbox(outbox, stop.clone(), self.removal.clone()));
         stop.run_until_cancelled(wait_for_all(&mut running)).await;
         let agent = self
             .ownership
@@ -310,6 +301,19 @@ async fn watch_log(outbox: Outbox) {
             error.map(|error| format!("{}: {error}", folder.display())),
         );
     }
+}
+
+/// Runs an outbox of a component until `stop` is cancelled.
+fn run_outbox(outbox: Outbox, stop: CancellationToken, removal: Removal) -> BoxFuture<'static, ()> {
+    // A component that replaces this one continues with its logs.
+    let patience = move || {
+        if removal.has_successor() {
+            Duration::ZERO
+        } else {
+            STOP_PATIENCE
+        }
+    };
+    Box::pin(async move { outbox.run(stop, patience).await })
 }
 
 async fn wait_for_all(tasks: &mut JoinSet<()>) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alloy_system::internal::BoxFuture;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
@@ -72,6 +73,17 @@ impl HttpClient {
     /// all but 303. So a push to an endpoint that has moved arrives. Configured headers and
     /// credentials are sent only to the first origin.
     pub async fn send(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
+        self.send_boxed(request).await
+    }
+
+    fn send_boxed(
+        &self,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'_, anyhow::Result<Response<Incoming>>> {
+        Box::pin(self.send_and_follow(request))
+    }
+
+    async fn send_and_follow(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
         let client = &*self.0;
         let (mut parts, body) = request.into_parts();
         parts

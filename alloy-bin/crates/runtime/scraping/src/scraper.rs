@@ -27,6 +27,7 @@ use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
 use alloy_ownership::{Fact, Shard, Sharing, Turn, ZoneLabels};
+use alloy_system::internal::BoxFuture;
 
 /// The targets of one component.
 pub struct Scraper {
@@ -168,6 +169,14 @@ impl Scraper {
 
     /// Scrapes this member's share of the targets until `stop` is cancelled.
     pub async fn run(&self, stop: CancellationToken) {
+        self.run_boxed(stop).await
+    }
+
+    fn run_boxed(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(self.scrape_share(stop))
+    }
+
+    async fn scrape_share(&self, stop: CancellationToken) {
         let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.

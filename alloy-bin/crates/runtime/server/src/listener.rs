@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
 use super::sockets::listen_tcp;
+use alloy_system::internal::BoxFuture;
 use alloy_system::{Account, Fault, inherit, report, spawn_blocking};
 
 const HANDSHAKE: (&str, &str, &str) = (
@@ -118,6 +119,26 @@ impl Listener {
 
     /// Serves requests until `stop` is cancelled, then lets running requests finish.
     pub async fn serve(
+        self,
+        router: Router,
+        front: Arc<Front>,
+        divert: Option<Divert>,
+        stop: CancellationToken,
+    ) {
+        self.serve_boxed(router, front, divert, stop).await
+    }
+
+    fn serve_boxed(
+        self,
+        router: Router,
+        front: Arc<Front>,
+        divert: Option<Divert>,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve_http(router, front, divert, stop))
+    }
+
+    async fn serve_http(
         self,
         router: Router,
         front: Arc<Front>,

@@ -11,6 +11,7 @@ use super::listener::{Limits, Listener};
 use super::settings::HttpBlock;
 use alloy_component::Health;
 use alloy_config::{Body, Decode};
+use alloy_system::internal::BoxFuture;
 
 /// The wait before a component tries to open its port again: it doubles from the first to the last
 /// of these values.
@@ -156,6 +157,14 @@ impl Port {
     /// Serves requests until `stop` is cancelled. Another component may use the port until it has
     /// stopped, so this function retries until the port is free.
     pub async fn serve(&self, router: Router, stop: CancellationToken) {
+        self.serve_boxed(router, stop).await
+    }
+
+    fn serve_boxed(&self, router: Router, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(self.bind_and_serve(router, stop))
+    }
+
+    async fn bind_and_serve(&self, router: Router, stop: CancellationToken) {
         let Port {
             id, health, listen, ..
         } = self;

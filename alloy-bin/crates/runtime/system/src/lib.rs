@@ -11,10 +11,13 @@
 //! | `open_files.rs` | the limit of open files |
 //! | `storage.rs` | the folder of `--storage.path`, and the atomic replacement of files |
 //! | `tasks.rs` | the start and the supervision of tasks |
+//! | `internal.rs` | items for the agent's other crates |
 #![forbid(unsafe_code)]
 
 mod account;
 mod clock;
+#[doc(hidden)]
+pub mod internal;
 pub mod memory;
 pub mod open_files;
 mod problems;

@@ -1,0 +1,9 @@
+//! Items for the agent's other crates. They are no API, and may change in any version.
+
+use std::pin::Pin;
+
+/// A future whose code is compiled once, in the crate that makes it.
+///
+/// The body of an `async fn` becomes machine code in each crate that awaits it, with all that it
+/// awaits in turn. So a large one that several crates use awaits a plain function with this result.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
