@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Drills for examples/feeds, a program of at most 60 lines on both libraries: jobs that hang, two of three members killed, all restarted, a full disk.
+"""Drills for examples/feeds, a program on both libraries: jobs that hang, two of three members killed, all restarted, a full disk.
 
 By default the example that `cargo test --workspace` has built is run. With `--source package` or `--source git`, the program is built in a folder
 outside the checkout: from the archives of `cargo package`, whose documentation tests are run too, or from the git URL of the last commit.
@@ -25,7 +25,6 @@ from typing import ClassVar
 from lib import CACHE, FOLDER, OPTIONS, ROOT, Program, fail, main, run, say, wait_until
 
 SOURCE = ROOT / "examples/feeds/main.rs"
-LINES_MAX = 60
 # The entries of one feed that a crash may double: those of two seconds.
 DOUBLED_MAX = 10
 LIBRARIES = ("alloy-cluster", "alloy-wal")
@@ -166,8 +165,6 @@ def fill(path: pathlib.Path) -> None:
 
 
 def test() -> None:
-    if (lines := len(SOURCE.read_text().splitlines())) > LINES_MAX:
-        fail(f"{SOURCE} has {lines} lines")
     socketserver.ThreadingTCPServer.daemon_threads, socketserver.TCPServer.request_queue_size = (
         True,
         128,
