@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -82,15 +83,13 @@ fn agent() {
         .expect("it runs and leaves");
 }
 
-/// An address on which nobody listens, neither for packets nor for connections.
+/// Returns an address that no other test uses: each process has its own loopback address.
 fn free_address() -> SocketAddr {
-    loop {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("bound");
-        if UdpSocket::bind(address).is_ok() {
-            return address;
-        }
-    }
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(14_000);
+    // Process IDs have at most 22 bits.
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
+    ([127, 64 + high, middle, low], port).into()
 }
 
 fn terminate(agent: &Child) {

@@ -9,6 +9,7 @@
 //! | `logs.rs` | log files that grow and are rotated |
 //! | `log_sink.rs` | a receiver of logs inside the process |
 //! | `process.rs` | an agent as a child process, for tests that kill it |
+//! | `ports.rs` | ports that no other test gets |
 //! | `wait.rs` | waiting until something holds |
 //! | `random.rs` | seeded random numbers |
 //! | `messages.rs` | the protobuf messages that endpoints decode |
@@ -25,6 +26,7 @@ mod log_sink;
 pub mod logs;
 pub mod messages;
 pub mod otlp;
+mod ports;
 pub mod process;
 mod random;
 mod receiver;

@@ -6,11 +6,10 @@
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -218,25 +217,10 @@ pub fn get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     Ok(body.to_owned())
 }
 
-/// Finds addresses on the loopback interface whose ports are free for TCP and UDP now.
+/// Returns addresses on the loopback interface whose ports are free for TCP and UDP.
 ///
-/// The ports are below the range that the system uses for outgoing connections: a process that is
-/// down for a while finds its port free when it comes back.
+/// No other test gets them while this process runs, so an agent finds its port free whenever it
+/// starts.
 pub fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
-    const PORTS: std::ops::Range<u16> = 15_000..32_000;
-    // Tests that run at the same time, in this process or in another one, begin at different ports.
-    static BEGUN: AtomicUsize = AtomicUsize::new(0);
-    let begun = BEGUN.fetch_add(count, Ordering::Relaxed);
-    let begin = (std::process::id() as usize * 97 + begun) % PORTS.len();
-    let ports = PORTS.cycle().skip(begin).take(PORTS.len());
-    let addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-    let free = addresses
-        .filter(|address| TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok());
-    let found: Vec<SocketAddr> = free.take(count).collect();
-    anyhow::ensure!(
-        found.len() == count,
-        "only {} of {count} free ports on loopback",
-        found.len()
-    );
-    Ok(found)
+    (0..count).map(|_| Ok(crate::ports::reserve()?)).collect()
 }

@@ -50,11 +50,13 @@ struct Running {
 }
 
 impl<H: Handler> Server<H> {
-    /// Starts the server on this address; with port 0 the system chooses a free port. The address 0.0.0.0 stands for all of
-    /// 127.0.0.0/8.
-    pub async fn start(address: SocketAddr, handler: Arc<H>) -> io::Result<Self> {
+    /// Starts the server on this address. With port 0 it gets a port that stays reserved while it
+    /// is down. The address 0.0.0.0 stands for all of 127.0.0.0/8.
+    pub async fn start(mut address: SocketAddr, handler: Arc<H>) -> io::Result<Self> {
+        if address.port() == 0 {
+            address.set_port(crate::ports::reserve()?.port());
+        }
         let listener = listen(address)?;
-        let address = listener.local_addr()?;
         let running = Mutex::new(Some(run(listener, Arc::clone(&handler))));
         Ok(Server {
             handler,
@@ -84,20 +86,9 @@ impl<H: Handler> Server<H> {
 
     /// Listens again on the same port.
     pub async fn up(&self) -> io::Result<()> {
-        /// Maximum number of tries. While the server was down, the kernel may have used its port
-        /// for a short outgoing connection.
-        const ATTEMPTS: u32 = 50;
         let mut running = self.running.lock().await;
-        let mut attempt = 1;
-        while running.is_none() {
-            match listen(self.address) {
-                Ok(listener) => *running = Some(run(listener, Arc::clone(&self.handler))),
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse && attempt < ATTEMPTS => {
-                    attempt += 1;
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-                Err(error) => return Err(error),
-            }
+        if running.is_none() {
+            *running = Some(run(listen(self.address)?, Arc::clone(&self.handler)));
         }
         Ok(())
     }

@@ -203,10 +203,10 @@ const VERSION: (&str, &[&str], &[&[&str]]) =
 #[tokio::test]
 async fn a_server_that_is_down_or_silent_is_not_up() {
     assert_eq!(samples(&scrape("", None).await), ["mysql_up 0"]);
-    let closed = TcpListener::bind("127.0.0.1:0")
-        .await
-        .and_then(|listener| listener.local_addr());
-    let closed = closed.expect("loopback has a free port").to_string();
+    // The socket keeps its port, and refuses connections because it does not listen.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let closed = socket.local_addr().unwrap().to_string();
     assert_eq!(samples(&page_of("", &closed).await), ["mysql_up 0"]);
 }
 
