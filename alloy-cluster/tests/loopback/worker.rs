@@ -8,11 +8,13 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use alloy_cluster::{
     Cluster, ClusterConfig, Departure, Error, Key, KeyState, LinkListen, Node, Origin, StopSignal,
-    Worker, bind,
+    Worker, WorkerHandle, bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+
+use crate::members::wait_until;
 
 const KEYS: u64 = 60;
 
@@ -83,6 +85,7 @@ async fn count(key: Key, state: KeyState, stop: StopSignal, book: Book) {
 }
 
 struct Running {
+    handle: WorkerHandle,
     leave: oneshot::Sender<()>,
     task: JoinHandle<Result<Departure, Error>>,
 }
@@ -92,9 +95,11 @@ impl Running {
         let (leave, until) = oneshot::channel();
         let book = book.clone();
         let work = move |key, state, stop| count(key, state, stop, book.clone());
+        let worker = Worker::new(cluster, "count", 0..KEYS);
         Running {
+            handle: worker.handle(),
             leave,
-            task: tokio::spawn(Worker::new(cluster, "count", 0..KEYS).run(work, until)),
+            task: tokio::spawn(worker.run(work, until)),
         }
     }
 
@@ -107,19 +112,32 @@ impl Running {
     }
 }
 
+/// Waits until each key runs once, and each of these workers has some.
+async fn wait_until_shared(workers: &[&Running], book: &Book) {
+    wait_until("the workers share all keys", || {
+        let running = book.running.lock().expect("no panic").clone();
+        (0..KEYS).all(|key| running.get(&key) == Some(&1))
+            && workers
+                .iter()
+                .all(|worker| worker.handle.stats().acting > 0)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_move_with_their_last_state_when_workers_come_and_leave() {
     let book = Book::default();
     let one = join("one", &[]).await;
     let a = Running::start(one.clone(), &book);
-    sleep(Duration::from_millis(500)).await;
+    wait_until("each key has a state", || {
+        book.numbers.lock().expect("no panic").len() == KEYS as usize
+    })
+    .await;
     let b = Running::start(join("two", &[&one]).await, &book);
     let c = Running::start(join("three", &[&one]).await, &book);
-    sleep(Duration::from_secs(2)).await;
+    wait_until_shared(&[&a, &b, &c], &book).await;
     assert_eq!(b.leave().await, Departure::HandedOver);
-    sleep(Duration::from_millis(500)).await;
-    let running = book.running.lock().expect("no panic").clone();
-    assert!((0..KEYS).all(|key| running[&key] == 1), "{running:?}");
+    wait_until_shared(&[&a, &c], &book).await;
 
     // The last two leave together: nobody takes their keys, and neither waits for the other.
     let started = Instant::now();

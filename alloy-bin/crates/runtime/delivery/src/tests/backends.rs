@@ -2,17 +2,22 @@
 
 use std::sync::Mutex;
 
+use alloy_testing::wait::until_async;
 use http::Uri;
 
 use super::*;
 
 /// The backends of the lanes 0 and 1, which the test changes.
 #[derive(Debug, Default)]
-struct Two(Mutex<[Option<Uri>; 2]>);
+struct Two {
+    urls: Mutex<[Option<Uri>; 2]>,
+    was_asked: Mutex<[bool; 2]>,
+}
 
 impl Backends for Two {
     fn url(&self, lane: u64) -> Option<Uri> {
-        self.0.lock().unwrap()[lane as usize].clone()
+        self.was_asked.lock().unwrap()[lane as usize] = true;
+        self.urls.lock().unwrap()[lane as usize].clone()
     }
 }
 
@@ -37,14 +42,17 @@ async fn each_lane_has_its_backend_and_gets_another_when_that_is_gone() {
         }
     };
     accept(&[0, 1], 1).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    until_async("both lanes look for their backend", [], || {
+        *backends.was_asked.lock().unwrap() == [true, true]
+    })
+    .await;
     assert_eq!(
         world.receiver.counts().requests + other.counts().requests,
         0,
         "no backend is known"
     );
 
-    *backends.0.lock().unwrap() = [Some(one_url.clone()), Some(other_url)];
+    *backends.urls.lock().unwrap() = [Some(one_url.clone()), Some(other_url)];
     world.counts(|counts| counts.samples == 1).await;
     other
         .wait_for(PATIENCE, |counts| counts.samples == 1)
@@ -55,7 +63,7 @@ async fn each_lane_has_its_backend_and_gets_another_when_that_is_gone() {
     other.down().await;
     accept(&[0, 1], 2).await;
     world.counts(|counts| counts.samples == 2).await;
-    backends.0.lock().unwrap()[1] = Some(one_url);
+    backends.urls.lock().unwrap()[1] = Some(one_url);
     world.counts(|counts| counts.samples == 3).await;
     figure(&outbox, |figures| &figures.sent_items, 4).await;
     sending.stop().await;

@@ -1,12 +1,13 @@
 //! Signs the requests of a client, and keeps the keys until they expire.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use http::Request;
 use jiff::Timestamp;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use super::super::options::ConnectionOptions;
 use super::options::AwsOptions;

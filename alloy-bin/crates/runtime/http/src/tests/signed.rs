@@ -159,8 +159,8 @@ async fn keys_are_found_where_awss_tools_find_them() {
 async fn keys_of_a_role_are_asked_for_once_and_renewed_before_they_expire() {
     let server = Server::start(None).await;
     let url = server.http();
-    let soon = jiff::Timestamp::now() + Duration::from_millis(400);
-    server.json(200, &sts("FIRST", &soon.to_string()));
+    let expiry = jiff::Timestamp::now() + Duration::from_mins(60);
+    server.json(200, &sts("FIRST", &expiry.to_string()));
     server.json(200, &sts("SECOND", LATE));
     let text = "region = \"r\"\naccess_key = \"OWN\"\nsecret_key = \"s\"\nrole_arn = \"arn:aws:iam::1:role/w\"\n\
                 external_id = \"e&1\"";
@@ -179,7 +179,9 @@ async fn keys_of_a_role_are_asked_for_once_and_renewed_before_they_expire() {
         asked.header("authorization").contains("Credential=OWN/"),
         "{asked:?}"
     );
-    tokio::time::sleep(Duration::from_millis(400)).await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_mins(56)).await;
+    tokio::time::resume();
     assert_eq!(scope(&signer).await.unwrap(), "SECOND r aps");
 }
 

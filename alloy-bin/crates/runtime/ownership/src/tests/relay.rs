@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{clustered, flags, joining, until};
@@ -15,12 +16,14 @@ use crate::{Recipient, Relay, Undelivered};
 struct Inbox {
     taken: Mutex<Vec<Bytes>>,
     refusals: Mutex<usize>,
+    has_begun: Notify,
     pause: Duration,
 }
 
 #[async_trait]
 impl Recipient for Inbox {
     async fn receive(&self, content: Bytes) -> Result<(), String> {
+        self.has_begun.notify_one();
         tokio::time::sleep(self.pause).await;
         let mut refusals = self.refusals.lock().unwrap();
         if *refusals > 0 {
@@ -73,10 +76,11 @@ async fn data_goes_to_its_owner_exactly_once() {
     assert_eq!(mine.send("other", &large).await, Ok(()));
     assert_eq!(*inbox.taken.lock().unwrap(), [large]);
     assert_eq!(theirs.send("one", b"b").await, Ok(()));
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    // The link keeps the order, so a repetition of "b" would be taken before this request.
+    assert_eq!(theirs.send("one", b"c").await, Ok(()));
     assert_eq!(
         *slow.taken.lock().unwrap(),
-        [Bytes::from_static(b"b")],
+        ["b", "c"],
         "a repeated request is one request"
     );
     stop.cancel();
@@ -107,7 +111,8 @@ async fn a_member_without_the_component_or_that_is_gone_gets_nothing() {
         let relay = relay.clone();
         async move { relay.send("other", b"a").await }
     });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    let arrival = tokio::time::timeout(Duration::from_secs(60), never.has_begun.notified());
+    arrival.await.expect("the request arrives");
     assert!(!waiting.is_finished());
     other.leave().await;
     assert_eq!(waiting.await.unwrap(), Err(Undelivered::Gone));

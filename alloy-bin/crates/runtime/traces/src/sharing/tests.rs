@@ -181,7 +181,7 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
     // The others may still send to it, and have to find the new owner.
     one.shared.consume(&spans(SPANS)).await.unwrap();
     let following = [&one, &two].map(|member| member.shared.clone());
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    see_each_other(&[&one, &two]).await;
     for shared in &following {
         shared.hand_over().await;
     }
