@@ -1,6 +1,7 @@
 //! The agents: processes on loopback, each with its own storage.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
@@ -12,6 +13,7 @@ use crate::world::{FILES, TARGETS, World};
 /// The agents by name. Dropping it kills them.
 pub(crate) struct Cluster {
     agents: BTreeMap<&'static str, Process>,
+    addresses: BTreeMap<&'static str, SocketAddr>,
     folder: PathBuf,
 }
 
@@ -39,6 +41,7 @@ impl Cluster {
         }
         Ok(Cluster {
             agents,
+            addresses: names.iter().copied().zip(addresses).collect(),
             folder: folder.to_owned(),
         })
     }
@@ -47,6 +50,23 @@ impl Cluster {
         self.agents
             .get_mut(name)
             .expect("the steps name only agents that were started")
+    }
+
+    /// Prints the address of each agent's pages.
+    pub(crate) fn print_pages(&self) {
+        for (name, address) in &self.addresses {
+            println!("  {name}  http://{address}/");
+        }
+    }
+
+    /// Prints what a person needs to work with the running agents.
+    pub(crate) fn print_processes(&self) {
+        println!(
+            "Their configuration, logs and WALs are in {}.",
+            self.folder.display()
+        );
+        let carl = self.agents["carl"].id();
+        println!("To watch a takeover, open anna's page /ownership and run: kill -9 {carl}");
     }
 
     pub(crate) fn remove_storage(&self, name: &str) -> anyhow::Result<()> {

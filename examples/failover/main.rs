@@ -1,5 +1,6 @@
-//! `cargo run --release --example failover`: three agents share targets and log files. One is killed, one
-//! is restarted, and one leaves for good while the receiver is down. Then both ends are compared.
+//! `cargo run -p examples --example failover`: three agents share targets and log files. One is
+//! killed, one is restarted, and one leaves for good while the receiver is down. Then both ends are
+//! compared. With `-- --stay`, the agents keep running after that.
 //!
 //! | file | what |
 //! | --- | --- |
@@ -33,6 +34,15 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const STEP: Duration = Duration::from_secs(7);
 /// The longest wait for anything. After an outage, `loki.write` can pause for as long as that has lasted.
 const PATIENCE: Duration = Duration::from_secs(70);
+/// The longest time for `--stay`, because the receiver keeps all data in memory.
+const STAY_MAX: Duration = Duration::from_hours(2);
+
+/// What the agents do after the comparison.
+#[derive(Clone, Copy)]
+enum Afterwards {
+    End,
+    Stay,
+}
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
@@ -40,14 +50,22 @@ fn main() -> ExitCode {
         end_with_the_parent();
         return alloy_bin::cli::main_from(arguments);
     }
-    if let Err(error) = demonstrate() {
+    let afterwards = match &arguments[1..] {
+        [] => Afterwards::End,
+        [only] if only == "--stay" => Afterwards::Stay,
+        _ => {
+            eprintln!("usage: failover [--stay]\nWith --stay, the agents keep running at the end.");
+            return ExitCode::from(2);
+        }
+    };
+    if let Err(error) = demonstrate(afterwards) {
         println!("FAILED: {error:#}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }
 
-fn demonstrate() -> anyhow::Result<()> {
+fn demonstrate(afterwards: Afterwards) -> anyhow::Result<()> {
     let folder = tempfile::Builder::new()
         .prefix("alloy-failover-")
         .tempdir()?;
@@ -74,7 +92,7 @@ fn demonstrate() -> anyhow::Result<()> {
         started: Instant::now(),
         interrupted,
     };
-    let outcome = run.steps().and_then(|period| run.compare(period));
+    let outcome = run.all(afterwards);
     if outcome.is_err() && !run.interrupted.load(Ordering::Relaxed) {
         println!("{}", run.cluster.last_words());
     }
@@ -90,13 +108,50 @@ struct Run {
 }
 
 impl Run {
+    fn all(&mut self, afterwards: Afterwards) -> anyhow::Result<()> {
+        let period = self.steps()?;
+        let written = self.world.stop_writing()?;
+        self.compare(period, &written.lines)?;
+        match afterwards {
+            Afterwards::End => {
+                println!(
+                    "\nAdd `-- --stay` to the command to keep the agents and their pages running."
+                );
+                Ok(())
+            }
+            Afterwards::Stay => {
+                self.world.start_writing(written.files);
+                self.stay()
+            }
+        }
+    }
+
+    /// Starts the member that has left again, and waits for Ctrl-C.
+    fn stay(&mut self) -> anyhow::Result<()> {
+        self.cluster.agent("carl").start_again()?;
+        self.until("the members share the work", |run| {
+            run.cluster.shares(&NAMES).is_some()
+        })?;
+        println!("\nAll three run again, until Ctrl-C or for two hours. Their pages:");
+        self.cluster.print_pages();
+        self.cluster.print_processes();
+        let began = Instant::now();
+        while !self.interrupted.load(Ordering::Relaxed) && began.elapsed() < STAY_MAX {
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        Ok(())
+    }
+
     fn steps(&mut self) -> anyhow::Result<Period> {
         println!(
             "Three agents share 60 targets, which are scraped every 5 s, and 12 growing log files."
         );
         println!(
-            "The receiver refuses samples that are out of order, as Prometheus does by default.\n"
+            "The receiver refuses samples that are out of order, as Prometheus does by default."
         );
+        println!("The agents' pages:");
+        self.cluster.print_pages();
+        println!();
         println!(
             "{:66}targets + files of\n{:62}{:>8}{:>8}{:>8}",
             "", "", NAMES[0], NAMES[1], NAMES[2]
@@ -161,11 +216,10 @@ impl Run {
     }
 
     /// Waits for what is still on its way, and compares both ends.
-    fn compare(&mut self, period: Period) -> anyhow::Result<()> {
-        let written = self.world.stop_writing()?;
+    fn compare(&mut self, period: Period, written: &[String]) -> anyhow::Result<()> {
         let mut report = Report::default();
         let outcome = self.until("everything has arrived once", |run| {
-            report = Report::new(period, &run.world.scrapes(), &run.world.copies(&written));
+            report = Report::new(period, &run.world.scrapes(), &run.world.copies(written));
             report.is_clean()
         });
         print!("\n{report}");

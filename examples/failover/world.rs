@@ -20,8 +20,17 @@ const GAUGES: usize = 20;
 /// Each file grows by one line per tick: ten lines a second.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The thread that writes the log files. It returns their lines when its channel is closed.
-type Writer = (mpsc::Sender<()>, JoinHandle<io::Result<Vec<String>>>);
+/// The thread that writes the log files. It ends when its channel is closed.
+struct Writer {
+    stop: mpsc::Sender<()>,
+    thread: JoinHandle<io::Result<Written>>,
+}
+
+/// The log files, and the lines that a [`Writer`] has added to them.
+pub(crate) struct Written {
+    pub files: Vec<LogWriter>,
+    pub lines: Vec<String>,
+}
 
 /// What the agents collect from and deliver to.
 pub(crate) struct World {
@@ -45,30 +54,34 @@ impl World {
         let files =
             (0..FILES).map(|index| LogWriter::create(logs.join(format!("app-{index:02}.log"))));
         let files = files.collect::<Result<_, _>>()?;
-        let (stop, stopped) = mpsc::channel();
-        let writer = Some((
-            stop,
-            std::thread::spawn(move || write_lines(files, &stopped)),
-        ));
-        Ok(World {
+        let mut world = World {
             receiver,
             targets,
             logs: logs.to_owned(),
-            writer,
-        })
+            writer: None,
+        };
+        world.start_writing(files);
+        Ok(world)
     }
 
-    /// Ends the growth of the log files, and returns all their lines.
-    pub(crate) fn stop_writing(&mut self) -> anyhow::Result<Vec<String>> {
-        let (stop, thread) = self
+    /// Lets the log files grow.
+    pub(crate) fn start_writing(&mut self, files: Vec<LogWriter>) {
+        let (stop, stopped) = mpsc::channel();
+        let thread = std::thread::spawn(move || write_lines(files, &stopped));
+        self.writer = Some(Writer { stop, thread });
+    }
+
+    /// Ends the growth of the log files.
+    pub(crate) fn stop_writing(&mut self) -> anyhow::Result<Written> {
+        let Writer { stop, thread } = self
             .writer
             .take()
             .context("the log files have stopped growing already")?;
         drop(stop);
-        let lines = thread
+        let written = thread
             .join()
             .map_err(|_| anyhow!("the thread that writes log files panicked"))?;
-        lines.context("cannot write a log file")
+        written.context("cannot write a log file")
     }
 
     pub(crate) fn has_all_targets(&self) -> bool {
@@ -115,7 +128,7 @@ impl World {
     }
 }
 
-fn write_lines(mut files: Vec<LogWriter>, stopped: &mpsc::Receiver<()>) -> io::Result<Vec<String>> {
+fn write_lines(mut files: Vec<LogWriter>, stopped: &mpsc::Receiver<()>) -> io::Result<Written> {
     let mut lines = Vec::new();
     while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         for file in &mut files {
@@ -123,7 +136,7 @@ fn write_lines(mut files: Vec<LogWriter>, stopped: &mpsc::Receiver<()>) -> io::R
             lines.push(file.line(number));
         }
     }
-    Ok(lines)
+    Ok(Written { files, lines })
 }
 
 /// Returns the times at which a series of the target's page has a value.
