@@ -4,13 +4,49 @@
 use std::path::Path;
 
 use alloy_bin::components::registrations;
+use alloy_bin::config::unknown_component;
 use alloy_bin::graph::{Checked, Host};
 use alloy_bin::ownership::{self, ClusterFlags};
 use alloy_bin::testing::Scripted;
+use regex::Regex;
 
 const TARGETS: &str = r#"[{"__address__": "127.0.0.1:1"}]"#;
 /// The data of a ConfigMap, and of a Secret: `password` is in base64.
 const DATA: &str = r#"{"data": {"url": "http://mimir:9009/api/v1/push", "username": "me", "password": "cGFzcw=="}}"#;
+
+/// The list in the source says which feature a component needs, and the error must name it.
+#[test]
+fn a_build_that_lacks_a_component_names_its_feature() {
+    let source = include_str!("../../src/components.rs");
+    let (_, list) = source.split_once("    vec![").expect("the list");
+    // The attribute of each entry stands at the end of the text before it.
+    let mut attributes: Vec<&str> = list.split("Registration::of").collect();
+    attributes.pop();
+    let names: Vec<&str> = registrations().iter().map(|entry| entry.name()).collect();
+    assert_eq!(attributes.len(), names.len());
+
+    let features = Regex::new(r#"feature = ("\w+")"#).expect("valid");
+    for (name, attribute) in names.iter().zip(&attributes) {
+        // `tracing` is a block of the agent, which the graph reports itself.
+        if *name == "tracing" {
+            continue;
+        }
+        for feature in features.captures_iter(attribute) {
+            let feature = &feature[1];
+            let mut built = Vec::new();
+            for (other, attribute) in names.iter().zip(&attributes) {
+                if !attribute.contains(feature) {
+                    built.push(*other);
+                }
+            }
+            let (message, _) = unknown_component(name, &built);
+            assert!(
+                message.ends_with(&format!("without the feature {feature}")),
+                "{message}"
+            );
+        }
+    }
+}
 
 #[tokio::test]
 async fn every_component_is_made_of_a_configuration_for_alloy() {

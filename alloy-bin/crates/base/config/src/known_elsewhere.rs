@@ -211,6 +211,8 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
         | "prometheus.operator.servicemonitors"
         | "remote.kubernetes.configmap"
         | "remote.kubernetes.secret" => "kubernetes",
+        "prometheus.exporter.unix" => "unix",
+        "loki.process" | "loki.secretfilter" => "process",
         "loki.source.syslog" => "syslog",
         "pyroscope.enrich"
         | "pyroscope.receive_http"
@@ -222,13 +224,18 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
         {
             "otelcol"
         }
+        "otelcol.processor.k8sattributes" => "kubernetes",
         _ => "",
     };
     if !feature.is_empty() {
         let message = format!(
             "component \"{name}\" is not in this build, which was made without the feature \"{feature}\""
         );
-        return (message, format!("components here: {}", listed(ours)));
+        let hint = format!(
+            "build the agent with `--features {feature}`. Components here: {}",
+            listed(ours)
+        );
+        return (message, hint);
     }
     let message = format!("component \"{name}\" is known to Alloy but not supported here");
     (message, instead_of(name))
@@ -317,11 +324,7 @@ mod tests {
             .iter()
             .flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)));
         for name in names.map(|(space, name)| format!("{space}.{name}")) {
-            let is_always_here = [
-                "local.file_match",
-                "prometheus.exporter.self",
-                "prometheus.exporter.unix",
-            ];
+            let is_always_here = ["local.file_match", "prometheus.exporter.self"];
             let is_ours = name.starts_with("prometheus.") && name.split('.').count() == 2;
             let is_in_full_builds = unknown_component(&name, &[])
                 .0
