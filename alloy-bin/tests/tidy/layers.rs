@@ -98,6 +98,31 @@ fn only_otelcol_is_built_on_the_decoders_of_zipkin_and_jaeger() {
     assert_eq!(users, ["alloy-otelcol"], "other crates use alloy-otlp-core");
 }
 
+#[test]
+fn the_helpers_of_tests_are_no_dependency_of_the_agent() {
+    let output = Command::new(env!("CARGO"))
+        .args([
+            "tree",
+            "--offline",
+            "--package=alloy-bin",
+            "--edges=no-dev",
+            "--prefix=none",
+        ])
+        .current_dir(root())
+        .output()
+        .expect("cargo starts");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        tree.contains("alloy-otelcol "),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        !tree.contains("alloy-testing "),
+        "make it a dev-dependency:\n{tree}"
+    );
+}
+
 fn forbidden_dependencies(workspace: &Workspace) -> Vec<String> {
     let mut found = Vec::new();
     for (name, member) in workspace {
