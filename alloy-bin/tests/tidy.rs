@@ -8,6 +8,8 @@
 mod accounts;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/surface.rs"]
+mod surface;
 #[path = "tidy/text.rs"]
 mod text;
 
