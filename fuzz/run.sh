@@ -44,7 +44,7 @@ if [ "$seconds" = repeat ]; then
     learned=$CARGO_TARGET_DIR/learned
     rm -rf "$learned"
     # So few inputs do not need fast code, which takes long to build.
-    export CARGO_PROFILE_RELEASE_OPT_LEVEL=1
+    export CARGO_PROFILE_RELEASE_OPT_LEVEL=0
 fi
 if ! command -v "${CXX:-c++}" >/dev/null; then
     echo "libFuzzer needs a C++ compiler: install one, such as g++, or set CXX" >&2

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints Rust code that uses the public API of the agent's crates: released_api.py FOLDER
+"""Prints Rust code that uses the public API of all crates: released_api.py FOLDER
 
 FOLDER has the JSON files of rustdoc for a release; docs/releasing.md has the commands. The code imports every public path. It calls each function with
 its argument types and result type, builds each struct, matches each enum, and implements each trait. It stops compiling if one of them changes.
@@ -19,8 +19,6 @@ Json = dict[str, Any]
 # The path at which an item is defined, and its kind. Modules in this path may be private.
 Key = tuple[str, str]
 
-# cargo-semver-checks compares these.
-LIBRARIES = ("alloy_cluster", "alloy_wal")
 PRELUDE = (
     "Option",
     "Result",
@@ -570,8 +568,6 @@ def main() -> None:
     print(HEADER)
     print("use std::fmt::Debug;\n\nstruct Own<Any>(Any);\n")
     for module in api.modules:
-        if module.startswith(LIBRARIES):
-            continue
         print(module_code(api, module))
 
 

@@ -2,7 +2,7 @@
 """Runs pages of the documentation: the commands of their `sh` blocks, one after the other in one shell, as who reads them would.
 
 A `text` block that is marked as output is what the block before it must print, sooner or later: `...` stands for anything, lines may be between.
-Each page has a folder and a network of its own, so that its ports are free, and all that it started ends with it.
+Each page has a folder and a network of its own, so that its ports are free, and all that it started ends with it. --page runs only one page.
 """
 
 import concurrent.futures
@@ -23,8 +23,9 @@ END = "@@ END "
 
 
 def test() -> None:
+    pages = [OPTIONS.page] if OPTIONS.page else PAGES
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        if faults := [fault for fault in pool.map(walk, PAGES) if fault]:
+        if faults := [fault for fault in pool.map(walk, pages) if fault]:
             fail("\n".join(faults))
 
 
@@ -111,4 +112,4 @@ def is_like(printed: str, output: str) -> bool:
 
 
 if __name__ == "__main__":
-    main(test, "OK: the pages do what they say.")
+    main(test, "OK: the pages do what they say.", page="")
