@@ -182,25 +182,25 @@ impl Scrape {
     }
 
     /// Starts the targets again whose URLs, labels or settings have changed.
-    fn replan(&self, lives: &mut HashMap<u64, RunningTarget>) {
+    fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
         let changed: Vec<u64> = {
             let plan = lock(&self.plan);
-            let is_changed = |(key, life): &(&u64, &RunningTarget)| {
+            let is_changed = |(key, target): &(&u64, &RunningTarget)| {
                 let is_same =
-                    |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &life.jobs) || *jobs == life.jobs;
+                    |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &target.jobs) || *jobs == target.jobs;
                 plan.targets
                     .get(key)
-                    .is_some_and(|now| !is_same(now) || life.generation != plan.generation)
+                    .is_some_and(|now| !is_same(now) || target.generation != plan.generation)
             };
-            lives
+            targets
                 .iter()
                 .filter(is_changed)
                 .map(|(key, _)| *key)
                 .collect()
         };
         for key in changed {
-            lives.remove(&key);
-            lives.extend(self.begin(key).map(|life| (key, life)));
+            targets.remove(&key);
+            targets.extend(self.begin(key).map(|target| (key, target)));
         }
     }
 }
@@ -236,16 +236,16 @@ impl Component for Scrape {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        let mut lives: HashMap<u64, RunningTarget> = HashMap::new();
+        let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         loop {
-            self.running.store(lives.len(), Relaxed);
+            self.running.store(targets.len(), Relaxed);
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.replanned.notified() => self.replan(&mut lives),
+                () = self.replanned.notified() => self.replan(&mut targets),
                 turn = self.shard.next() => match turn {
-                    Turn::Start { key, .. } => lives.extend(self.begin(key).map(|life| (key, life))),
+                    Turn::Start { key, .. } => targets.extend(self.begin(key).map(|target| (key, target))),
                     Turn::Stop { key } => {
-                        lives.remove(&key);
+                        targets.remove(&key);
                         self.shard.stopped(key, None);
                     }
                     // Only components with `fallback` ask other members.

@@ -176,7 +176,10 @@ impl Graph {
             .expect("no code panics while holding it")
             .take();
         let mut asked = asked.expect("a graph runs once");
-        self.inner.lives().iter().for_each(|live| live.start());
+        self.inner
+            .live_components()
+            .iter()
+            .for_each(|live| live.start());
         // Announce the configuration here and not when the graph is built: the task that talks to
         // the other members runs only now.
         self.inner
@@ -241,8 +244,8 @@ impl Graph {
         look(&self.inner.state())
     }
 
-    pub(super) fn lives(&self) -> Vec<Arc<Live>> {
-        self.inner.lives()
+    pub(super) fn live_components(&self) -> Vec<Arc<Live>> {
+        self.inner.live_components()
     }
 
     /// Returns the nodes that are not components and cannot be evaluated, with the reasons.
@@ -335,7 +338,7 @@ impl Inner {
         contents: Contents,
     ) -> Result<(State, Vec<Step>), String> {
         let old: BTreeMap<Arc<str>, Arc<Live>> = self
-            .lives()
+            .live_components()
             .into_iter()
             .map(|live| (live.id().clone(), live))
             .collect();
@@ -448,7 +451,7 @@ impl Inner {
 
     async fn handle_news(self: &Arc<Self>, news: News) {
         let _evaluating = self.status.evaluating();
-        for live in self.lives() {
+        for live in self.live_components() {
             if news.ended.contains(live.id()) {
                 live.await_revival();
             }
@@ -582,7 +585,7 @@ impl Inner {
         shape
     }
 
-    fn lives(&self) -> Vec<Arc<Live>> {
+    fn live_components(&self) -> Vec<Arc<Live>> {
         components(&self.state().nodes).cloned().collect()
     }
 

@@ -12,8 +12,8 @@ use super::running::{Graph, State};
 
 impl alloy_server::Components for Graph {
     fn unhealthy(&self) -> Vec<(String, String)> {
-        let lives = self.lives();
-        let components = lives
+        let live_components = self.live_components();
+        let components = live_components
             .iter()
             .filter_map(|live| Some((live.id().to_string(), live.context.health.trouble()?)));
         components.chain(self.troubles()).collect()
@@ -28,18 +28,18 @@ impl alloy_server::Components for Graph {
                 .into_iter()
                 .map(move |delay| (id.clone(), delay))
         };
-        self.lives().iter().flat_map(delays).collect()
+        self.live_components().iter().flat_map(delays).collect()
     }
 
     fn accounts(&self) -> Vec<Account> {
-        self.lives()
+        self.live_components()
             .iter()
             .map(|live| live.account().clone())
             .collect()
     }
 
     fn target(&self, id: &str, key: u64) -> Option<alloy_component::SharedTarget> {
-        self.lives()
+        self.live_components()
             .into_iter()
             .find(|live| **live.id() == *id)?
             .target(key)
@@ -58,7 +58,7 @@ impl alloy_server::Components for Graph {
                 live.relabeled()?.0.len().saturating_sub(kept.len()),
             ))
         };
-        self.lives()
+        self.live_components()
             .iter()
             .filter_map(dropped)
             .filter(|(_, count)| *count > 0)
@@ -73,7 +73,7 @@ impl alloy_server::Components for Graph {
         &self,
         id: &str,
     ) -> Option<(Vec<alloy_component::SharedTarget>, alloy_relabel::Rules)> {
-        self.lives()
+        self.live_components()
             .into_iter()
             .find(|live| **live.id() == *id)?
             .relabeled()
@@ -102,7 +102,10 @@ impl alloy_server::Components for Graph {
             .list()
             .into_iter()
             .find(|component| component.id() == id)?;
-        let live = self.lives().into_iter().find(|live| **live.id() == *id)?;
+        let live = self
+            .live_components()
+            .into_iter()
+            .find(|live| **live.id() == *id)?;
         let arguments = live.arguments().iter().map(Argument::to_json).collect();
         Some(alloy_server::Details {
             component,
@@ -116,7 +119,10 @@ impl alloy_server::Components for Graph {
     }
 
     fn watch(&self, id: &str, watcher: alloy_component::Watcher) -> Option<bool> {
-        let live = self.lives().into_iter().find(|live| **live.id() == *id)?;
+        let live = self
+            .live_components()
+            .into_iter()
+            .find(|live| **live.id() == *id)?;
         Some(super::live_debugging::watch(&live, watcher))
     }
 }

@@ -128,8 +128,8 @@ impl Drop for Evaluating<'_> {
 impl Collect for Graph {
     fn collect(&self, page: &mut Page) {
         self.status().collect(page);
-        let lives = self.lives();
-        let trouble = lives
+        let live_components = self.live_components();
+        let trouble = live_components
             .iter()
             .filter(|live| live.context.health.trouble().is_some())
             .count();
@@ -143,10 +143,10 @@ impl Collect for Graph {
             gauge("alloy_config_last_load_success_timestamp_seconds") = last.success,
             /// Number of running components by health.
             gauge("alloy_component_controller_running_components", health_type = ["healthy", "unhealthy"]) =
-                [lives.len() - trouble, trouble],
+                [live_components.len() - trouble, trouble],
         }
         drop(last);
-        lives.iter().for_each(|live| live.collect(page));
+        live_components.iter().for_each(|live| live.collect(page));
     }
 }
 

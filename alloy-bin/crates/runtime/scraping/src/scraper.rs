@@ -215,9 +215,9 @@ impl Scraper {
                             self.begin(&mut targets, key, before.unwrap_or_default());
                         }
                         Turn::Stop { key } => match targets.remove(&key) {
-                            Some(life) => {
-                                life.stop.cancel();
-                                stopping.spawn(alloy_component::inherit(async move { (key, ended(life.task.await)) }));
+                            Some(running) => {
+                                running.stop.cancel();
+                                stopping.spawn(alloy_component::inherit(async move { (key, ended(running.task.await)) }));
                             }
                             None => self.shard.stopped(key, None),
                         },
@@ -238,9 +238,9 @@ impl Scraper {
                 },
             }
         }
-        targets.values().for_each(|life| life.stop.cancel());
-        for life in targets.into_values() {
-            let ended = ended(life.task.await);
+        targets.values().for_each(|running| running.stop.cancel());
+        for running in targets.into_values() {
+            let ended = ended(running.task.await);
             if let Some(mut ended) = ended
                 && self.removal.is_announced()
             {
@@ -276,7 +276,7 @@ impl Scraper {
     /// The last slot that this agent took before a restart. It is ignored after a longer absence,
     /// and every target then waits for its next slot: otherwise all targets would be scraped at
     /// once.
-    fn last_life(&self, key: u64, settings: &Settings) -> Option<i64> {
+    fn slot_of_last_run(&self, key: u64, settings: &Settings) -> Option<i64> {
         let absence_ms = 2 * settings.interval.as_millis() as i64;
         self.slots
             .last_life(key)
@@ -301,7 +301,7 @@ impl Scraper {
         );
         let done_ms = before
             .done_ms
-            .or_else(|| self.last_life(key, &way.settings));
+            .or_else(|| self.slot_of_last_run(key, &way.settings));
         let done_ms =
             done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
@@ -344,7 +344,7 @@ impl Scraper {
                 tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
             }
         };
-        let life = crate::live_with(
+        let scraping = crate::live_with(
             spec.clone(),
             way.settings.clone(),
             shared,
@@ -356,7 +356,7 @@ impl Scraper {
         targets.insert(
             key,
             RunningTarget {
-                task: alloy_component::spawn(alloy_component::essential(life)),
+                task: alloy_component::spawn(alloy_component::essential(scraping)),
                 stop,
                 spec,
                 way,
@@ -369,14 +369,14 @@ impl Scraper {
     /// changed are started again.
     async fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
         let plan = self.current();
-        let changed = targets.iter().filter(|(key, life)| {
+        let changed = targets.iter().filter(|(key, running)| {
             let same = |spec: &Arc<Spec>| {
-                Arc::ptr_eq(spec, &life.spec)
-                    || spec.name == life.spec.name && spec.labels == life.spec.labels
+                Arc::ptr_eq(spec, &running.spec)
+                    || spec.name == running.spec.name && spec.labels == running.spec.labels
             };
-            let falls_back = plan.fallback.is_some() == life.falls_back;
+            let falls_back = plan.fallback.is_some() == running.falls_back;
             let goes_on = |(spec, way): &(Arc<Spec>, Arc<Way>)| {
-                same(spec) && way.is_as(&life.way) && falls_back
+                same(spec) && way.is_as(&running.way) && falls_back
             };
             plan.targets.get(key).is_some_and(|now| !goes_on(now))
         });
@@ -385,10 +385,10 @@ impl Scraper {
             targets[key].stop.cancel();
         }
         for key in changed {
-            let Some(life) = targets.remove(&key) else {
+            let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            let before = ended(life.task.await)
+            let before = ended(running.task.await)
                 .map(Ended::into_before)
                 .unwrap_or_default();
             self.begin(targets, key, before);

@@ -28,7 +28,7 @@ const ENTRIES_MAX: usize = 1 << 20;
 pub struct SlotFile {
     file: File,
     places: Mutex<Places>,
-    last_life: HashMap<u64, i64>,
+    slots_of_last_run: HashMap<u64, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -57,15 +57,17 @@ impl SlotFile {
             end: bytes.len() / ENTRY_BYTES,
             ..Places::default()
         };
-        let mut last_life = HashMap::new();
+        let mut slots_of_last_run = HashMap::new();
         for (place, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
             let entry = decode(entry).filter(|(_, slot_ms)| now_ms - slot_ms < forget_after_ms);
             // A target that was discarded and came back may have an older entry at another place.
-            match entry
-                .filter(|(key, slot_ms)| last_life.get(key).is_none_or(|known| known < slot_ms))
-            {
+            match entry.filter(|(key, slot_ms)| {
+                slots_of_last_run
+                    .get(key)
+                    .is_none_or(|known| known < slot_ms)
+            }) {
                 Some((key, slot_ms)) => {
-                    last_life.insert(key, slot_ms);
+                    slots_of_last_run.insert(key, slot_ms);
                     places.free.extend(places.of.insert(key, place));
                 }
                 None => places.free.push(place),
@@ -74,13 +76,13 @@ impl SlotFile {
         Ok(SlotFile {
             file,
             places: Mutex::new(places),
-            last_life,
+            slots_of_last_run,
         })
     }
 
     /// The last slot of the target that was taken before the restart.
     pub fn last_life(&self, key: u64) -> Option<i64> {
-        self.last_life.get(&key).copied()
+        self.slots_of_last_run.get(&key).copied()
     }
 
     /// Saves that the target's slot is taken.

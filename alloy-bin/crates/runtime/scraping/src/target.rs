@@ -89,32 +89,32 @@ pub struct Ended {
     ended_ms: i64,
     /// True if the staleness markers have been sent.
     pub(crate) has_markers: bool,
-    life: TargetScraper,
+    scraper: TargetScraper,
 }
 
 impl Ended {
     /// The series of the last slot, for the next owner. `None`: the page is too long to be handed
     /// over.
     pub fn series(&self) -> Option<Vec<u8>> {
-        self.life.series.hand_over(SERIES_BYTES_MAX)
+        self.scraper.series.hand_over(SERIES_BYTES_MAX)
     }
 
     /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
     pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
         // Two bytes tell the format.
-        self.life
+        self.scraper
             .series
             .hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
     }
 
     /// Creates staleness markers for all series of a target that is removed permanently.
     pub fn farewell(&mut self) -> SampleBatch {
-        self.life.farewell(self.ended_ms)
+        self.scraper.farewell(self.ended_ms)
     }
 
     /// Returns false if this member cannot tell that the series have ended, because it was stalled or is cut off.
     pub(crate) fn may_end_series(&self) -> bool {
-        self.life
+        self.scraper
             .shared
             .as_deref()
             .is_none_or(SharedTarget::may_end_series)
@@ -125,13 +125,14 @@ impl Ended {
         let Ended {
             last_slot_ms,
             ended_ms,
-            mut life,
+            mut scraper,
             ..
         } = self;
-        life.series
-            .retire(reading(&life.spec, &life.settings, ended_ms));
+        scraper
+            .series
+            .retire(reading(&scraper.spec, &scraper.settings, ended_ms));
         let series = last_slot_ms.map_or(Series::Unknown, |_| {
-            Series::Left(Box::new(Left(life.series)))
+            Series::Left(Box::new(Left(scraper.series)))
         });
         Before {
             done_ms: last_slot_ms,
@@ -209,7 +210,7 @@ pub(crate) fn live_with(
         Series::Left(left) => left.0,
     };
     let shared = keeper.map(|keeper| Box::new(SharedTarget::new(spec.key, keeper)));
-    let mut life = TargetScraper {
+    let mut scraper = TargetScraper {
         series,
         shared,
         ..TargetScraper::new(spec, settings, fetcher, receivers, figures)
@@ -224,29 +225,36 @@ pub(crate) fn live_with(
             missed,
         }) = next_turn(&mut schedule, &stop).await
         {
-            if life.shared.as_ref().is_some_and(|shared| !shared.may_act()) {
+            if scraper
+                .shared
+                .as_ref()
+                .is_some_and(|shared| !shared.may_act())
+            {
                 // The target is about to be stopped.
                 let _ = Box::pin(tokio::time::timeout(DOUBT_PAUSE, stop.cancelled())).await;
                 continue;
             }
-            life.figures
+            scraper
+                .figures
                 .missed
                 .fetch_add(missed as u64, Ordering::Relaxed);
             if missed > 0 {
-                report(&MISSED, format_args!("{missed} of {}", life.spec.name));
+                report(&MISSED, format_args!("{missed} of {}", scraper.spec.name));
             }
-            life.figures
+            scraper
+                .figures
                 .caught_up
                 .fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
-            match Box::pin(life.scrape(time_ms, &stop)).await {
+            match Box::pin(scraper.scrape(time_ms, &stop)).await {
                 Ok((outcome, refusal)) => {
                     if let Some(passed_ms) =
                         last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
                     {
-                        life.figures
-                            .interval(life.settings.interval, Duration::from_millis(passed_ms));
+                        scraper
+                            .figures
+                            .interval(scraper.settings.interval, Duration::from_millis(passed_ms));
                     }
                     (last_slot_ms, last_time_ms) = (Some(slot_ms), Some(time_ms));
                     taken(slot_ms, outcome, refusal);
@@ -267,7 +275,7 @@ pub(crate) fn live_with(
             }
             _ => now_ms(),
         };
-        if life
+        if scraper
             .shared
             .as_ref()
             .is_some_and(|shared| shared.was_replaced())
@@ -278,7 +286,7 @@ pub(crate) fn live_with(
             last_slot_ms,
             ended_ms,
             has_markers: false,
-            life,
+            scraper,
         }
     }
 }
@@ -307,14 +315,14 @@ async fn next_turn(schedule: &mut Schedule, stop: &CancellationToken) -> Option<
 /// Scrapes the target once outside its slots and discards the result. Returns true if this agent
 /// can scrape it.
 pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetcher) -> bool {
-    let mut life = TargetScraper::new(
+    let mut scraper = TargetScraper::new(
         spec,
         settings,
         fetcher,
         Fanout::new(Vec::new()),
         Arc::default(),
     );
-    Box::pin(life.page(now_ms(), &mut Counts::default()))
+    Box::pin(scraper.page(now_ms(), &mut Counts::default()))
         .await
         .is_ok()
 }

@@ -152,7 +152,7 @@ impl Protocol {
     }
 }
 
-async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
+async fn chaos(seed: u64, runs: AgentRun, protocol: Protocol) {
     println!("seed {seed:#x}");
     let chance = Chance::new(seed);
     let mut world = World::new().await;
@@ -199,7 +199,7 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
         if is_down {
             world.receiver.up().await.unwrap();
         }
-        if life == AgentRun::Many && chance.below(3) == 0 {
+        if runs == AgentRun::Many && chance.below(3) == 0 {
             sending.crash().await;
             drop(outbox);
             outbox = world.open().await;
@@ -219,7 +219,7 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
     }
     assert_eq!(world.receiver.counts().conflicting_samples, 0);
     let figures = outbox.figures();
-    if life == AgentRun::One {
+    if runs == AgentRun::One {
         let all = LANES * ROUNDS * RECORDS as u64;
         assert_eq!(
             (count(&figures.accepted_items), count(&figures.sent_items)),

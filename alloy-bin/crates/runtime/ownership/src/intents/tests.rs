@@ -116,7 +116,7 @@ struct AgentRun {
 
 #[derive(Default)]
 struct Machine {
-    life: Option<AgentRun>,
+    agent: Option<AgentRun>,
     incarnation: u64,
     /// The logs on the node's volume.
     logs: [Log; ENDPOINTS],

@@ -39,7 +39,7 @@ impl Successors {
             .iter()
             .filter(|(key, _)| !plan.targets.contains_key(key));
         let replaced: Vec<(u64, u64)> = removed
-            .filter_map(|(key, life)| Some((*key, added.remove(&life.spec.labels.lane())?)))
+            .filter_map(|(key, running)| Some((*key, added.remove(&running.spec.labels.lane())?)))
             .collect();
         (self.plan, self.keys) = (
             Arc::downgrade(&plan),
@@ -51,11 +51,11 @@ impl Successors {
             targets[key].stop.cancel();
         }
         for (key, successor) in replaced {
-            let Some(life) = targets.remove(&key) else {
+            let Some(running) = targets.remove(&key) else {
                 continue;
             };
             self.waiting
-                .extend(ended(life.task.await).map(|ended| (successor, ended.for_successor())));
+                .extend(ended(running.task.await).map(|ended| (successor, ended.for_successor())));
             scraper.forget_slot(key);
         }
     }

@@ -285,7 +285,7 @@ async fn an_owner_that_comes_late_catches_up_one_slot_and_counts_the_rest() {
 }
 
 #[tokio::test]
-async fn a_life_that_stops_ends_no_series_and_its_farewell_ends_all() {
+async fn a_scraper_that_stops_ends_no_series_and_its_farewell_ends_all() {
     let world = World::new().await;
     let living = world.begin(None);
     world.samples("up", 2).await;
@@ -432,7 +432,7 @@ async fn series_that_go_on_through_a_change_of_settings_get_no_marker_and_the_ot
     assert_eq!(
         (marked.len(), &marked | &after),
         (3, before),
-        "the page's series, seen by the life before"
+        "the page's series, seen by the scraper before"
     );
 
     let mut world = World::new().await;
@@ -473,7 +473,7 @@ async fn series_that_go_on_through_a_change_of_settings_get_no_marker_and_the_ot
 }
 
 #[tokio::test]
-async fn a_life_that_takes_no_slot_hands_on_what_it_was_given() {
+async fn a_scraper_that_takes_no_slot_hands_on_what_it_was_given() {
     let mut world = World::new().await;
     let living = world.begin(None);
     world.samples("up", 1).await;
@@ -498,7 +498,7 @@ async fn a_life_that_takes_no_slot_hands_on_what_it_was_given() {
     .await
     .expect("they end in time");
     let mut ended = third.end().await;
-    assert_eq!(world.markers().len(), 3, "the first life's page");
+    assert_eq!(world.markers().len(), 3, "the first scraper's page");
     let own: BTreeSet<String> = Seen::all(&ended.farewell())
         .into_iter()
         .map(|seen| seen.labels)
@@ -539,7 +539,7 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
     );
     let recorder = Arc::<Recorder>::default();
     let stop = CancellationToken::new();
-    let lives: Vec<_> = (0..HANGING + HEALTHY)
+    let tasks: Vec<_> = (0..HANGING + HEALTHY)
         .map(|index| {
             let spec = Spec::new(&targets.target(index), &common(Vec::new(), "test")).unwrap();
             let is_healthy = index >= HANGING;
@@ -569,8 +569,8 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
         .expect("in time")
         .unwrap();
     stop.cancel();
-    for life in lives {
-        life.await.unwrap();
+    for task in tasks {
+        task.await.unwrap();
     }
     assert_eq!(
         (count(&healthy.failures), count(&healthy.missed)),

@@ -99,7 +99,7 @@ impl World {
         handover.set_keys(self.began + Duration::from_millis(self.ms), 0..KEYS);
         let intents = Intents::default();
         let phases = BTreeMap::from([(node, (incarnation, Phase::Joining))]);
-        self.machines[node].life = Some(AgentRun {
+        self.machines[node].agent = Some(AgentRun {
             handover,
             intents,
             readers: BTreeMap::new(),
@@ -124,9 +124,9 @@ impl World {
     /// Returns the phase that a node reports about itself.
     fn phase(&self, node: usize) -> Option<Phase> {
         self.machines[node]
-            .life
+            .agent
             .as_ref()
-            .map(|life| life.phases[&node].1)
+            .map(|agent| agent.phases[&node].1)
     }
 
     /// Tells all other nodes about a change within this time.
@@ -150,7 +150,7 @@ impl World {
     }
 
     fn kill(&mut self, node: usize) {
-        self.machines[node].life = None;
+        self.machines[node].agent = None;
         self.spread(node, None, 1500);
     }
 
@@ -187,11 +187,11 @@ impl World {
             ..
         } in due
         {
-            let Some(life) = self.machines[to].life.as_mut() else {
+            let Some(agent) = self.machines[to].agent.as_mut() else {
                 continue;
             };
             // Outdated news is ignored.
-            let is_old = life.phases.get(&of).is_some_and(|(known, known_phase)| {
+            let is_old = agent.phases.get(&of).is_some_and(|(known, known_phase)| {
                 let is_before = *known == incarnation
                     && phase.is_some_and(|phase| order(phase) < order(*known_phase));
                 *known > incarnation || is_before
@@ -200,8 +200,8 @@ impl World {
                 continue;
             }
             match phase {
-                Some(phase) => _ = life.phases.insert(of, (incarnation, phase)),
-                None => _ = life.phases.remove(&of),
+                Some(phase) => _ = agent.phases.insert(of, (incarnation, phase)),
+                None => _ = agent.phases.remove(&of),
             }
             let member = |(node, (incarnation, phase)): (&usize, &(u64, Phase))| Member {
                 phase: *phase,
@@ -211,8 +211,8 @@ impl World {
                     incarnation: *incarnation,
                 })
             };
-            let view = View::new(ms, life.phases.iter().map(member).collect());
-            life.handover.set_view(now, Arc::new(view));
+            let view = View::new(ms, agent.phases.iter().map(member).collect());
+            agent.handover.set_view(now, Arc::new(view));
         }
     }
 
@@ -221,12 +221,12 @@ impl World {
         let due: Vec<_> = self.messages.extract_if(.., |(at, ..)| *at <= ms).collect();
         for (_, from, to, is_question, message) in due {
             let is_cut = self.cut_off.is_some_and(|node| node == from || node == to);
-            let Some(life) = self.machines[to].life.as_mut().filter(|_| !is_cut) else {
+            let Some(agent) = self.machines[to].agent.as_mut().filter(|_| !is_cut) else {
                 continue;
             };
             if !is_question {
-                life.handover.handle_message(now, &name(from), &message);
-            } else if let Some(answer) = life.intents.handle_message(&message) {
+                agent.handover.handle_message(now, &name(from), &message);
+            } else if let Some(answer) = agent.intents.handle_message(&message) {
                 self.messages
                     .push((ms + 1 + self.chance.below(20), to, from, true, answer));
             }
@@ -236,13 +236,13 @@ impl World {
     fn work(&mut self, node: usize) {
         let (ms, now, now_ns) = (self.ms, self.now(), self.now_ns(node));
         let machine = &mut self.machines[node];
-        let Some(life) = machine.life.as_mut() else {
+        let Some(agent) = machine.agent.as_mut() else {
             return;
         };
-        if life.handover.poll_deadline().is_some_and(|at| at <= now) {
-            life.handover.handle_timeout(now);
+        if agent.handover.poll_deadline().is_some_and(|at| at <= now) {
+            agent.handover.handle_timeout(now);
         }
-        while let Some(event) = life.handover.poll_event() {
+        while let Some(event) = agent.handover.poll_event() {
             match event {
                 Event::Start { key, state, .. } => {
                     let inherited = state.as_ref().map(Inherited::decode).unwrap_or_default();
@@ -262,13 +262,13 @@ impl World {
                         last_ns: i64::MIN,
                         ..Place::default()
                     });
-                    let period = life.intents.begin(
+                    let period = agent.intents.begin(
                         Lineage::new(key, key, None),
                         state.as_ref(),
                         place.last_ns,
                         now_ns,
                     );
-                    put(&mut life.handover, &mut life.intents, now, key);
+                    put(&mut agent.handover, &mut agent.intents, now, key);
                     let repeats = repeats
                         .into_iter()
                         .filter_map(|place| place.offered)
@@ -282,12 +282,13 @@ impl World {
                         is_stopping: false,
                     };
                     assert!(
-                        life.readers.insert(key, reader).is_none(),
+                        agent.readers.insert(key, reader).is_none(),
                         "a key is started once"
                     );
                 }
                 Event::Stop { key } => {
-                    life.readers
+                    agent
+                        .readers
                         .get_mut(&key)
                         .expect("it was started")
                         .is_stopping = true;
@@ -295,7 +296,7 @@ impl World {
             }
         }
         for key in 0..KEYS {
-            let Some(reader) = life.readers.get_mut(&key) else {
+            let Some(reader) = agent.readers.get_mut(&key) else {
                 continue;
             };
             if self.chance.below(4) > 0 {
@@ -304,9 +305,9 @@ impl World {
             let offered = match reader.place.offered {
                 Some(offered) => offered,
                 None if reader.is_stopping => {
-                    life.readers.remove(&key);
-                    let state = life.intents.end(key);
-                    life.handover.handle_stopped(now, key, state);
+                    agent.readers.remove(&key);
+                    let state = agent.intents.end(key);
+                    agent.handover.handle_stopped(now, key, state);
                     continue;
                 }
                 None => {
@@ -336,7 +337,7 @@ impl World {
             if reader.taken < ENDPOINTS {
                 if reader.taken == 0 {
                     let offered = Some((reader.sequence, offered.base_ns));
-                    life.intents.handle_accepted_position(
+                    agent.intents.handle_accepted_position(
                         key,
                         reader.place.encode(),
                         reader.place.last_ns,
@@ -344,7 +345,7 @@ impl World {
                     );
                 }
                 // A batch whose lines are all dropped by stages goes into no log.
-                life.intents.handle_accepted(reader.taken, &lines);
+                agent.intents.handle_accepted(reader.taken, &lines);
                 machine.logs[reader.taken].records.push_back(Record {
                     lines,
                     range: offered,
@@ -359,19 +360,20 @@ impl World {
                 };
                 reader.taken = 0;
                 reader.sequence += 1;
-                life.intents
+                agent
+                    .intents
                     .handle_accepted_position(key, reader.place.encode(), last_ns, None);
             }
             machine.bookmarks.insert(key, reader.place);
-            put(&mut life.handover, &mut life.intents, now, key);
+            put(&mut agent.handover, &mut agent.intents, now, key);
         }
-        while let Some((to, message)) = life.handover.poll_message() {
+        while let Some((to, message)) = agent.handover.poll_message() {
             let to = (0..NODES).find(|node| name(*node) == to).expect("a node");
             self.messages
                 .push((ms + 1 + self.chance.below(20), node, to, false, message));
         }
-        if let Some(question) = life.intents.poll_ask(now) {
-            let others = life.phases.keys().filter(|other| **other != node);
+        if let Some(question) = agent.intents.poll_ask(now) {
+            let others = agent.phases.keys().filter(|other| **other != node);
             for other in others {
                 self.messages.push((
                     ms + 1 + self.chance.below(20),
@@ -388,7 +390,7 @@ impl World {
     fn send(&mut self, node: usize, endpoint: usize) {
         let (ms, now) = (self.ms, self.now());
         let machine = &mut self.machines[node];
-        let Some(life) = machine.life.as_mut() else {
+        let Some(agent) = machine.agent.as_mut() else {
             return;
         };
         let log = &mut machine.logs[endpoint];
@@ -402,16 +404,21 @@ impl World {
             None if self.are_down[endpoint] => {}
             None => {
                 let since = *log.waits_since.get_or_insert(ms);
-                if life
+                if agent
                     .intents
                     .handle_waits(now, &record.lines, Some(endpoint))
                 {
-                    put(&mut life.handover, &mut life.intents, now, record.lines.key);
+                    put(
+                        &mut agent.handover,
+                        &mut agent.intents,
+                        now,
+                        record.lines.key,
+                    );
                 }
                 let waited = Some(Duration::from_millis(ms - since));
-                let verdict = life
+                let verdict = agent
                     .intents
-                    .verdict(&life.handover, now, &record.lines, waited);
+                    .verdict(&agent.handover, now, &record.lines, waited);
                 match verdict {
                     _ if self.is_blind => {}
                     Verdict::Wait => return,
@@ -429,8 +436,13 @@ impl World {
         if done {
             log.records.pop_front();
             (log.posted, log.waits_since) = (None, None);
-            life.intents.handle_delivered(endpoint, &record.lines);
-            put(&mut life.handover, &mut life.intents, now, record.lines.key);
+            agent.intents.handle_delivered(endpoint, &record.lines);
+            put(
+                &mut agent.handover,
+                &mut agent.intents,
+                now,
+                record.lines.key,
+            );
         }
     }
 
@@ -447,24 +459,26 @@ impl World {
 
     /// True if each key is read by a node, and its successor knows the batches in transit.
     fn is_known(&self) -> bool {
-        let lives = || {
+        let agents = || {
             self.machines
                 .iter()
-                .filter_map(|machine| machine.life.as_ref())
+                .filter_map(|machine| machine.agent.as_ref())
         };
-        let all_active = lives().all(|life| {
-            life.phases
+        let all_active = agents().all(|agent| {
+            agent
+                .phases
                 .values()
                 .all(|(_, phase)| *phase == Phase::Active)
         });
         all_active
             && (0..KEYS).all(|key| {
-                let acting = |life: &&AgentRun| {
-                    life.handover
+                let acting = |agent: &&AgentRun| {
+                    agent
+                        .handover
                         .status(key)
                         .is_some_and(|status| status.activity == Activity::Acting)
                 };
-                let one: Vec<&AgentRun> = lives().filter(acting).collect();
+                let one: Vec<&AgentRun> = agents().filter(acting).collect();
                 one.len() == 1
                     && one[0].handover.state(key).is_some_and(|(version, _)| {
                         let term = Version {
@@ -518,14 +532,14 @@ impl World {
                 for _ in 0..1000 {
                     self.run(STEP_MS);
                     if self.machines[node]
-                        .life
+                        .agent
                         .as_ref()
-                        .is_some_and(|life| life.handover.is_drained())
+                        .is_some_and(|agent| agent.handover.is_drained())
                     {
                         break;
                     }
                 }
-                self.machines[node].life = None;
+                self.machines[node].agent = None;
                 self.spread(node, None, 50);
                 let away = self.chance.below(3000);
                 self.run(away);
@@ -596,11 +610,11 @@ pub(super) fn simulate(seed: u64, may_split: bool, is_blind: bool) -> (u64, u64,
         world.run(pause);
         world.wait_until_known();
         world.trouble(may_split);
-        let lives = world
+        let agents = world
             .machines
             .iter()
-            .filter_map(|machine| machine.life.as_ref());
-        unconfirmed = unconfirmed.max(lives.map(|life| life.intents.stats.unconfirmed).sum());
+            .filter_map(|machine| machine.agent.as_ref());
+        unconfirmed = unconfirmed.max(agents.map(|agent| agent.intents.stats.unconfirmed).sum());
     }
     world.wait_until_known();
     (world.is_writing, world.are_down) = (false, [false; ENDPOINTS]);
