@@ -5,7 +5,7 @@ The test has an engine of its own with default settings. The containers number t
 rotated, the agent is restarted, the engine is restarted and killed. Afterwards the receiver has every line that the engine has, and none twice: an
 equal line with an equal time is one line, as in Loki.
 
-Then the figures of a container are compared with those of the engine. Needs Debian's docker.io and busybox-static, and podman, netavark and runc with
+Then the metrics of a container are compared with those of the engine. Needs Debian's docker.io and busybox-static, and podman, netavark and runc with
 --podman.
 """
 
@@ -134,7 +134,7 @@ def test() -> None:
     try:
         check_lines(engine)
         if not OPTIONS.podman:
-            check_figures()
+            check_metrics()
     finally:
         docker("rm", "--force", *docker("ps", "--all", "--quiet").split())
         engine.end()
@@ -260,7 +260,7 @@ def restart_containers() -> None:
     docker("start", *WRITERS)
 
 
-def check_figures() -> None:
+def check_metrics() -> None:
     """Compares the metrics of a container that has worked and now sleeps, and of one that shares its network."""
     docker("rm", "--force", "web", *WRITERS)
     work = "dd if=/dev/zero of=/file bs=1M count=20; i=0; while [ $i -lt 200000 ]; do i=$((i + 1)); done; while :; do sleep 60; done"
@@ -291,16 +291,16 @@ def check_figures() -> None:
     wait_until("the container sleeps", lambda: "sleep 60" in docker("top", "worker"))
     # The memory goes up and down a little between two questions.
     attempts = 0
-    while wrong := wrong_figures():
+    while wrong := wrong_metrics():
         if (attempts := attempts + 1) == 5:
             fail("\n".join(["the figures differ from the engine's:", *wrong]))
 
 
-def wrong_figures() -> list[str]:
+def wrong_metrics() -> list[str]:
     before, series, after = (
-        engine_figures(),
+        engine_metrics(),
         parse(ONE.page("prometheus.exporter.cadvisor.here")).series,
-        engine_figures(),
+        engine_metrics(),
     )
     labels = {
         "image": IMAGE,
@@ -335,7 +335,7 @@ def wrong_figures() -> list[str]:
     return wrong
 
 
-def engine_figures() -> dict[str, float]:
+def engine_metrics() -> dict[str, float]:
     """Returns what the engine says of the container, under the names that the agent has for it."""
     stats = json.loads(
         run(

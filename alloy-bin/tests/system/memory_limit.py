@@ -363,17 +363,17 @@ def flood(agent: Agent, other: Agent, worst: Input) -> None:
 
 
 def measure(agent: Agent, usual: Input) -> None:
-    figures = []
+    results = []
     for items in (usual.items, 10 * usual.items):
         body = usual.body(items)
         settle(agent)
         before, begun = memory_mib(agent, "VmRSS"), time.monotonic()
         if (status := send(usual.route, body)) >= 300:
             fail(f"{usual.name}: {items} items got status {status}")
-        figures.append(
+        results.append(
             f"{items} items {1000 * (time.monotonic() - begun):.0f} ms, +{memory_mib(agent, 'VmHWM') - before:.1f} MiB"
         )
-    say(f"{usual.name}: {'; '.join(figures)}")
+    say(f"{usual.name}: {'; '.join(results)}")
 
 
 def scrape_large_pages(agent: Agent, other: Agent) -> None:

@@ -107,7 +107,7 @@ struct Slot {
 impl Relabeler {
     /// Creates a relabeler with an empty cache.
     pub fn new(rules: Rules, added: Labels, limit: CacheLimit) -> Self {
-        let (entries, figures) = (AtomicUsize::new(0), RelabelMetrics::default());
+        let entries = AtomicUsize::new(0);
         let known = KnownSeries::default();
         Relabeler {
             rules,
@@ -116,7 +116,7 @@ impl Relabeler {
             shards: Default::default(),
             entries,
             known,
-            figures,
+            figures: RelabelMetrics::default(),
         }
     }
 

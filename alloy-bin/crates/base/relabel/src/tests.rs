@@ -381,18 +381,18 @@ fn a_series_is_worked_out_once_and_forgotten_with_its_marker() {
             expected
         );
     }
-    let figures = |relabeler: &Relabeler| {
-        let figures = &relabeler.figures;
+    let counts = |relabeler: &Relabeler| {
+        let metrics = &relabeler.figures;
         [
-            &figures.processed,
-            &figures.written,
-            &figures.hits,
-            &figures.misses,
+            &metrics.processed,
+            &metrics.written,
+            &metrics.hits,
+            &metrics.misses,
         ]
         .map(|counter| counter.load(std::sync::atomic::Ordering::Relaxed))
     };
     assert_eq!(
-        (figures(&relabeler), relabeler.remembered()),
+        (counts(&relabeler), relabeler.remembered()),
         ([9, 6, 6, 3], 3)
     );
     let ended = relabeler.relabel(

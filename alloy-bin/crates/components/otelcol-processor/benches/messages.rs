@@ -89,9 +89,9 @@ fn now() -> i64 {
     time.tv_sec * 1_000_000_000 + time.tv_nsec
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
+fn median(mut timings: Vec<f64>) -> f64 {
+    timings.sort_by(f64::total_cmp);
+    timings[timings.len() / 2]
 }
 
 fn main() {
@@ -115,13 +115,13 @@ fn main() {
             .iter()
             .map(|request| request.body.len())
             .sum::<usize>();
-        let mut figures: [Vec<f64>; STEPS.len()] = Default::default();
+        let mut timings: [Vec<f64>; STEPS.len()] = Default::default();
         for _ in 0..ROUNDS {
             let mut at = now();
             let mut step = 0;
             let mut done = || {
                 let end = now();
-                figures[step].push((end - at) as f64 / (SPANS * REQUESTS) as f64);
+                timings[step].push((end - at) as f64 / (SPANS * REQUESTS) as f64);
                 (at, step) = (now(), step + 1);
             };
             let check = |request: &OtlpBatch| {
@@ -149,16 +149,16 @@ fn main() {
             done();
             black_box(packed);
         }
-        let medians = figures.map(median);
+        let medians = timings.map(median);
         let [work @ .., compression] = medians;
-        let figures = STEPS
+        let timings = STEPS
             .iter()
             .zip(medians)
             .map(|(step, nanos)| format!("{step} {nanos:.0}"));
         println!(
             "spans with {name}, {} bytes: {} ns; all but the compression: {:.2} of it",
             bytes / SPANS / REQUESTS,
-            figures.collect::<Vec<_>>().join(", "),
+            timings.collect::<Vec<_>>().join(", "),
             work.iter().sum::<f64>() / compression
         );
     }

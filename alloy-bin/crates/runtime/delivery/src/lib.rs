@@ -374,7 +374,7 @@ impl Outbox {
 
     /// The counters of this endpoint.
     pub fn figures(&self) -> &EndpointMetrics {
-        self.endpoint_log.figures()
+        self.endpoint_log.metrics()
     }
 
     /// Writes the metrics of the log, whether its disk can be written, and whether the endpoint

@@ -213,16 +213,16 @@ impl Sending {
     }
 }
 
-async fn figure(outbox: &Outbox, figure: fn(&EndpointMetrics) -> &AtomicU64, value: u64) {
-    let count = || figure(outbox.figures()).load(Ordering::Relaxed);
-    eventually("the figure has its value", async || {
+async fn wait_for_count(outbox: &Outbox, counter: fn(&EndpointMetrics) -> &AtomicU64, value: u64) {
+    let count = || counter(outbox.figures()).load(Ordering::Relaxed);
+    eventually("the counter has its value", async || {
         (count() == value).then_some(())
     })
     .await;
 }
 
-fn count(figure: &AtomicU64) -> u64 {
-    figure.load(Ordering::Relaxed)
+fn count(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
 }
 
 async fn bounded<T>(work: impl Future<Output = T>) -> T {
@@ -252,13 +252,13 @@ async fn what_was_accepted_is_delivered_in_order_and_in_full_requests() {
     let counts = world.counts(|counts| counts.samples == 30).await;
     assert_eq!((counts.requests, counts.malformed_requests), (3, 0));
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..30));
-    figure(&outbox, |figures| &figures.sent_items, 30).await;
-    let figures = outbox.figures();
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 30).await;
+    let metrics = outbox.figures();
     assert_eq!(
-        (count(&figures.accepted_items), count(&figures.requests)),
+        (count(&metrics.accepted_items), count(&metrics.requests)),
         (30, 3)
     );
-    assert_eq!(figures.newest_sent_ms.load(Ordering::Relaxed), 29);
+    assert_eq!(metrics.newest_sent_ms.load(Ordering::Relaxed), 29);
     assert_eq!(outbox.log().lag_records, 0);
 
     accept(&outbox, 30..33).await;
@@ -386,10 +386,10 @@ async fn an_agent_that_crashes_goes_on_at_the_exact_record() {
     let outbox = world.open().await;
     accept(&outbox, 0..10).await;
     let sending = send(&outbox);
-    figure(&outbox, |figures| &figures.sent_items, 10).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 10).await;
     world.receiver.down().await;
     accept(&outbox, 10..40).await;
-    figure(&outbox, |figures| &figures.sent_items, 10).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 10).await;
     sending.crash().await;
     drop(outbox);
 
@@ -410,7 +410,7 @@ async fn a_copy_of_a_working_log_loses_nothing() {
     let outbox = world.open().await;
     accept(&outbox, 0..10).await;
     let sending = send(&outbox);
-    figure(&outbox, |figures| &figures.sent_items, 10).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 10).await;
     world.receiver.answer(Answer::Refuse(500));
     accept(&outbox, 10..30).await;
     let copy = world.folder.path().join("copy");
@@ -573,7 +573,7 @@ async fn a_lane_that_hangs_does_not_hold_up_the_others() {
     }
     world.counts(|counts| counts.samples == 20).await;
     assert_eq!(arrived(&world.receiver, 1), Vec::from_iter(0..20));
-    figure(&outbox, |figures| &figures.sent_items, 20).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 20).await;
     assert_eq!(
         outbox.log().lag_records,
         1,

@@ -68,7 +68,7 @@ pub(super) struct Frame<'f> {
     pub(super) outer: Option<&'f Frame<'f>>,
     pub(super) definitions: Arc<Definitions>,
     /// True if the metrics of its components are exported.
-    pub(super) shows_figures: bool,
+    pub(super) shows_metrics: bool,
 }
 
 /// The nodes that expressions refer to.
@@ -233,12 +233,12 @@ impl<'a> Expansion<'a> {
                 Ok(placeholder())
             }
             Some(maker) => formula(&scope).and_then(|arguments| {
-                let shows_figures = frame.shows_figures;
+                let shows_metrics = frame.shows_metrics;
                 let given = Given {
                     block,
                     scope,
                     arguments: arguments.clone(),
-                    shows_figures,
+                    shows_metrics,
                 };
                 Ok((
                     arguments,
@@ -350,14 +350,14 @@ impl Frame<'_> {
         path: String,
         names: BTreeMap<String, Option<usize>>,
         definitions: Arc<Definitions>,
-        shows_figures: bool,
+        shows_metrics: bool,
     ) -> Self {
         Frame {
             path,
             names,
             outer: None,
             definitions,
-            shows_figures,
+            shows_metrics,
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) struct Given {
     /// The values of the block's expressions.
     pub(super) arguments: Value,
     /// True if the component's metrics are exported.
-    pub(super) shows_figures: bool,
+    pub(super) shows_metrics: bool,
 }
 
 impl Live {
@@ -101,7 +101,7 @@ impl Live {
 
     /// Writes the component's metrics, labelled with its name.
     pub(super) fn collect(&self, page: &mut Page) {
-        let Some(running) = self.running().filter(|_| self.given().shows_figures) else {
+        let Some(running) = self.running().filter(|_| self.given().shows_metrics) else {
             return;
         };
         let (path, local_id) = self.id().rsplit_once('/').unwrap_or(("", self.id()));

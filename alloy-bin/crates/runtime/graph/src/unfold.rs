@@ -73,7 +73,7 @@ impl Expansion<'_> {
         let path = frame.id(&named.id());
         let names = self.arguments(frame, (module, home), user, &path);
         let definitions = Definitions::inside(home, &module.statements);
-        let inner = Frame::module(path, names, definitions, frame.shows_figures);
+        let inner = Frame::module(path, names, definitions, frame.shows_metrics);
         let mut exports = Vec::new();
         self.inside(named, module.span, |walk| {
             exports = walk.body(&module.statements, Place::Module, inner)
@@ -104,7 +104,7 @@ impl Expansion<'_> {
                     path.to_owned(),
                     names.clone(),
                     home.clone(),
-                    frame.shows_figures,
+                    frame.shows_metrics,
                 );
                 let needs = self.needs(&own, &block.statements);
                 Some((self.scope(&own, &needs), needs))
@@ -284,7 +284,7 @@ impl Expansion<'_> {
                 names: BTreeMap::from([(decoded.variable.clone(), Some(item))]),
                 outer: Some(frame),
                 definitions: Definitions::inside(&frame.definitions, &template.statements),
-                shows_figures: frame.shows_figures && decoded.enable_metrics,
+                shows_metrics: frame.shows_metrics && decoded.enable_metrics,
             };
             self.inside(block, template.span, |walk| {
                 drop(walk.body(&template.statements, Place::Template, inner))

@@ -227,7 +227,7 @@ impl Ownership {
     /// Returns the components with keys that their owners have not claimed in time, each with the number of these.
     pub fn unclaimed(&self) -> Vec<(Arc<str>, usize)> {
         let counts = self
-            .shard_figures()
+            .shard_stats()
             .into_iter()
             .map(|(component, stats)| (component, stats.unclaimed));
         counts.filter(|(_, count)| *count > 0).collect()

@@ -62,11 +62,11 @@ impl Collect for Ownership {
                     KINDS.map(|kind| self.history().count_of(kind)),
             }
         }
-        for (component, stats) in self.shard_figures() {
+        for (component, stats) in self.shard_stats() {
             page.labelled(&[("component_id", &component)], |page| shard(page, &stats));
         }
         self.collect_key_faults(page);
-        for (component, stats) in self.intent_figures() {
+        for (component, stats) in self.intent_stats() {
             page.labelled(&[("component_id", &component)], |page| {
                 intents(page, &stats)
             });

@@ -364,7 +364,7 @@ impl Ownership {
     }
 
     /// Returns the counters for each component that reads shared files.
-    pub(super) fn intent_figures(&self) -> Vec<(Arc<str>, IntentStats)> {
+    pub(super) fn intent_stats(&self) -> Vec<(Arc<str>, IntentStats)> {
         let shards = self.shards();
         let shared = shards
             .values()
@@ -375,7 +375,7 @@ impl Ownership {
     }
 
     /// Returns the handover's counters for each component.
-    pub(super) fn shard_figures(&self) -> Vec<(Arc<str>, HandoverStats)> {
+    pub(super) fn shard_stats(&self) -> Vec<(Arc<str>, HandoverStats)> {
         let now = Instant::now();
         let shards = self.shards();
         shards

@@ -171,8 +171,8 @@ pub fn live(
     taken: impl Fn(i64, Outcome) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
-    let (fetcher, receivers, figures) = shared;
-    let shared = (fetcher, receivers, figures, None);
+    let (fetcher, receivers, metrics) = shared;
+    let shared = (fetcher, receivers, metrics, None);
     live_with(
         spec,
         settings,
@@ -201,7 +201,7 @@ pub(crate) fn live_with(
     taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
-    let (fetcher, receivers, figures, keeper) = shared;
+    let (fetcher, receivers, metrics, keeper) = shared;
     let slots = Slots::new(spec.key, settings.interval.as_millis() as i64);
     let Before { done_ms, series } = before;
     let series = match series {
@@ -213,7 +213,7 @@ pub(crate) fn live_with(
     let mut scraper = TargetScraper {
         series,
         shared,
-        ..TargetScraper::new(spec, settings, fetcher, receivers, figures)
+        ..TargetScraper::new(spec, settings, fetcher, receivers, metrics)
     };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
@@ -235,14 +235,14 @@ pub(crate) fn live_with(
                 continue;
             }
             scraper
-                .figures
+                .metrics
                 .missed
                 .fetch_add(missed as u64, Ordering::Relaxed);
             if missed > 0 {
                 report(&MISSED, format_args!("{missed} of {}", scraper.spec.name));
             }
             scraper
-                .figures
+                .metrics
                 .caught_up
                 .fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
@@ -253,7 +253,7 @@ pub(crate) fn live_with(
                         last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
                     {
                         scraper
-                            .figures
+                            .metrics
                             .interval(scraper.settings.interval, Duration::from_millis(passed_ms));
                     }
                     (last_slot_ms, last_time_ms) = (Some(slot_ms), Some(time_ms));
@@ -332,7 +332,7 @@ struct TargetScraper {
     settings: Arc<Settings>,
     fetcher: Fetcher,
     receivers: Fanout<SampleBatch>,
-    figures: Arc<ScrapeMetrics>,
+    metrics: Arc<ScrapeMetrics>,
     series: KnownSeries,
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
@@ -349,14 +349,14 @@ impl TargetScraper {
         settings: Arc<Settings>,
         fetcher: Fetcher,
         receivers: Fanout<SampleBatch>,
-        figures: Arc<ScrapeMetrics>,
+        metrics: Arc<ScrapeMetrics>,
     ) -> Self {
         TargetScraper {
             spec,
             settings,
             fetcher,
             receivers,
-            figures,
+            metrics,
             series: KnownSeries::default(),
             shared: None,
             memory: None,
@@ -414,12 +414,12 @@ impl TargetScraper {
         };
         work.set("alloy.samples", samples);
         if let Some(error) = &refusal {
-            self.figures
+            self.metrics
                 .refused_samples
                 .fetch_add(offered as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
         }
-        self.figures
+        self.metrics
             .samples
             .fetch_add(samples as u64, Ordering::Relaxed);
         let error = wrong.or_else(|| {
@@ -550,14 +550,14 @@ impl TargetScraper {
     fn note(&mut self, error: Option<&anyhow::Error>) {
         match error {
             Some(error) => {
-                self.figures.failures.fetch_add(1, Ordering::Relaxed);
-                self.figures.refused(error);
+                self.metrics.failures.fetch_add(1, Ordering::Relaxed);
+                self.metrics.refused(error);
                 if !self.failing {
                     tracing::warn!(problem = false, target = %self.spec.name, error = format!("{error:#}"), "a target cannot be scraped");
                 }
             }
             None => {
-                self.figures.scrapes.fetch_add(1, Ordering::Relaxed);
+                self.metrics.scrapes.fetch_add(1, Ordering::Relaxed);
                 if self.failing {
                     tracing::info!(target = %self.spec.name, "a target can be scraped again");
                 }
@@ -571,10 +571,10 @@ impl TargetScraper {
         let Counts {
             ahead, repeated, ..
         } = counts;
-        self.figures
+        self.metrics
             .ahead
             .fetch_add(ahead as u64, Ordering::Relaxed);
-        self.figures
+        self.metrics
             .repeated
             .fetch_add(repeated as u64, Ordering::Relaxed);
         for (reason, samples) in [(&AHEAD, ahead), (&REPEATED, repeated)] {

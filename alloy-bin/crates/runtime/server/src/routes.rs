@@ -53,11 +53,11 @@ pub struct State {
 impl State {
     /// Returns the agent's own metrics in the text format 0.0.4.
     pub fn page(&self) -> String {
-        self.figures().render()
+        self.metrics().render()
     }
 
     /// Returns the agent's own metrics.
-    pub(super) fn figures(&self) -> Page {
+    pub(super) fn metrics(&self) -> Page {
         let mut page = self.collect(Page::default());
         problems::collect(self, &mut page);
         page
@@ -65,7 +65,7 @@ impl State {
 
     /// Returns those of the agent's own metrics that have these names.
     #[cfg(feature = "ui")]
-    pub(super) fn figures_of(&self, names: &'static [&'static str]) -> Page {
+    pub(super) fn metrics_of(&self, names: &'static [&'static str]) -> Page {
         self.collect(Page::of(names))
     }
 

@@ -48,7 +48,7 @@ pub struct TailSampler {
     /// The size of all traces in memory, and the part that is outgoing.
     bytes: usize,
     outgoing_bytes: usize,
-    figures: SamplerMetrics,
+    metrics: SamplerMetrics,
 }
 
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl TailSampler {
             sampled: RecentIds::new(limits.sampled_max),
             not_sampled: RecentIds::new(limits.not_sampled_max),
             limits,
-            policies: with_figures(policies),
+            policies: with_metrics(policies),
             undecided: HashMap::new(),
             deadlines: BTreeSet::new(),
             postponed_until: None,
@@ -89,7 +89,7 @@ impl TailSampler {
             marks: Vec::new(),
             bytes: 0,
             outgoing_bytes: 0,
-            figures: SamplerMetrics::default(),
+            metrics: SamplerMetrics::default(),
         }
     }
 
@@ -98,14 +98,14 @@ impl TailSampler {
         self.sampled.set_max(limits.sampled_max);
         self.not_sampled.set_max(limits.not_sampled_max);
         self.limits = limits;
-        let before = std::mem::replace(&mut self.policies, with_figures(policies));
-        for (policy, figures) in before {
+        let before = std::mem::replace(&mut self.policies, with_metrics(policies));
+        for (policy, metrics) in before {
             if let Some((_, new)) = self
                 .policies
                 .iter_mut()
                 .find(|(new, _)| new.name == policy.name)
             {
-                *new = figures;
+                *new = metrics;
             }
         }
     }
@@ -134,13 +134,13 @@ impl TailSampler {
     /// take up the room that is missing.
     pub fn make_room(&mut self, now: Instant, bytes: usize, report: &mut Report<'_>) -> bool {
         while self.undecided.len() >= self.limits.traces_max && self.decide_first(now, report) {
-            self.figures.early[0] += 1;
+            self.metrics.early[0] += 1;
         }
         while !self.fits(bytes)
             && self.outgoing_bytes + bytes <= self.limits.bytes_max
             && self.decide_first(now, report)
         {
-            self.figures.early[1] += 1;
+            self.metrics.early[1] += 1;
         }
         self.fits(bytes)
     }
@@ -163,11 +163,11 @@ impl TailSampler {
         record: &Record,
     ) {
         if self.sampled.finds(id) {
-            self.figures.late_spans[0] += u64::from(part.items);
+            self.metrics.late_spans[0] += u64::from(part.items);
             return self.send(id, part, vec![record.clone()]);
         }
         if self.not_sampled.finds(id) {
-            self.figures.late_spans[1] += u64::from(part.items);
+            self.metrics.late_spans[1] += u64::from(part.items);
             return kept::put_mark(&mut self.marks, State::NotSampled, id, self.log_end);
         }
         self.keep_part(now, since, id, part, record);
@@ -184,7 +184,7 @@ impl TailSampler {
     ) {
         let wait = self.limits.wait;
         let trace = self.undecided.entry(id).or_insert_with(|| {
-            self.figures.traces += 1;
+            self.metrics.traces += 1;
             self.bytes += TRACE_BYTES;
             let deadline = since + wait;
             self.deadlines.insert((deadline, id));
@@ -228,7 +228,7 @@ impl TailSampler {
             .trace_bytes_max
             .is_some_and(|max| trace.bytes - TRACE_BYTES > max)
         {
-            self.figures.too_large += 1;
+            self.metrics.too_large += 1;
             if let Some(trace) = self.remove(id) {
                 self.leave_out(id, trace.spans);
             }
@@ -272,7 +272,7 @@ impl TailSampler {
         let ids: Vec<TraceId> = self.deadlines.iter().map(|(_, id)| *id).collect();
         for id in ids {
             if self.judge_undecided(id, now, report) == Some(Outcome::Sampled) {
-                self.figures.decisions[Outcome::Sampled as usize] += 1;
+                self.metrics.decisions[Outcome::Sampled as usize] += 1;
                 self.sample(id);
             }
         }
@@ -347,7 +347,7 @@ impl TailSampler {
 
     /// Carries out the decision about a trace that was removed.
     fn settle(&mut self, id: TraceId, outcome: Outcome, spans: OtlpBatch, records: Vec<Record>) {
-        self.figures.decisions[outcome as usize] += 1;
+        self.metrics.decisions[outcome as usize] += 1;
         if outcome == Outcome::Sampled {
             self.sampled.add(id);
             self.send(id, spans, records);
@@ -359,20 +359,20 @@ impl TailSampler {
     /// Asks all policies, because some of them count what they have seen.
     fn judge(&mut self, trace: &Trace<'_>, now: Instant, report: &mut Report<'_>) -> Outcome {
         let mut outcome = Outcome::NotSampled;
-        for (policy, figures) in &mut self.policies {
+        for (policy, metrics) in &mut self.policies {
             let began = Instant::now();
             let result = policy.rule.holds(trace, now, report);
-            figures.time += began.elapsed();
+            metrics.time += began.elapsed();
             let said = match result {
                 Ok(true) if policy.drops => Outcome::Dropped,
                 Ok(true) => Outcome::Sampled,
                 Ok(false) => Outcome::NotSampled,
                 Err(_reported) => {
-                    self.figures.errors += 1;
+                    self.metrics.errors += 1;
                     continue;
                 }
             };
-            figures.decisions[said as usize] += 1;
+            metrics.decisions[said as usize] += 1;
             match said {
                 Outcome::Dropped => return Outcome::Dropped,
                 Outcome::Sampled if self.limits.takes_first => return Outcome::Sampled,
@@ -392,7 +392,7 @@ impl TailSampler {
 
     fn leave_out(&mut self, id: TraceId, spans: u32) {
         self.not_sampled.add(id);
-        self.figures.left_out_spans += u64::from(spans);
+        self.metrics.left_out_spans += u64::from(spans);
         kept::put_mark(&mut self.marks, State::NotSampled, id, self.log_end);
     }
 
@@ -472,14 +472,14 @@ impl TailSampler {
 
     /// Returns the counters.
     pub fn figures(&self) -> &SamplerMetrics {
-        &self.figures
+        &self.metrics
     }
 
     /// Returns the counters of the policies, by name.
     pub fn policy_figures(&self) -> impl Iterator<Item = (&str, &PolicyMetrics)> {
         self.policies
             .iter()
-            .map(|(policy, figures)| (policy.name.as_str(), figures))
+            .map(|(policy, metrics)| (policy.name.as_str(), metrics))
     }
 }
 
@@ -508,7 +508,7 @@ impl Undecided {
 }
 
 /// Policies that drop traces come first, as in the OpenTelemetry Collector.
-fn with_figures(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyMetrics)> {
+fn with_metrics(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyMetrics)> {
     policies.sort_by_key(|policy| !policy.drops);
     policies
         .into_iter()

@@ -72,8 +72,8 @@ struct State {
 impl State {
     /// Adds the spans that were left out since the last call to the component's account.
     fn count_left_out_spans(&mut self) {
-        let figures = self.sampler.figures();
-        let all = figures.left_out_spans + figures.late_spans[1];
+        let metrics = self.sampler.figures();
+        let all = metrics.left_out_spans + metrics.late_spans[1];
         let new = all - std::mem::replace(&mut self.counted_spans, all);
         if new > 0 {
             discard(&Reason::filtered("not_sampled"), new, "");

@@ -26,15 +26,15 @@ const ADDRESS_HASH: Gauge = (
 pub(super) async fn choose(
     host: &str,
     choice: IpChoice,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<(IpAddr, f64)> {
     for gauge in [IP_PROTOCOL, LOOKUP_TIME, ADDRESS_HASH] {
-        figures.set(gauge, 0.0);
+        metrics.set(gauge, 0.0);
     }
     let begun = Instant::now();
     let found = addresses(host.trim_matches(['[', ']'])).await;
     let seconds = begun.elapsed().as_secs_f64();
-    figures.set(LOOKUP_TIME, seconds);
+    metrics.set(LOOKUP_TIME, seconds);
     let found = found.with_context(|| format!("cannot look up {host:?}"))?;
     let is_preferred = |address: &&SocketAddr| address.is_ipv4() == choice.prefers_ip4;
     let preferred = found.iter().find(is_preferred);
@@ -43,8 +43,8 @@ pub(super) async fn choose(
         bail!("{host:?} has no {version} address, and ip_protocol_fallback is false");
     };
     let ip = address.ip();
-    figures.set(IP_PROTOCOL, if ip.is_ipv4() { 4.0 } else { 6.0 });
-    figures.set(ADDRESS_HASH, hash(ip));
+    metrics.set(IP_PROTOCOL, if ip.is_ipv4() { 4.0 } else { 6.0 });
+    metrics.set(ADDRESS_HASH, hash(ip));
     Ok((ip, seconds))
 }
 
@@ -65,18 +65,18 @@ mod tests {
     #[tokio::test]
     async fn the_preferred_version_of_ip_is_taken() {
         let choose = async |host: &str, prefers_ip4, has_fallback| {
-            let mut figures = ProbeMetrics::default();
+            let mut metrics = ProbeMetrics::default();
             let found = choose(
                 host,
                 IpChoice {
                     prefers_ip4,
                     has_fallback,
                 },
-                &mut figures,
+                &mut metrics,
             )
             .await;
             found
-                .map(|(ip, _)| (ip.to_string(), figures.render()))
+                .map(|(ip, _)| (ip.to_string(), metrics.render()))
                 .map_err(|error| format!("{error:#}"))
         };
         let (ip, page) = choose("127.0.0.1", false, true).await.unwrap();

@@ -1,4 +1,4 @@
-//! The figures of a probe about the certificates of a server, written as Go writes them.
+//! The metrics of a probe about the certificates of a server, written as Go writes them.
 
 use std::sync::Arc;
 
@@ -54,14 +54,14 @@ pub(super) fn show(
     connection: &rustls::ClientConnection,
     authorities: &Arc<[CertificateDer<'static>]>,
     is_verified: bool,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     let version = match connection.protocol_version() {
         Some(rustls::ProtocolVersion::TLSv1_2) => "TLS 1.2",
         Some(rustls::ProtocolVersion::TLSv1_3) => "TLS 1.3",
         _ => "unknown",
     };
-    figures.labelled(TLS_VERSION, &[("version", version)], 1.0);
+    metrics.labelled(TLS_VERSION, &[("version", version)], 1.0);
     let sent = connection.peer_certificates().unwrap_or_default();
     let parsed: Vec<_> = sent
         .iter()
@@ -75,7 +75,7 @@ pub(super) fn show(
         .map(expiry)
         .min()
         .context("there is a certificate")?;
-    figures.set(EARLIEST_EXPIRY, earliest as f64);
+    metrics.set(EARLIEST_EXPIRY, earliest as f64);
     let roots: Vec<_> = if is_verified {
         authorities.iter().filter_map(|root| parse(root)).collect()
     } else {
@@ -83,7 +83,7 @@ pub(super) fn show(
     };
     let last =
         chain_expiry(leaf, &parsed[1..], &roots, CHAIN_MAX).map_or(NEVER, |expiry| expiry as f64);
-    figures.set(CHAIN_EXPIRY, last);
+    metrics.set(CHAIN_EXPIRY, last);
     let fingerprint: String = Sha256::digest(first)
         .iter()
         .map(|byte| format!("{byte:02x}"))
@@ -102,7 +102,7 @@ pub(super) fn show(
         ("issuer", &name(leaf.issuer())),
         ("subjectalternative", &names.collect::<Vec<_>>().join(",")),
     ];
-    figures.labelled(CHAIN_INFO, &labels, 1.0);
+    metrics.labelled(CHAIN_INFO, &labels, 1.0);
     Ok(())
 }
 

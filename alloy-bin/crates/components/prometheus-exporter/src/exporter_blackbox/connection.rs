@@ -47,7 +47,7 @@ pub(super) async fn tls<S: Stream>(
     parts: &ClientParts,
     host: &str,
     protocols: &[&[u8]],
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<TlsStream<S>> {
     let (config, authorities) = parts.tls().await.context("tls_config")?;
     let mut config = rustls::ClientConfig::clone(&config);
@@ -64,7 +64,7 @@ pub(super) async fn tls<S: Stream>(
         .connect(name, stream)
         .await
         .context("TLS")?;
-    certificates::show(stream.get_ref().1, &authorities, parts.verifies(), figures)?;
+    certificates::show(stream.get_ref().1, &authorities, parts.verifies(), metrics)?;
     Ok(stream)
 }
 

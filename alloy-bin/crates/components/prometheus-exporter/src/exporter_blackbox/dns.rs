@@ -132,16 +132,16 @@ pub(super) async fn probe(
     target: &str,
     dns: &DnsProbe,
     parts: &ClientParts,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
-    figures.phases(DURATION, &["resolve", "connect", "request"]);
+    metrics.phases(DURATION, &["resolve", "connect", "request"]);
     for gauge in [ANSWERS, AUTHORITIES, ADDITIONALS, SUCCEEDED] {
-        figures.set(gauge, 0.0);
+        metrics.set(gauge, 0.0);
     }
     let is_secure = dns.dns_over_tls == Some(true);
     let (host, port) = host_and_port(target).unwrap_or((target, if is_secure { 853 } else { 53 }));
-    let (ip, seconds) = choose(host, dns.ip(), figures).await?;
-    figures.phase(DURATION, "resolve", seconds);
+    let (ip, seconds) = choose(host, dns.ip(), metrics).await?;
+    metrics.phase(DURATION, "resolve", seconds);
 
     let wanted = dns
         .query_type
@@ -167,23 +167,23 @@ pub(super) async fn probe(
         } else {
             Box::new(stream)
         };
-        figures.phase(DURATION, "connect", lap(&mut begun));
+        metrics.phase(DURATION, "connect", lap(&mut begun));
         let answer = over_stream(&mut stream, &message).await;
-        figures.phase(DURATION, "request", lap(&mut begun));
+        metrics.phase(DURATION, "request", lap(&mut begun));
         answer?
     } else {
         let mut begun = Instant::now();
         let socket = udp(to, dns.source_ip_address).await?;
-        figures.phase(DURATION, "connect", lap(&mut begun));
+        metrics.phase(DURATION, "connect", lap(&mut begun));
         let answer = over_udp(&socket, &message).await;
-        figures.phase(DURATION, "request", lap(&mut begun));
+        metrics.phase(DURATION, "request", lap(&mut begun));
         answer?
     };
-    figures.set(ANSWERS, answer.answers.len() as f64);
-    figures.set(AUTHORITIES, answer.authorities.len() as f64);
+    metrics.set(ANSWERS, answer.answers.len() as f64);
+    metrics.set(AUTHORITIES, answer.authorities.len() as f64);
     let additionals = answer.additionals.len() + usize::from(answer.edns.is_some());
-    figures.set(ADDITIONALS, additionals as f64);
-    figures.set(SUCCEEDED, 1.0);
+    metrics.set(ADDITIONALS, additionals as f64);
+    metrics.set(SUCCEEDED, 1.0);
     if wanted == RecordType::SOA {
         let serial = answer
             .answers
@@ -193,7 +193,7 @@ pub(super) async fn probe(
                 RData::SOA(soa) => Some(soa.serial),
                 _ => None,
             });
-        figures.set(SERIAL, f64::from(serial.unwrap_or(0)));
+        metrics.set(SERIAL, f64::from(serial.unwrap_or(0)));
     }
     check(&answer, dns)
 }

@@ -48,11 +48,11 @@ pub(super) struct Answer {
 }
 
 impl Visit {
-    /// Connects and sends the request. Each phase that ends is added to the figures.
+    /// Connects and sends the request. Each phase that ends is added to the metrics.
     pub(super) async fn send(
         self,
         parts: &ClientParts,
-        figures: &mut ProbeMetrics,
+        metrics: &mut ProbeMetrics,
     ) -> anyhow::Result<Answer> {
         let mut begun = Instant::now();
         let is_secure = self.url.scheme() == "https";
@@ -81,7 +81,7 @@ impl Visit {
             Some(known) => known,
             None => {
                 let found = addresses(by_host.trim_matches(['[', ']'])).await;
-                figures.phase(DURATION, "resolve", lap(&mut begun));
+                metrics.phase(DURATION, "resolve", lap(&mut begun));
                 found.with_context(|| format!("cannot look up {by_host:?}"))?
             }
         };
@@ -91,7 +91,7 @@ impl Visit {
         {
             stream = tunnel(stream, &self.authority(), proxy, headers).await?;
         }
-        figures.phase(DURATION, "connect", lap(&mut begun));
+        metrics.phase(DURATION, "connect", lap(&mut begun));
         let (mut is_http2, mut secure) = (false, None);
         if is_secure {
             let protocols: &[&[u8]] = if parts.uses_http2() {
@@ -102,7 +102,7 @@ impl Visit {
             let mut shown = ProbeMetrics::default();
             let encrypted =
                 connection::tls(stream, parts, &self.server_name, protocols, &mut shown).await?;
-            figures.phase(DURATION, "tls", lap(&mut begun));
+            metrics.phase(DURATION, "tls", lap(&mut begun));
             is_http2 = encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
             secure = Some(shown);
             stream = Box::new(encrypted);
@@ -111,7 +111,7 @@ impl Visit {
         let proxy = proxy.filter(|_| !is_secure).map(|(proxy, _)| proxy);
         let request = self.request(is_http2, proxy.as_ref())?;
         let (response, connection) = exchange(stream, request, is_http2).await?;
-        figures.phase(DURATION, "processing", lap(&mut begun));
+        metrics.phase(DURATION, "processing", lap(&mut begun));
         Ok(Answer {
             response,
             came: begun,

@@ -52,11 +52,11 @@ pub(super) async fn probe(
     target: &str,
     grpc: &GrpcProbe,
     parts: &ClientParts,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
-    figures.phases(DURATION, &["resolve"]);
+    metrics.phases(DURATION, &["resolve"]);
     for gauge in [IS_SECURE, STATUS, EARLIEST_EXPIRY] {
-        figures.set(gauge, 0.0);
+        metrics.set(gauge, 0.0);
     }
     let has_scheme = target.starts_with("http://") || target.starts_with("https://");
     let url = if has_scheme {
@@ -70,13 +70,13 @@ pub(super) async fn probe(
         .with_context(|| format!("{target:?} has no host"))?;
     let is_secure = grpc.tls == Some(true);
     let port = url.port().unwrap_or(if is_secure { 443 } else { 80 });
-    let (ip, seconds) = choose(host, grpc.ip(), figures).await?;
-    figures.phase(DURATION, "resolve", seconds);
+    let (ip, seconds) = choose(host, grpc.ip(), metrics).await?;
+    metrics.phase(DURATION, "resolve", seconds);
 
     let mut begun = Instant::now();
-    figures.set(STATUS, UNAVAILABLE);
+    metrics.set(STATUS, UNAVAILABLE);
     for state in STATES {
-        figures.labelled(HEALTH, &[("serving_status", state)], 0.0);
+        metrics.labelled(HEALTH, &[("serving_status", state)], 0.0);
     }
     let asked = async {
         let stream = connection::tcp((ip, port).into(), None).await?;
@@ -91,20 +91,20 @@ pub(super) async fn probe(
         anyhow::Ok((answer, shown))
     };
     let asked = asked.await;
-    figures.phase(DURATION, "check", lap(&mut begun));
+    metrics.phase(DURATION, "check", lap(&mut begun));
     let ((status, state), mut shown) = asked?;
-    figures.set(STATUS, f64::from(status));
+    metrics.set(STATUS, f64::from(status));
     ensure!(
         status == 0,
         "the server answers with the gRPC status {status}"
     );
     if is_secure {
-        figures.set(IS_SECURE, 1.0);
+        metrics.set(IS_SECURE, 1.0);
         shown.remove(CHAIN_EXPIRY);
-        figures.extend(&shown);
+        metrics.extend(&shown);
     }
     let state = STATES.get(state).copied().unwrap_or("UNKNOWN");
-    figures.labelled(HEALTH, &[("serving_status", state)], 1.0);
+    metrics.labelled(HEALTH, &[("serving_status", state)], 1.0);
     ensure!(state == "SERVING", "the service is {state}");
     Ok(())
 }

@@ -52,7 +52,7 @@ pub(super) async fn probe(
     http: &HttpProbe,
     parts: &ClientParts,
     hostname: Option<&str>,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     for gauge in [
         CONTENT_LENGTH,
@@ -63,25 +63,25 @@ pub(super) async fn probe(
         VERSION,
         FAILED_DUE_TO_REGEX,
     ] {
-        figures.set(gauge, 0.0);
+        metrics.set(gauge, 0.0);
     }
     let mut visit = first(target, http, hostname).await?;
     if http.skip_resolve_phase_with_proxy != Some(true) || !parts.has_proxy() {
-        figures.phases(DURATION, &["resolve"]);
+        metrics.phases(DURATION, &["resolve"]);
         let host = visit.url.host_str().unwrap_or_default().to_owned();
-        let (ip, seconds) = choose(&host, http.ip(), figures).await?;
-        figures.phase(DURATION, "resolve", seconds);
+        let (ip, seconds) = choose(&host, http.ip(), metrics).await?;
+        metrics.phase(DURATION, "resolve", seconds);
         visit.address = Some(ip);
     }
-    figures.phases(DURATION, &["connect", "tls", "processing", "transfer"]);
-    let (visited, answer) = follow(visit, http, parts, figures).await?;
+    metrics.phases(DURATION, &["connect", "tls", "processing", "transfer"]);
+    let (visited, answer) = follow(visit, http, parts, metrics).await?;
     if let Some(secure) = &answer.secure {
-        figures.set(IS_SECURE, 1.0);
-        figures.extend(secure);
+        metrics.set(IS_SECURE, 1.0);
+        metrics.extend(secure);
     }
-    figures.set(STATUS, f64::from(answer.response.status().as_u16()));
-    figures.set(CONTENT_LENGTH, content_length(&answer.response, &visited));
-    check(answer, http, figures).await
+    metrics.set(STATUS, f64::from(answer.response.status().as_u16()));
+    metrics.set(CONTENT_LENGTH, content_length(&answer.response, &visited));
+    check(answer, http, metrics).await
 }
 
 /// Returns the first request.
@@ -177,7 +177,7 @@ async fn follow(
     mut visit: Visit,
     http: &HttpProbe,
     parts: &ClientParts,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<(Method, Answer)> {
     let follows = http
         .no_follow_redirects
@@ -186,7 +186,7 @@ async fn follow(
     let origin = |url: &Url| url.origin().ascii_serialization().parse::<http::Uri>();
     let first = origin(&visit.url)?;
     for redirects in 0_usize.. {
-        figures.set(REDIRECTS, redirects as f64);
+        metrics.set(REDIRECTS, redirects as f64);
         let (url, method) = (visit.url.clone(), visit.method.clone());
         let (headers, body) = (visit.headers.clone(), visit.body.clone());
         let (address, host, server_name) =
@@ -212,7 +212,7 @@ async fn follow(
                 .headers
                 .insert(header::AUTHORIZATION, authorization.clone());
         }
-        let answer = visit.send(parts, figures).await?;
+        let answer = visit.send(parts, metrics).await?;
         if let Some(authorization) =
             authorization.filter(|_| answer.response.status() == StatusCode::UNAUTHORIZED)
         {
@@ -223,7 +223,7 @@ async fn follow(
             return Ok((method, answer));
         };
         if !follows || redirects == REDIRECTS_MAX {
-            figures.set(REDIRECTS, (redirects + 1) as f64);
+            metrics.set(REDIRECTS, (redirects + 1) as f64);
             return Ok((method, answer));
         }
         ensure!(
@@ -299,7 +299,7 @@ fn content_length(response: &Response<Incoming>, method: &Method) -> f64 {
 }
 
 /// Reads the body, and checks everything. The first problem is the reason for a failure.
-async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> anyhow::Result<()> {
+async fn check(answer: Answer, http: &HttpProbe, metrics: &mut ProbeMetrics) -> anyhow::Result<()> {
     let Answer {
         response,
         came,
@@ -318,7 +318,7 @@ async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> 
         http.fail_if_header_matches.is_some() || http.fail_if_header_not_matches.is_some();
     if problem.is_none() && looks_at_headers {
         problem = headers(&parts.headers, http).err();
-        figures.set(FAILED_DUE_TO_REGEX, f64::from(problem.is_some()));
+        metrics.set(FAILED_DUE_TO_REGEX, f64::from(problem.is_some()));
     }
     let expressions = (
         &http.fail_if_body_matches_regexp,
@@ -333,21 +333,21 @@ async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> 
     let keeps = problem.is_none() && looks_at_body;
     match body::read(stream, http.compression, limit, keeps).await {
         (length, Ok(text)) => {
-            figures.set(BODY_LENGTH, length as f64);
+            metrics.set(BODY_LENGTH, length as f64);
             if keeps {
                 problem = self::text(&String::from_utf8_lossy(&text), http).err();
-                figures.set(FAILED_DUE_TO_REGEX, f64::from(problem.is_some()));
+                metrics.set(FAILED_DUE_TO_REGEX, f64::from(problem.is_some()));
             }
         }
         (length, Err(error)) => {
-            figures.set(BODY_LENGTH, length as f64);
+            metrics.set(BODY_LENGTH, length as f64);
             if keeps {
-                figures.set(FAILED_DUE_TO_REGEX, 1.0);
+                metrics.set(FAILED_DUE_TO_REGEX, 1.0);
             }
             problem = problem.or_else(|| Some(error.context("the body cannot be read")));
         }
     }
-    figures.phase(
+    metrics.phase(
         DURATION,
         "transfer",
         Instant::now().duration_since(came).as_secs_f64(),
@@ -360,14 +360,14 @@ async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> 
         let time = time
             .duration_since(std::time::UNIX_EPOCH)
             .unwrap_or_default();
-        figures.set(LAST_MODIFIED, time.as_secs() as f64);
+        metrics.set(LAST_MODIFIED, time.as_secs() as f64);
     }
     let (version, name) = match parts.version {
         Version::HTTP_10 => (1.0, "HTTP/1.0"),
         Version::HTTP_2 => (2.0, "HTTP/2.0"),
         _ => (1.1, "HTTP/1.1"),
     };
-    figures.set(VERSION, version);
+    metrics.set(VERSION, version);
     let valid = http.valid_http_versions.iter().flatten();
     let mut valid = valid.peekable();
     if valid.peek().is_some() && !valid.any(|valid| valid == name) {

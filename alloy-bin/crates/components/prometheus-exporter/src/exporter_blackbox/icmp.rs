@@ -40,11 +40,11 @@ const TTL: u8 = 64;
 pub(super) async fn probe(
     target: &str,
     icmp: &IcmpProbe,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
-    figures.phases(DURATION, &["resolve", "setup", "rtt"]);
-    let (ip, seconds) = choose(target, icmp.ip(), figures).await?;
-    figures.phase(DURATION, "resolve", seconds);
+    metrics.phases(DURATION, &["resolve", "setup", "rtt"]);
+    let (ip, seconds) = choose(target, icmp.ip(), metrics).await?;
+    metrics.phase(DURATION, "resolve", seconds);
     let mut begun = Instant::now();
     let socket = Socket::open(ip, icmp)?;
     let mut data = PAYLOAD.to_vec();
@@ -56,12 +56,12 @@ pub(super) async fn probe(
         sequence: rand::random(),
         data,
     };
-    figures.phase(DURATION, "setup", lap(&mut begun));
+    metrics.phase(DURATION, "setup", lap(&mut begun));
     socket.send(&request.request(ip.is_ipv6())).await?;
     let hop_limit = socket.wait_for(&request).await?;
-    figures.phase(DURATION, "rtt", lap(&mut begun));
+    metrics.phase(DURATION, "rtt", lap(&mut begun));
     if let Some(hop_limit) = hop_limit {
-        figures.set(HOP_LIMIT, f64::from(hop_limit));
+        metrics.set(HOP_LIMIT, f64::from(hop_limit));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Answers the requests of `prometheus.scrape`: finds the module, probes, and returns the figures.
+//! Answers the requests of `prometheus.scrape`: finds the module, probes, and returns the metrics.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,7 +33,7 @@ pub(super) struct Prober {
     pub(super) failing: Arc<Mutex<HashSet<(String, String)>>>,
 }
 
-/// The error that is sent instead of figures.
+/// The error that is sent instead of metrics.
 type Refusal = (StatusCode, String);
 
 impl Prober {
@@ -76,28 +76,28 @@ impl Prober {
         let timeout = timeout(&request.headers, module.timeout, self.offset)
             .ok_or_else(|| refuse(format!("{TIMEOUT_HEADER} is not a number of seconds")))?;
 
-        let (begun, mut figures) = (Instant::now(), ProbeMetrics::default());
+        let (begun, mut metrics) = (Instant::now(), ProbeMetrics::default());
         let probe = tokio::time::timeout(
             timeout,
-            probe(&key.0, module, hostname.as_deref(), &mut figures),
+            probe(&key.0, module, hostname.as_deref(), &mut metrics),
         );
         let outcome = probe
             .await
             .unwrap_or_else(|_| Err(anyhow!("not finished within {timeout:?}")));
-        figures.set(DURATION, begun.elapsed().as_secs_f64());
-        figures.set(SUCCESS, f64::from(outcome.is_ok()));
+        metrics.set(DURATION, begun.elapsed().as_secs_f64());
+        metrics.set(SUCCESS, f64::from(outcome.is_ok()));
         self.tell(&key, &outcome);
         if parameter("debug").as_deref() == Some("true") {
             let log_text = outcome.map_or_else(
                 |error| format!("Probe failed: {error:#}"),
                 |()| "Probe succeeded".to_owned(),
             );
-            let page = figures.render();
+            let page = metrics.render();
             return Ok(format!(
                 "Logs for the probe:\n{log_text}\n\n\n\nMetrics that would have been returned:\n{page}"
             ));
         }
-        Ok(figures.render())
+        Ok(metrics.render())
     }
 
     /// Logs the reason when a target begins to fail, and when it has recovered.
@@ -140,19 +140,19 @@ async fn probe(
     target: &str,
     module: &Module,
     hostname: Option<&str>,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     if target.chars().any(char::is_control) {
         bail!("the target has control characters");
     }
     match &module.probe {
         Probe::Http(http, parts) => {
-            Box::pin(http_prober::probe(target, http, parts, hostname, figures)).await
+            Box::pin(http_prober::probe(target, http, parts, hostname, metrics)).await
         }
-        Probe::Tcp(tcp, parts) => Box::pin(tcp::probe(target, tcp, parts, hostname, figures)).await,
-        Probe::Dns(dns, parts) => Box::pin(dns::probe(target, dns, parts, figures)).await,
-        Probe::Grpc(grpc, parts) => Box::pin(grpc::probe(target, grpc, parts, figures)).await,
-        Probe::Icmp(icmp) => Box::pin(icmp::probe(target, icmp, figures)).await,
+        Probe::Tcp(tcp, parts) => Box::pin(tcp::probe(target, tcp, parts, hostname, metrics)).await,
+        Probe::Dns(dns, parts) => Box::pin(dns::probe(target, dns, parts, metrics)).await,
+        Probe::Grpc(grpc, parts) => Box::pin(grpc::probe(target, grpc, parts, metrics)).await,
+        Probe::Icmp(icmp) => Box::pin(icmp::probe(target, icmp, metrics)).await,
     }
 }
 

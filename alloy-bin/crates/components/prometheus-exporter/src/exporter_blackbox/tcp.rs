@@ -19,17 +19,17 @@ pub(super) async fn probe(
     tcp: &TcpProbe,
     parts: &ClientParts,
     hostname: Option<&str>,
-    figures: &mut ProbeMetrics,
+    metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
-    figures.set(FAILED_DUE_TO_REGEX, 0.0);
+    metrics.set(FAILED_DUE_TO_REGEX, 0.0);
     let (host, port) =
         host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
-    let (ip, _) = choose(host, tcp.ip(), figures).await?;
+    let (ip, _) = choose(host, tcp.ip(), metrics).await?;
     let stream = connection::tcp((ip, port).into(), tcp.source_ip_address).await?;
     let host = hostname.unwrap_or(host);
     let mut stream: BufReader<Box<dyn Stream>> = if tcp.tls == Some(true) {
         BufReader::new(Box::new(Lenient::new(
-            connection::tls(stream, parts, host, &[], figures).await?,
+            connection::tls(stream, parts, host, &[], metrics).await?,
         )))
     } else {
         BufReader::new(Box::new(stream))
@@ -44,7 +44,7 @@ pub(super) async fn probe(
         if let Some(Pattern(expected)) = &step.expect {
             let found = loop {
                 let Some(line) = line(&mut stream).await? else {
-                    figures.set(FAILED_DUE_TO_REGEX, 1.0);
+                    metrics.set(FAILED_DUE_TO_REGEX, 1.0);
                     bail!("no line matches {expected}");
                 };
                 if let Some(found) = expected.captures(&line) {
@@ -55,7 +55,7 @@ pub(super) async fn probe(
                     break send.utf8_chunks().flat_map(part).collect();
                 }
             };
-            figures.set(FAILED_DUE_TO_REGEX, 0.0);
+            metrics.set(FAILED_DUE_TO_REGEX, 0.0);
             send = found;
         }
         if !send.is_empty() {
@@ -65,7 +65,7 @@ pub(super) async fn probe(
         }
         if step.starttls == Some(true) {
             // Bytes that came too early were not encrypted, so they do not count.
-            let encrypted = connection::tls(stream.into_inner(), parts, host, &[], figures).await?;
+            let encrypted = connection::tls(stream.into_inner(), parts, host, &[], metrics).await?;
             stream = BufReader::new(Box::new(Lenient::new(encrypted)));
         }
     }

@@ -89,18 +89,18 @@ fn unescaped(text: &str) -> String {
 pub(super) fn machine(systems: &[FileSystem], root: &Path, page: &mut Page) {
     for system in systems {
         let path = root.join(system.mount_point.trim_start_matches('/'));
-        let Ok(figures) = rustix::fs::statvfs(&path) else {
+        let Ok(file_system) = rustix::fs::statvfs(&path) else {
             continue;
         };
         let labels = [("device", system.device.as_str())];
-        let block = figures.f_frsize as f64;
-        INODES_FREE.put(page, &labels, figures.f_ffree as f64);
-        INODES.put(page, &labels, figures.f_files as f64);
-        LIMIT.put(page, &labels, figures.f_blocks as f64 * block);
+        let block = file_system.f_frsize as f64;
+        INODES_FREE.put(page, &labels, file_system.f_ffree as f64);
+        INODES.put(page, &labels, file_system.f_files as f64);
+        LIMIT.put(page, &labels, file_system.f_blocks as f64 * block);
         USAGE.put(
             page,
             &labels,
-            (figures.f_blocks - figures.f_bfree) as f64 * block,
+            (file_system.f_blocks - file_system.f_bfree) as f64 * block,
         );
     }
 }
@@ -125,11 +125,11 @@ pub(super) fn container(taken: &Taken, systems: &[FileSystem], root: &Path, page
     };
     let labels = [("device", system.device.as_str())];
     let path = root.join(system.mount_point.trim_start_matches('/'));
-    if let Ok(figures) = rustix::fs::statvfs(&path) {
+    if let Ok(file_system) = rustix::fs::statvfs(&path) {
         LIMIT.put(
             page,
             &labels,
-            figures.f_blocks as f64 * figures.f_frsize as f64,
+            file_system.f_blocks as f64 * file_system.f_frsize as f64,
         );
     }
     USAGE.put(page, &labels, taken.bytes as f64);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::host::{
-    Host, Metric, columns, counter, figure, files, folders, gauge, malformed, parse, read, text,
+    Host, Metric, columns, counter, files, folders, gauge, malformed, parse, read, read_number,
+    text,
 };
 use alloy_formats::telemetry::Page;
 
@@ -52,10 +53,10 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
     for line in read(&host.proc("diskstats"))?.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         // Kernels before 2.6.33 have fewer fields for partitions, with other meanings.
-        let [major, minor, device, figures @ ..] = &fields[..] else {
+        let [major, minor, device, counts @ ..] = &fields[..] else {
             return Err(malformed(line));
         };
-        if figures.len() < 11 || !host.arguments.disk.shows(device) {
+        if counts.len() < 11 || !host.arguments.disk.shows(device) {
             continue;
         }
         let udev = read(
@@ -81,7 +82,7 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
             ("revision", known("ID_REVISION")),
         ];
         info.put(page, &labels, 1.0);
-        columns(page, figures.iter().copied(), &labels[..1], &TABLE)?;
+        columns(page, counts.iter().copied(), &labels[..1], &TABLE)?;
         if !known("ID_FS_TYPE").is_empty() {
             let labels = [
                 ("device", *device),
@@ -299,7 +300,7 @@ pub(super) fn fibrechannel(host: &Host, page: &mut Page) -> io::Result<()> {
         info.put(page, &labels, 1.0);
         // A value with all bits set means that the driver does not support the counter.
         let counts = |file: &str| {
-            figure(&folder.join("statistics").join(file))
+            read_number(&folder.join("statistics").join(file))
                 .is_some_and(|value| value < u64::MAX as f64)
         };
         let counted: Vec<_> = TABLE.into_iter().filter(|(file, _)| counts(file)).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use super::host::{
-    Host, figure, folders, gauge, named, nothing, numbered, parse, properties, required, text,
+    Host, folders, gauge, named, nothing, numbered, parse, properties, read_number, required, text,
 };
 use alloy_formats::telemetry::Page;
 
@@ -189,7 +189,7 @@ pub(super) fn thermal_zone(host: &Host, page: &mut Page) -> io::Result<()> {
     let folder = host.sys("class/thermal");
     for (zone, folder) in numbered(&folder, "thermal_zone")? {
         // A zone that is switched off has no temperature.
-        if let Some(value) = figure(&folder.join("temp")) {
+        if let Some(value) = read_number(&folder.join("temp")) {
             temperature.put(
                 page,
                 &[("zone", &zone), ("type", &text(&folder.join("type"))?)],

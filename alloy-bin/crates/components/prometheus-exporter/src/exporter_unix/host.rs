@@ -62,7 +62,7 @@ pub(super) fn files(
     table: &[(&str, Metric)],
 ) {
     for (file, metric) in table {
-        if let Some(value) = figure(&folder.join(file)) {
+        if let Some(value) = read_number(&folder.join(file)) {
             metric.put(page, labels, value);
         }
     }
@@ -78,7 +78,7 @@ pub(super) fn properties(
     table: &[(&str, &str, f64)],
 ) {
     for (file, name, factor) in table {
-        if let Some(value) = figure(&folder.join(file)) {
+        if let Some(value) = read_number(&folder.join(file)) {
             let kind = if name.ends_with("_total") {
                 "counter"
             } else {
@@ -130,7 +130,7 @@ pub(super) fn text(path: &Path) -> io::Result<String> {
 
 /// Returns the number in a file, decimal or `0x`. Drivers have many ways to report that there is no
 /// value at the moment, so anything else is `None`.
-pub(super) fn figure(path: &Path) -> Option<f64> {
+pub(super) fn read_number(path: &Path) -> Option<f64> {
     let text = text(path).ok()?;
     match text.strip_prefix("0x") {
         Some(hex) => u64::from_str_radix(hex, 16).ok().map(|value| value as f64),

@@ -8,7 +8,7 @@ use rustix::system::uname as kernel_name;
 
 use super::adjtimex::read_clock;
 use super::host::{
-    Host, Metric, columns, counter, figure, gauge, nothing, numbered, read, required, text,
+    Host, Metric, columns, counter, gauge, nothing, numbered, read, read_number, required, text,
 };
 use alloy_formats::telemetry::Page;
 
@@ -98,7 +98,7 @@ pub(super) fn os(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn selinux(host: &Host, page: &mut Page) -> io::Result<()> {
-    let enforces = figure(&host.sys("fs/selinux/enforce"));
+    let enforces = read_number(&host.sys("fs/selinux/enforce"));
     let enabled = gauge("node_selinux_enabled", "1 if the kernel runs with SELinux.");
     enabled.put(page, &[], f64::from(enforces.is_some()));
     let Some(enforces) = enforces else {

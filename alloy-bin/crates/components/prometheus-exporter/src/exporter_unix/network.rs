@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use super::host::{
-    Host, Metric, figure, folders, gauge, hex, malformed, named, nothing, parse, properties, read,
-    required, text,
+    Host, Metric, folders, gauge, hex, malformed, named, nothing, parse, properties, read,
+    read_number, required, text,
 };
 use alloy_formats::telemetry::Page;
 
@@ -148,7 +148,7 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
         );
         properties(page, &folder, &labels, family, &TABLE);
         if !options.ignore_invalid_speed
-            || figure(&folder.join("speed")).is_some_and(|speed| speed >= 0.0)
+            || read_number(&folder.join("speed")).is_some_and(|speed| speed >= 0.0)
         {
             properties(page, &folder, &labels, family, &SPEED);
         }
@@ -177,16 +177,16 @@ pub(super) fn netdev(host: &Host, page: &mut Page) -> io::Result<()> {
         );
     };
     for line in read(&host.proc("net/dev"))?.lines().skip(2) {
-        let (device, figures) = line.rsplit_once(':').ok_or_else(|| malformed(line))?;
+        let (device, counts) = line.rsplit_once(':').ok_or_else(|| malformed(line))?;
         let device = device.trim();
         if !options.devices.shows(device) {
             continue;
         }
-        for (name, value) in COLUMNS.iter().zip(figures.split_ascii_whitespace()) {
+        for (name, value) in COLUMNS.iter().zip(counts.split_ascii_whitespace()) {
             put(device, name, parse(value)?);
         }
         // This is the only value that is missing in `/proc/net/dev`; otherwise only netlink has it.
-        if let Some(value) = figure(
+        if let Some(value) = read_number(
             &host
                 .sys("class/net")
                 .join(device)

@@ -7,8 +7,8 @@ use std::sync::PoisonError;
 use regex::Regex;
 
 use super::host::{
-    Host, Metric, columns, counter, figure, files, gauge, hex, nothing, numbered, parse, ranges,
-    read, text,
+    Host, Metric, columns, counter, files, gauge, hex, nothing, numbered, parse, ranges, read,
+    read_number, text,
 };
 use alloy_formats::telemetry::Page;
 
@@ -94,10 +94,10 @@ fn throttles(host: &Host, page: &mut Page) -> io::Result<()> {
         let (Ok(package), Ok(core)) = (topology("physical_package_id"), topology("core_id")) else {
             continue;
         };
-        if let Some(count) = figure(&folder.join("thermal_throttle/core_throttle_count")) {
+        if let Some(count) = read_number(&folder.join("thermal_throttle/core_throttle_count")) {
             cores.entry((package.clone(), core)).or_insert(count);
         }
-        if let Some(count) = figure(&folder.join("thermal_throttle/package_throttle_count")) {
+        if let Some(count) = read_number(&folder.join("thermal_throttle/package_throttle_count")) {
             packages.entry(package).or_insert(count);
         }
     }
@@ -244,9 +244,9 @@ pub(super) fn schedstat(host: &Host, page: &mut Page) -> io::Result<()> {
     for line in read(&host.proc("schedstat"))?.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         if let Some(cpu) = fields.first().and_then(|name| name.strip_prefix("cpu"))
-            && let Some(figures) = fields.get(7..10)
+            && let Some(counts) = fields.get(7..10)
         {
-            columns(page, figures.iter().copied(), &[("cpu", cpu)], &TABLE)?;
+            columns(page, counts.iter().copied(), &[("cpu", cpu)], &TABLE)?;
         }
     }
     Ok(())

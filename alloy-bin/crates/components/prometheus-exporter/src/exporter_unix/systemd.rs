@@ -29,8 +29,8 @@ const INTERFACES: [(&str, &str); 4] = [
 ];
 
 /// An interface, one of its properties, and the metric that shows it.
-type Figure = (&'static str, &'static str, Metric);
-const FIGURES: &[Figure] = &[
+type PropertyMetric = (&'static str, &'static str, Metric);
+const PROPERTY_METRICS: &[PropertyMetric] = &[
     (
         "Timer",
         "LastTriggerUSec",
@@ -66,7 +66,7 @@ const FIGURES: &[Figure] = &[
         ),
     ),
 ];
-const RESTARTS: Figure = (
+const RESTARTS: PropertyMetric = (
     "Service",
     "NRestarts",
     counter(
@@ -74,7 +74,7 @@ const RESTARTS: Figure = (
         "Times that systemd has restarted the service.",
     ),
 );
-const TASKS: &[Figure] = &[
+const TASKS: &[PropertyMetric] = &[
     (
         "Service",
         "TasksCurrent",
@@ -222,10 +222,10 @@ impl Manager {
         }
         let restarts = wanted.enable_restarts.then_some(&RESTARTS);
         let tasks = TASKS.iter().filter(|_| wanted.task_metrics);
-        for (of, property, metric) in FIGURES.iter().chain(restarts).chain(tasks) {
+        for (of, property, metric) in PROPERTY_METRICS.iter().chain(restarts).chain(tasks) {
             if interface == Some(*of)
                 && let Ok(value) = self.property(object, of, property).await
-                && let Some(value) = figure(&value)
+                && let Some(value) = number_in(&value)
             {
                 metric.put(page, &[("name", name)], value);
             }
@@ -239,7 +239,7 @@ impl Manager {
                 _ => Some(Variant::U64(0)),
             };
             let help = "Unix time at which the unit became active.";
-            if let Some(started) = started.as_ref().and_then(figure) {
+            if let Some(started) = started.as_ref().and_then(number_in) {
                 let metric = gauge("node_systemd_unit_start_time_seconds", help).times(1e-6);
                 metric.put(page, &[("name", name)], started);
             }
@@ -272,10 +272,10 @@ fn text(value: &Variant<'_>) -> String {
 }
 
 /// Returns the number, or `None` if the property is not set.
-fn figure(value: &Variant<'_>) -> Option<f64> {
+fn number_in(value: &Variant<'_>) -> Option<f64> {
     match value {
-        Variant::U32(figure) => Some(f64::from(*figure)),
-        Variant::U64(figure) => (*figure < u64::MAX).then_some(*figure as f64),
+        Variant::U32(number) => Some(f64::from(*number)),
+        Variant::U64(number) => (*number < u64::MAX).then_some(*number as f64),
         _ => None,
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn zfs(host: &Host, page: &mut Page) -> io::Result<()> {
         let Ok(stats) = read(&folder.join(file)) else {
             continue;
         };
-        for (field, value) in figures(&stats) {
+        for (field, value) in counters(&stats) {
             put(
                 page,
                 &format!("zfs_{name}"),
@@ -58,7 +58,7 @@ pub(super) fn zfs(host: &Host, page: &mut Page) -> io::Result<()> {
                     .nth(1)
             });
             let labels = [labels[0], ("dataset", name.unwrap_or_default())];
-            for (field, value) in figures(&stats) {
+            for (field, value) in counters(&stats) {
                 put(
                     page,
                     "zfs_zpool_dataset",
@@ -94,7 +94,7 @@ fn datasets(pool: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Returns names and values from the lines `name type data` of a table whose type is that of counters.
-fn figures(table: &str) -> impl Iterator<Item = (&str, &str)> {
+fn counters(table: &str) -> impl Iterator<Item = (&str, &str)> {
     table.lines().filter_map(
         |line| match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
             [name, "4", value] => Some((name, value)),

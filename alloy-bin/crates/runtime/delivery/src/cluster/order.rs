@@ -159,7 +159,7 @@ impl Order {
             let has_sent = logs
                 .own
                 .endpoint_log
-                .figures()
+                .metrics()
                 .sent_items
                 .load(Ordering::Relaxed)
                 > 0;

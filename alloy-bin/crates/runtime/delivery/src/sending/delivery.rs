@@ -193,12 +193,12 @@ impl Delivery {
     pub(crate) fn give_up(&self, batch: &[Pending], refused: &Refused) {
         let written = refused.written.min(items(batch));
         let items = items(batch) - written;
-        let figures = self.endpoint_log.figures();
+        let metrics = self.endpoint_log.metrics();
         self.endpoint_log.sent(written);
         self.reject(batch, items, refused.reason, &refused.why);
         if written == 0 {
             add(
-                &figures.rejected_bytes,
+                &metrics.rejected_bytes,
                 bytes(batch, &self.options.batching.form) as u64,
             );
         }
@@ -307,7 +307,7 @@ impl Delivery {
         extent: Extent<'_>,
         tries: &mut Tries,
     ) -> Result<Sent, Closing> {
-        let (figures, form) = (self.endpoint_log.figures(), &self.options.batching.form);
+        let (metrics, form) = (self.endpoint_log.metrics(), &self.options.batching.form);
         let mut ready: Option<(usize, Request)> = None;
         // True if the endpoint has refused this request in the newer form, and its answer did not
         // show that it knows the form.
@@ -345,8 +345,8 @@ impl Delivery {
                             "it has refused a request that it takes in the older form",
                         );
                     }
-                    add(&figures.sent_bytes, request.body.len() as u64);
-                    figures
+                    add(&metrics.sent_bytes, request.body.len() as u64);
+                    metrics
                         .request_bytes
                         .observe(Duration::from_secs(request.body.len() as u64));
                     self.taken(batch, written, rejected);
@@ -402,8 +402,8 @@ impl Delivery {
             .await
             .ok_or(Closing)?;
         self.endpoint_log.noted().await;
-        let (figures, began, backend) = (
-            self.endpoint_log.figures(),
+        let (metrics, began, backend) = (
+            self.endpoint_log.metrics(),
             Instant::now(),
             self.backend(piece.lane),
         );
@@ -414,8 +414,8 @@ impl Delivery {
             piece.lane,
         );
         let outcome = post.await;
-        figures.request_seconds.observe(began.elapsed());
-        add(&figures.requests, 1);
+        metrics.request_seconds.observe(began.elapsed());
+        add(&metrics.requests, 1);
         if let Outcome::Taken { rejected, .. } = &outcome {
             self.client.standing.takes();
             self.tenants.takes(&piece.tenant, began);
@@ -442,7 +442,7 @@ impl Delivery {
             return Some(Sent::Failing(Refused::new(why, Rejection::Other)));
         }
         self.client.standing.refuses(obstacle, &why);
-        add(&self.endpoint_log.figures().retried_items, items(batch));
+        add(&self.endpoint_log.metrics().retried_items, items(batch));
         let failures = tries.failures();
         if failures.is_power_of_two()
             && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES)
@@ -519,7 +519,7 @@ impl Delivery {
 
     /// Counts and acknowledges the records of a request that the endpoint has stored, wholly or in part.
     fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<Rejected>) {
-        let (figures, items) = (self.endpoint_log.figures(), items(batch));
+        let (metrics, items) = (self.endpoint_log.metrics(), items(batch));
         let (refused, uncertain) = match (written, &rejected) {
             (Some(written), _) => (items.saturating_sub(written), 0),
             (None, Some(rejected)) => rejected.count.among(items),
@@ -527,7 +527,7 @@ impl Delivery {
         };
         if refused == items && rejected.is_some() {
             add(
-                &figures.rejected_bytes,
+                &metrics.rejected_bytes,
                 bytes(batch, &self.options.batching.form) as u64,
             );
         }
@@ -553,11 +553,11 @@ impl Delivery {
         self.endpoint_log.sent(items - refused);
         let now_ms = now_ms() as i64;
         for pending in batch.iter().filter(|pending| !pending.is_sent()) {
-            figures
+            metrics
                 .newest_sent_ms
                 .fetch_max(pending.piece.newest_ms, Ordering::Relaxed);
             let late_ms = now_ms.saturating_sub(pending.piece.newest_ms);
-            figures.latency_seconds.observe(Duration::from_millis(
+            metrics.latency_seconds.observe(Duration::from_millis(
                 late_ms.try_into().unwrap_or_default(),
             ));
         }
@@ -568,7 +568,7 @@ impl Delivery {
         self.options.endpoint.newer_headers.is_some()
             && !self
                 .endpoint_log
-                .figures()
+                .metrics()
                 .newer_refused
                 .load(Ordering::Relaxed)
     }
@@ -576,7 +576,7 @@ impl Delivery {
     fn refuses_newer(&self, why: &str) {
         if !self
             .endpoint_log
-            .figures()
+            .metrics()
             .newer_refused
             .swap(true, Ordering::Relaxed)
         {

@@ -198,7 +198,7 @@ impl Reader {
                 let retried = || {
                     self.log
                         .endpoint_log
-                        .figures()
+                        .metrics()
                         .retried_items
                         .load(Ordering::Relaxed)
                 };

@@ -116,7 +116,7 @@ impl Sender {
         self.options.endpoint.newer_headers.is_some()
             && !self
                 .endpoint_log
-                .figures()
+                .metrics()
                 .newer_refused
                 .load(Ordering::Relaxed)
     }

@@ -43,13 +43,13 @@ async fn bad_series_cost_themselves(series: usize, bad: &[usize], requests_max: 
         "bad: {bad:?}, {} requests",
         counts.requests
     );
-    let figures = outbox.figures();
+    let metrics = outbox.figures();
     assert_eq!(
-        count(&figures.rejected_by_reason[Rejection::Invalid as usize]),
+        count(&metrics.rejected_by_reason[Rejection::Invalid as usize]),
         bad.len() as u64
     );
     assert_eq!(
-        (count(&figures.sent_items), count(&figures.rejected_items)),
+        (count(&metrics.sent_items), count(&metrics.rejected_items)),
         (counts.samples, bad.len() as u64)
     );
     assert_eq!((counts.duplicate_samples, outbox.log().lag_records), (0, 0));
@@ -109,12 +109,12 @@ async fn the_scrapes_of_a_target_stay_in_order_around_a_bad_series() {
         (counts.out_of_order_samples, counts.duplicate_samples),
         (0, 0)
     );
-    let figures = outbox.figures();
+    let metrics = outbox.figures();
     assert_eq!(
-        count(&figures.sent_items) + count(&figures.rejected_items),
+        count(&metrics.sent_items) + count(&metrics.rejected_items),
         800
     );
-    assert_eq!(counts.samples, count(&figures.sent_items));
+    assert_eq!(counts.samples, count(&metrics.sent_items));
     assert_eq!(counts.samples, 760);
 }
 

@@ -65,6 +65,6 @@ async fn each_lane_has_its_backend_and_gets_another_when_that_is_gone() {
     world.counts(|counts| counts.samples == 2).await;
     backends.urls.lock().unwrap()[1] = Some(one_url);
     world.counts(|counts| counts.samples == 3).await;
-    figure(&outbox, |figures| &figures.sent_items, 4).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 4).await;
     sending.stop().await;
 }

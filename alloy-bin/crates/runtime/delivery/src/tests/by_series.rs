@@ -35,11 +35,11 @@ impl Setup {
         let before = (self.store.requests(), self.store.stored().len());
         self.outbox.accept(pieces).await.unwrap();
         bounded(self.outbox.flush(PATIENCE)).await;
-        let figures = self.outbox.figures();
-        assert_eq!(count(&figures.sent_items), self.store.stored().len() as u64);
+        let metrics = self.outbox.figures();
+        assert_eq!(count(&metrics.sent_items), self.store.stored().len() as u64);
         assert_eq!(
-            count(&figures.sent_items) + count(&figures.rejected_items),
-            count(&figures.accepted_items)
+            count(&metrics.sent_items) + count(&metrics.rejected_items),
+            count(&metrics.accepted_items)
         );
         (
             self.store.requests() - before.0,

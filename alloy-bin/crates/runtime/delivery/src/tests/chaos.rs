@@ -218,16 +218,16 @@ async fn chaos(seed: u64, runs: AgentRun, protocol: Protocol) {
         assert_eq!(first, expected, "lane {lane}");
     }
     assert_eq!(world.receiver.counts().conflicting_samples, 0);
-    let figures = outbox.figures();
+    let metrics = outbox.figures();
     if runs == AgentRun::One {
         let all = LANES * ROUNDS * RECORDS as u64;
         assert_eq!(
-            (count(&figures.accepted_items), count(&figures.sent_items)),
+            (count(&metrics.accepted_items), count(&metrics.sent_items)),
             (all + bad, all)
         );
-        assert_eq!(count(&figures.rejected_items), bad);
+        assert_eq!(count(&metrics.rejected_items), bad);
         assert_eq!(
-            count(&figures.rejected_by_reason[Rejection::Invalid as usize]),
+            count(&metrics.rejected_by_reason[Rejection::Invalid as usize]),
             bad
         );
     }

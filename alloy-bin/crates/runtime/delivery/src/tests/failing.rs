@@ -34,11 +34,11 @@ async fn bad_items_are_given_up_wherever_they_are() {
             let sending = send(&outbox);
             bounded(outbox.flush(PATIENCE)).await;
             sending.stop().await;
-            let (figures, lost) = (outbox.figures(), (bad.end - bad.start) as u64);
+            let (metrics, lost) = (outbox.figures(), (bad.end - bad.start) as u64);
             let counts = (
                 store.stored().len() as u64,
-                count(&figures.sent_items),
-                count(&figures.rejected_items),
+                count(&metrics.sent_items),
+                count(&metrics.rejected_items),
             );
             assert_eq!(counts, (60 - lost, 60 - lost, lost), "{limit:?} {bad:?}");
             assert_eq!(outbox.log().lag_records, 0);

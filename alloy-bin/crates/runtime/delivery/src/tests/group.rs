@@ -85,9 +85,9 @@ async fn a_piece_that_is_too_large_for_the_log_is_stored_in_parts() {
     };
     assert!(large.body.len() > world.options.log.batch_bytes());
     group.accept_all(&[large]).await.unwrap();
-    let figures = group.iter().next().unwrap().0.figures();
+    let metrics = group.iter().next().unwrap().0.figures();
     assert_eq!(
-        [&figures.accepted_items, &figures.rejected_items]
+        [&metrics.accepted_items, &metrics.rejected_items]
             .map(|count| count.load(Ordering::Relaxed)),
         [400, 0]
     );

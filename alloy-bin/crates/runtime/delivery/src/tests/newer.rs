@@ -229,9 +229,9 @@ async fn what_the_endpoint_has_written_of_a_refused_request_is_counted_as_sent()
         (counts.requests, counts.samples, counts.duplicate_samples),
         (1, 9, 0)
     );
-    let figures = outbox.figures();
+    let metrics = outbox.figures();
     assert_eq!(
-        (count(&figures.sent_items), count(&figures.rejected_items)),
+        (count(&metrics.sent_items), count(&metrics.rejected_items)),
         (9, 1)
     );
     assert_eq!(outbox.log().lag_records, 0);

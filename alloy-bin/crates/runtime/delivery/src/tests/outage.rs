@@ -45,7 +45,7 @@ async fn outage(kind: ErrorKind) {
         bounded(trouble.wait_for(Option::is_none)).await.unwrap();
         accept(round).await.unwrap();
     }
-    assert_eq!(count(&endpoint_log.figures().refused_items), 6, "{kind:?}");
+    assert_eq!(count(&endpoint_log.metrics().refused_items), 6, "{kind:?}");
     let items = endpoint_log.read(0).await;
     assert!(
         items.iter().all(|item| matches!(item, Item::Record(_))),

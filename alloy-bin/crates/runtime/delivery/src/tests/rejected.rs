@@ -68,7 +68,7 @@ async fn a_stream_too_many_does_not_stand_in_the_way() {
     let outbox = world.open().await;
     accept(&outbox, 0..20).await;
     let sending = send(&outbox);
-    figure(&outbox, |figures| &figures.sent_items, 19).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 19).await;
     sending.stop().await;
     assert_eq!(world.receiver.counts().requests, 2);
     assert_eq!(
@@ -102,11 +102,11 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
             Vec::from_iter(0..10),
             "{status}"
         );
-        let figures = outbox.figures();
+        let metrics = outbox.figures();
         assert_eq!(
             (
-                count(&figures.rejected_items),
-                count(&figures.retried_items)
+                count(&metrics.rejected_items),
+                count(&metrics.retried_items)
             ),
             (0, 30),
             "{status}"
@@ -133,19 +133,19 @@ async fn an_endpoint_that_refuses_the_credentials_is_shown_with_its_words_until_
     let trouble = eventually("it is unhealthy", async || health.trouble()).await;
     let said = "test: the endpoint refuses the credentials: status 401 Unauthorized: the token has expired";
     assert!(trouble.starts_with(said), "{trouble}");
-    let figure = |value: u32| {
+    let check_metric = |value: u32| {
         let mut page = Page::default();
         outbox.collect(&mut page, &[("url", "u")]);
         let line = format!("alloy_endpoint_refuses{{url=\"u\",reason=\"credentials\"}} {value}\n");
         assert!(page.render().contains(&line), "{}", page.render());
     };
-    figure(1);
+    check_metric(1);
     world.receiver.answer(Answer::Accept);
     eventually("it is healthy again", async || {
         health.trouble().is_none().then_some(())
     })
     .await;
-    figure(0);
+    check_metric(0);
     stop.cancel();
     bounded(running).await.unwrap();
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10));
@@ -328,7 +328,7 @@ async fn an_outbox_with_a_successor_does_not_wait_for_an_endpoint_that_is_away()
         let (outbox, stop) = (outbox.clone(), stop.clone());
         async move { outbox.run(stop, || Duration::ZERO).await }
     });
-    figure(&outbox, |figures| &figures.retried_items, 10).await;
+    wait_for_count(&outbox, |metrics| &metrics.retried_items, 10).await;
     let began = Instant::now();
     stop.cancel();
     bounded(running).await.unwrap();
@@ -357,7 +357,7 @@ async fn what_grows_too_old_on_the_way_is_dropped_and_counted() {
     let sending = send(&outbox);
     let flushing = outbox.flush(PATIENCE);
     let healing = async {
-        figure(&outbox, |figures| &figures.expired_items, 2).await;
+        wait_for_count(&outbox, |metrics| &metrics.expired_items, 2).await;
         world.receiver.answer(Answer::Accept);
     };
     bounded(async { tokio::join!(flushing, healing) }).await;

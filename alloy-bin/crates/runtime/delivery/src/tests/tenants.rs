@@ -160,7 +160,7 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
             .unwrap();
     }
     let sending = send(&outbox);
-    figure(&outbox, |figures| &figures.sent_items, 2).await;
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 2).await;
     assert!(
         progress
             .0

@@ -97,7 +97,7 @@ pub(crate) struct EndpointLog {
     released_at_refusal: Mutex<Option<Position>>,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
-    figures: Arc<EndpointMetrics>,
+    metrics: Arc<EndpointMetrics>,
     /// The log's share of the disk space for all logs. This field comes after the log, so that the
     /// log is dropped before its share is given to the other logs. An adopted log has none of its own.
     _share: Option<budget::Share>,
@@ -162,7 +162,7 @@ impl EndpointLog {
         let mut endpoint_log =
             EndpointLog::start(log, directory, &endpoint.name, limits, with_points)
                 .with_context(of)?;
-        endpoint_log.figures = own.figures.clone();
+        endpoint_log.metrics = own.metrics.clone();
         Ok(endpoint_log)
     }
 
@@ -216,7 +216,7 @@ impl EndpointLog {
             refusal: watch::Sender::new(None),
             released_at_refusal: Mutex::default(),
             batch_bytes: limits.batch_bytes(),
-            figures: Arc::default(),
+            metrics: Arc::default(),
             _share: None,
         })
     }
@@ -233,8 +233,8 @@ impl EndpointLog {
         self.refusal.subscribe()
     }
 
-    pub(crate) fn figures(&self) -> &EndpointMetrics {
-        &self.figures
+    pub(crate) fn metrics(&self) -> &EndpointMetrics {
+        &self.metrics
     }
 
     /// Waits until all accepted records are synced. If they cannot be synced, because the log has
@@ -359,10 +359,10 @@ impl EndpointLog {
                 /// 1: the log cannot be written, as its disk is full, read-only or fails, and new data is refused.
                 gauge("alloy_wal_unwritable") = self.disk_trouble().borrow().is_some(),
                 /// Samples, lines or items that were refused because the log had no room.
-                counter("alloy_wal_refused_items_total") = self.figures.refused_items,
+                counter("alloy_wal_refused_items_total") = self.metrics.refused_items,
                 /// Samples, lines or items that an optional endpoint has lost because its log had no room.
                 counter("alloy_wal_dropped_items_total") =
-                    self.is_optional().then(|| self.figures.refused_items.load(Ordering::Relaxed)),
+                    self.is_optional().then(|| self.metrics.refused_items.load(Ordering::Relaxed)),
             }
         });
     }

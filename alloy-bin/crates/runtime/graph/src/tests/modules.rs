@@ -272,7 +272,7 @@ async fn a_template_has_a_graph_for_each_item_and_items_come_and_go() {
 }
 
 #[tokio::test]
-async fn figures_of_a_template_are_shown_if_they_are_asked_for() {
+async fn metrics_of_a_template_are_shown_if_they_are_asked_for() {
     for (line, expected) in [("", 0), ("enable_metrics = true", 2)] {
         let world = World::build(&format!(
             "foreach \"f\" {{

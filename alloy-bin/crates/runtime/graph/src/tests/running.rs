@@ -205,7 +205,7 @@ async fn a_component_that_panics_over_new_arguments_is_made_anew_with_them() {
 }
 
 #[tokio::test]
-async fn figures_carry_the_name_of_their_component() {
+async fn metrics_carry_the_name_of_their_component() {
     let world = World::run(PAIR, &["a", "b"]).await;
     world.health("a").unhealthy("a cold");
     let mut page = Page::default();

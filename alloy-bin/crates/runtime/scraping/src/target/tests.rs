@@ -78,7 +78,7 @@ impl Consumer<SampleBatch> for Full {
 struct World {
     targets: Targets,
     recorder: Arc<Recorder>,
-    figures: Arc<ScrapeMetrics>,
+    metrics: Arc<ScrapeMetrics>,
     spec: Arc<Spec>,
     settings: Settings,
 }
@@ -122,7 +122,7 @@ impl World {
         World {
             targets,
             recorder: Arc::default(),
-            figures: Arc::default(),
+            metrics: Arc::default(),
             spec,
             settings,
         }
@@ -151,7 +151,7 @@ impl World {
         let shared = (
             Fetcher::new(HttpClient::new(&self.settings.http)),
             Fanout::new(vec![receiver]),
-            self.figures.clone(),
+            self.metrics.clone(),
         );
         let settings = Arc::new(self.settings.clone());
         let living = live(
@@ -246,12 +246,12 @@ async fn slots_are_taken_exactly_once_through_all_owners() {
     let passed = (slots[slots.len() - 1] - slots[0]) / INTERVAL.as_millis() as i64 + 1;
     assert_eq!(
         passed as u64,
-        times.len() as u64 + count(&world.figures.missed),
+        times.len() as u64 + count(&world.metrics.missed),
         "{times:?}"
     );
     assert_eq!(times, world.times("scrape_duration_seconds"));
     assert_eq!(
-        count(&world.figures.scrapes) + count(&world.figures.failures),
+        count(&world.metrics.scrapes) + count(&world.metrics.failures),
         times.len() as u64
     );
     assert_eq!(
@@ -275,12 +275,12 @@ async fn an_owner_that_comes_late_catches_up_one_slot_and_counts_the_rest() {
         first_ms <= now_ms() && first_ms > began_ms - interval_ms,
         "the latest slot is taken at once"
     );
-    assert!(count(&world.figures.caught_up) >= 1);
+    assert!(count(&world.metrics.caught_up) >= 1);
     let skipped = (first_ms - done_ms) / interval_ms - 1;
     assert!(
-        skipped >= 9 && count(&world.figures.missed) >= skipped as u64,
+        skipped >= 9 && count(&world.metrics.missed) >= skipped as u64,
         "{skipped}, {:?}",
-        world.figures
+        world.metrics
     );
 }
 
@@ -348,7 +348,7 @@ async fn a_target_that_fails_is_down_in_its_slots_and_its_series_end() {
         Behaviour::Slow(PATIENCE),
     ] {
         world.recorder = Arc::default();
-        world.figures = Arc::default();
+        world.metrics = Arc::default();
         world.targets.behave(0, Behaviour::Text);
         let living = world.begin(None);
         world.samples("test_gauge", 2).await;
@@ -373,9 +373,9 @@ async fn a_target_that_fails_is_down_in_its_slots_and_its_series_end() {
             "{behaviour:?}: each series of the page ends once: {markers:?}"
         );
         assert!(
-            count(&world.figures.failures) >= 2,
+            count(&world.metrics.failures) >= 2,
             "{behaviour:?}: {:?}",
-            world.figures
+            world.metrics
         );
     }
 }
@@ -548,8 +548,8 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
             } else {
                 Vec::new()
             };
-            let figures = if is_healthy { &healthy } else { &hanging };
-            let shared = (fetcher.clone(), Fanout::new(receivers), figures.clone());
+            let metrics = if is_healthy { &healthy } else { &hanging };
+            let shared = (fetcher.clone(), Fanout::new(receivers), metrics.clone());
             let (spec, settings) = (Arc::new(spec), settings.clone());
             tokio::spawn(live(
                 spec,
@@ -620,7 +620,7 @@ async fn samples_that_nobody_takes_are_counted() {
     let world = World::new().await;
     let living = world.begin_with(None, Arc::new(Full));
     tokio::time::timeout(PATIENCE, async {
-        while count(&world.figures.refused_samples) < 16 {
+        while count(&world.metrics.refused_samples) < 16 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })
@@ -632,7 +632,7 @@ async fn samples_that_nobody_takes_are_counted() {
         "the slot is past, taken or not"
     );
     assert_eq!(
-        count(&world.figures.refused_samples) % 8,
+        count(&world.metrics.refused_samples) % 8,
         0,
         "three of the page and five of the agent's own"
     );

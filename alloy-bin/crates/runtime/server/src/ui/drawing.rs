@@ -15,7 +15,7 @@ pub(super) fn bars(what: &str, rows: &[(String, usize, f64)]) -> Markup {
         .map(|(_, keys, even)| (*keys as f64).max(*even))
         .fold(1.0, f64::max);
     let rail = WIDTH - NAME - 70;
-    let x = |figure: f64| NAME + (figure / most * rail as f64) as usize;
+    let x = |number: f64| NAME + (number / most * rail as f64) as usize;
     let description: Vec<String> = rows
         .iter()
         .map(|(name, keys, _)| format!("{name} {keys}"))

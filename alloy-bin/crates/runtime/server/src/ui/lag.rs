@@ -19,7 +19,7 @@ impl LagHistory {
     /// Reads the metrics at each interval until the future is dropped.
     pub async fn follow(state: &State) {
         loop {
-            state.lag.note(&state.figures_of(&[LAG]).series(LAG));
+            state.lag.note(&state.metrics_of(&[LAG]).series(LAG));
             tokio::time::sleep(INTERVAL).await;
         }
     }

@@ -13,9 +13,9 @@ use super::{drawing, page::state_word};
 use alloy_system::Flow;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
-    let figures = state.figures();
+    let metrics = state.metrics();
     let column =
-        |name: &str| -> BTreeMap<String, f64> { figures.series(name).into_iter().collect() };
+        |name: &str| -> BTreeMap<String, f64> { metrics.series(name).into_iter().collect() };
     let [records, seconds, disk, limit, dropped, damaged] = [
         "alloy_wal_lag_records",
         "alloy_wal_lag_seconds",
@@ -35,9 +35,9 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let refused = column("alloy_wal_refused_items_total");
     let rejected: Vec<_> = REJECTED
         .iter()
-        .flat_map(|name| figures.series(name))
+        .flat_map(|name| metrics.series(name))
         .collect();
-    let logs = figures.series("alloy_wal_lag_bytes");
+    let logs = metrics.series("alloy_wal_lag_bytes");
     let problems = state
         .components
         .unhealthy()
@@ -106,8 +106,8 @@ const REJECTED: [&str; 3] = [
     "alloy_otelcol_exporter_rejected_items_total",
 ];
 
-fn count(figure: f64, unit: &str) -> Markup {
-    html! { @if figure > 0.0 { (state_word(&format!("{figure} {unit}"), "bad")) } @else { "nothing" } }
+fn count(number: f64, unit: &str) -> Markup {
+    html! { @if number > 0.0 { (state_word(&format!("{number} {unit}"), "bad")) } @else { "nothing" } }
 }
 
 /// Returns what the endpoint of the log with these labels has rejected, by reason.

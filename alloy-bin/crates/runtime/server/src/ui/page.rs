@@ -123,8 +123,8 @@ pub(super) fn nothing(state: &State, path: &str, what: &str) -> Response {
 }
 
 /// Renders a number with its name.
-pub(super) fn tile(figure: &str, name: &str, class: &str) -> Markup {
-    html! { li { b class=(class) { (figure) } span { (name) } } }
+pub(super) fn tile(number: &str, name: &str, class: &str) -> Markup {
+    html! { li { b class=(class) { (number) } span { (name) } } }
 }
 
 /// Renders a state as a word, because a colour alone is not readable for everybody.
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_short() {
         assert_eq!(
             [
                 duration(119),

@@ -49,7 +49,7 @@ impl TailSampler {
             let Some(trace) = self.remove(id) else {
                 continue;
             };
-            self.figures.moved[0] += 1;
+            self.metrics.moved[0] += 1;
             let age = now.saturating_duration_since(trace.since);
             let (spans, mut records) = trace.into_spans();
             let guard = Arc::new(());
@@ -107,7 +107,7 @@ impl TailSampler {
         {
             match state {
                 State::Undecided => {
-                    self.figures.moved[1] += 1;
+                    self.metrics.moved[1] += 1;
                     self.not_sampled.remove(id);
                     self.add_part(now, now.checked_sub(age).unwrap_or(now), id, spans, record);
                     if let Some(trace) = self.undecided.get_mut(&id) {
@@ -154,7 +154,7 @@ impl TailSampler {
 
     /// Makes the spans of a trace follow the decision "sampled", which was made before.
     pub(super) fn follow_sampled(&mut self, id: TraceId) {
-        self.figures.late_spans[0] += self
+        self.metrics.late_spans[0] += self
             .undecided
             .get(&id)
             .map_or(0, |trace| u64::from(trace.spans));

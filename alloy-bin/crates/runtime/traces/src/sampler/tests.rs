@@ -109,9 +109,9 @@ fn a_trace_is_decided_when_its_time_has_come() {
     world.add(12, &span(1, FINE));
     world.add(12, &span(2, FAILED));
     assert_eq!(world.passed(12), 1);
-    let figures = world.sampler.figures();
+    let metrics = world.sampler.figures();
     assert_eq!(
-        (figures.decisions, figures.late_spans, figures.traces),
+        (metrics.decisions, metrics.late_spans, metrics.traces),
         ([1, 1, 0], [1, 1], 2)
     );
 }
@@ -156,9 +156,9 @@ fn a_drop_policy_wins_and_the_first_match_can_be_enough() {
     assert_eq!(world.passed(10), 1);
     assert_eq!(world.sampler.figures().decisions, [1, 0, 1]);
     let asked = |world: &World| {
-        let figures = world.sampler.policy_figures();
-        figures
-            .map(|(name, figures)| (name.to_owned(), figures.decisions.iter().sum()))
+        let metrics = world.sampler.policy_figures();
+        metrics
+            .map(|(name, metrics)| (name.to_owned(), metrics.decisions.iter().sum()))
             .collect::<Vec<(String, u64)>>()
     };
     let names = |counts: [u64; 3]| {
@@ -229,12 +229,12 @@ fn a_trace_that_is_too_large_is_left_out() {
     );
     (0..4).for_each(|second| world.add(second, &span(1, FAILED)));
     assert_eq!((world.passed(20), world.sampler.load()), (0, (0, 0)));
-    let figures = world.sampler.figures();
+    let metrics = world.sampler.figures();
     assert_eq!(
         (
-            figures.too_large,
-            figures.left_out_spans,
-            figures.late_spans[1]
+            metrics.too_large,
+            metrics.left_out_spans,
+            metrics.late_spans[1]
         ),
         (1, 3, 1)
     );

@@ -55,7 +55,7 @@ async fn requests_that_would_take_too_much_memory_together_are_told_to_come_agai
             .lines()
             .find(|line| line.starts_with("alloy_otelcol_receiver_request_bytes "));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<usize>().ok())
-            .expect("a figure")
+            .expect("a number")
     };
     until_async("both are read", [], || held() >= 2 * part.len()).await;
     let third = post(&receiver, &[PROTOBUF], part.clone()).await;

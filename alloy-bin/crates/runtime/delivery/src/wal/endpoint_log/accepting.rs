@@ -49,7 +49,7 @@ impl EndpointLog {
                     Ok(())
                 };
             }
-            add(&self.figures.accepted_items, items(group));
+            add(&self.metrics.accepted_items, items(group));
             self.refusal.send_if_modified(|refusal| {
                 refusal
                     .take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY)
@@ -60,7 +60,7 @@ impl EndpointLog {
                 .map(|piece| piece.newest_ms)
                 .max()
                 .unwrap_or(i64::MIN);
-            self.figures
+            self.metrics
                 .newest_accepted_ms
                 .fetch_max(newest_ms, Ordering::Relaxed);
             rest = behind;
@@ -77,7 +77,7 @@ impl EndpointLog {
         }
         for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
             self.written(*end, round).await?;
-            add(&self.figures.accepted_items, piece.items.into());
+            add(&self.metrics.accepted_items, piece.items.into());
             self.ledger.store(piece.items.into());
         }
         Ok(())
@@ -126,7 +126,7 @@ impl EndpointLog {
 
     /// Counts the refused items. They are lost if nobody offers them again.
     pub(crate) fn refused(&self, items: u64, error: &Error) {
-        add(&self.figures.refused_items, items);
+        add(&self.metrics.refused_items, items);
         *self
             .released_at_refusal
             .lock()

@@ -20,26 +20,26 @@ impl EndpointLog {
 
     /// Counts items that the endpoint has taken.
     pub(crate) fn sent(&self, items: u64) {
-        add(&self.figures.sent_items, items);
+        add(&self.metrics.sent_items, items);
         self.ledger.deliver(items);
     }
 
     /// Counts items that the endpoint refuses for good. `why` has its words.
     pub(crate) fn rejected(&self, items: u64, reason: Rejection, why: &str) {
-        self.figures.rejected(items, reason);
+        self.metrics.rejected(items, reason);
         self.ledger.discard(&reason.loss(), items, why);
     }
 
     /// Counts items that are too old to be sent.
     pub(crate) fn expired(&self, items: u64) {
-        add(&self.figures.expired_items, items);
+        add(&self.metrics.expired_items, items);
         self.ledger
             .discard(&TOO_OLD, items, "it was not delivered in time");
     }
 
     /// Drops a record that cannot be decoded.
     pub(crate) fn undecodable(&self, position: Position, items: u64, why: &str) {
-        self.figures.rejected(items, Rejection::Other);
+        self.metrics.rejected(items, Rejection::Other);
         self.ledger.read(items);
         self.ledger
             .discard(&DAMAGED, items, format_args!("at {position}, {why}"));

@@ -40,7 +40,7 @@ fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>)
     let shared = (
         fetcher,
         Fanout::new(vec![receiver]),
-        world.figures.clone(),
+        world.metrics.clone(),
         Some(shard.keeper()),
     );
     let living = live_with(
@@ -93,7 +93,7 @@ async fn all_batches_have_the_shared_lane() {
     until_async("known series", [], || lanes.0.lock().unwrap().len() >= 5).await;
     world.targets.behave(0, Behaviour::Status(503));
     until_async("a failure", [], || {
-        world.figures.failures.load(Ordering::Relaxed) > 0
+        world.metrics.failures.load(Ordering::Relaxed) > 0
     })
     .await;
     living.stop.cancel();
