@@ -90,7 +90,7 @@ impl Inherited {
     pub fn decode(state: &Bytes) -> Self {
         match State::decode(state.clone()) {
             Some(state) => Inherited {
-                custody: state.custody,
+                custody: state.accepted_position,
                 batches: state.batches.into_iter().map(|(_, batch)| batch).collect(),
             },
             // The state is of an agent that announced only one batch: the one that its position names.
@@ -146,7 +146,7 @@ impl Intents {
         let batches = (0..).zip(state.batches.into_iter().map(batch));
         let acting = Acting {
             periods,
-            custody: state.custody,
+            accepted_position: state.accepted_position,
             accepted_ns: state.accepted_ns,
             batches: batches.collect(),
             delivered_ns: i64::MIN,
@@ -174,7 +174,7 @@ impl Intents {
         if let Some((sequence, base_ns)) = offered {
             acting.announce(sequence, base_ns, &position);
         }
-        acting.custody = Some(position);
+        acting.accepted_position = Some(position);
         acting.accepted_ns = last_ns;
         if acting.repeats_to.is_some_and(|to| last_ns >= to) {
             acting.repeats_to = None;

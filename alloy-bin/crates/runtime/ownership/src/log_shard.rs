@@ -101,12 +101,12 @@ impl OwnPositions {
         self.replace_states = true;
     }
 
-    fn push(&mut self, lineage: Lineage, custody: &[u8], accepted_ns: i64) {
+    fn push(&mut self, lineage: Lineage, accepted_position: &[u8], accepted_ns: i64) {
         let batches = std::iter::empty();
         let state = StateRef {
             is_settled: true,
             periods: &[],
-            custody,
+            accepted_position,
             accepted_ns,
             batches,
             lineage: &lineage,

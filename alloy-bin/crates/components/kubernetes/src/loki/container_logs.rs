@@ -194,7 +194,7 @@ impl Driver {
                     }
                 }
                 (key, event) = self.readers.next() => {
-                    note_custody(self.shard.shard(), key, &event);
+                    note_progress(self.shard.shard(), key, &event);
                     if let Event::Ended(position) = event {
                         self.labels.remove(&key);
                         self.shard.shard().end_period(key, position.map(|position| position.encode(0)));
@@ -204,7 +204,7 @@ impl Driver {
         }
         let Driver { readers, shard, .. } = self;
         let handle = |key, event| {
-            note_custody(shard.shard(), key, &event);
+            note_progress(shard.shard(), key, &event);
             if let Event::Ended(position) = event {
                 shard
                     .shard()
@@ -273,11 +273,11 @@ impl Driver {
             .iter()
             .filter_map(|batch| Position::decode(batch))
             .collect();
-        let custody = inherited.custody.as_deref().and_then(Position::decode);
+        let accepted_position = inherited.custody.as_deref().and_then(Position::decode);
         let first = batches
             .first()
             .copied()
-            .or(custody)
+            .or(accepted_position)
             .map(|(position, _)| position);
         let names = Names {
             saved: format!("{key:016x}"),
@@ -295,7 +295,7 @@ impl Driver {
             .map(|period| period.id);
         if let (None, Some(position)) = (first, position) {
             // The next owner begins here too, even if no line comes until then.
-            note_custody(self.shard.shard(), key, &Event::Progress(position));
+            note_progress(self.shard.shard(), key, &Event::Progress(position));
         }
         let (labels, mine) = watch::channel(container.labels.clone());
         self.labels.insert(key, labels);
@@ -329,7 +329,7 @@ fn own_positions(readers: &Readers<Position>) -> OwnPositions {
 }
 
 /// Tells the other members of the cluster which lines the receivers have.
-fn note_custody(shard: &Shard, key: u64, event: &Event<Position>) {
+fn note_progress(shard: &Shard, key: u64, event: &Event<Position>) {
     if let Event::Progress(position) = event {
         shard.note_custody(key, position.encode(0), position.max_ns, None);
     }

@@ -5,7 +5,7 @@
 //! +--------+---+-----------+------------+--------------+---------------+------------+------------+----------
 //! | version| t | origin u16| items u32  | lane u64     | newest ms i64 | tenant ... | origin ... | body ...
 //! +--------+---+-----------+------------+--------------+---------------+------------+------------+----------
-//! origin: key u64, tenure u64, sequence u64, time of the first line i64, length of the batch u8,
+//! origin: key u64, period u64, sequence u64, time of the first line i64, length of the batch u8,
 //!         batch ..., component ...
 //! ```
 //! The numbers are little-endian; `t` is the length of the tenant in bytes, and `origin u16` is the
@@ -290,7 +290,7 @@ fn encode_origin(origin: &Origin) -> Vec<u8> {
 }
 
 fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
-    let (key, tenure) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+    let (key, period) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
     let sequence = bytes.try_get_u64_le().ok()?;
     let (base_ns, batch_bytes) = (bytes.try_get_i64_le().ok()?, bytes.try_get_u8().ok()?);
     let batch_bytes = usize::from(batch_bytes);
@@ -300,7 +300,7 @@ fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
     Some(Origin {
         component,
         key,
-        tenure,
+        tenure: period,
         sequence,
         base_ns,
         batch,

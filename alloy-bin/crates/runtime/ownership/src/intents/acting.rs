@@ -13,7 +13,8 @@ use super::state::{Lineage, OwnershipPeriod, StateRef};
 pub(super) struct Acting {
     /// The periods, oldest first; the last is the current one.
     pub(super) periods: Vec<OwnershipPeriod>,
-    pub(super) custody: Option<Bytes>,
+    /// The position after all accepted lines.
+    pub(super) accepted_position: Option<Bytes>,
     pub(super) accepted_ns: i64,
     /// Announced batches by sequence number. Numbers are missing only where nothing is left to deliver.
     pub(super) batches: BTreeMap<u64, Batch>,
@@ -127,7 +128,7 @@ impl Acting {
         let state = StateRef {
             is_settled: self.repeats_to.is_none(),
             periods: &self.periods,
-            custody: self.custody.as_deref().unwrap_or_default(),
+            accepted_position: self.accepted_position.as_deref().unwrap_or_default(),
             accepted_ns: self.accepted_ns,
             batches: self
                 .batches

@@ -36,7 +36,8 @@ pub(crate) struct OwnershipPeriod {
 pub(crate) struct State {
     /// The periods, oldest first.
     pub(crate) periods: Vec<OwnershipPeriod>,
-    pub(crate) custody: Option<Bytes>,
+    /// The position after all accepted lines.
+    pub(crate) accepted_position: Option<Bytes>,
     pub(crate) accepted_ns: i64,
     pub(crate) batches: Vec<(i64, Bytes)>,
     pub(crate) lineage: Option<Lineage>,
@@ -65,14 +66,14 @@ impl State {
         state.try_get_u8().ok()?;
         let periods = take_periods(&mut state)?;
         let accepted_ns = state.try_get_i64_le().ok()?;
-        let custody = Some(take_bytes(&mut state)?).filter(|custody| !custody.is_empty());
+        let accepted_position = Some(take_bytes(&mut state)?).filter(|bytes| !bytes.is_empty());
         let mut batches = Vec::new();
         for _ in 0..state.try_get_u16_le().ok()? {
             batches.push((state.try_get_i64_le().ok()?, take_bytes(&mut state)?));
         }
         Some(State {
             periods,
-            custody,
+            accepted_position,
             accepted_ns,
             batches,
             lineage: Lineage::decode(state),
@@ -81,7 +82,7 @@ impl State {
 
     /// Returns true if the state says where to continue. That of a file which nobody could open does not.
     pub(crate) fn has_position(&self) -> bool {
-        self.custody.is_some() || !self.batches.is_empty()
+        self.accepted_position.is_some() || !self.batches.is_empty()
     }
 
     /// Returns the number of the last period, or 0 if there was none.
@@ -133,7 +134,7 @@ pub(crate) struct StateRef<'a, B> {
     /// False while inherited batches are being repeated.
     pub(crate) is_settled: bool,
     pub(crate) periods: &'a [OwnershipPeriod],
-    pub(crate) custody: &'a [u8],
+    pub(crate) accepted_position: &'a [u8],
     pub(crate) accepted_ns: i64,
     pub(crate) batches: B,
     pub(crate) lineage: &'a Lineage,
@@ -148,12 +149,13 @@ impl<'a, B: ExactSizeIterator<Item = (i64, &'a [u8])>> StateRef<'a, B> {
             .map(|(_, labels)| 10 + labels.as_ref().packed().len());
         let lists =
             self.periods.len() * 16 + self.batches.len() * 71 + self.lineage.former_keys.len() * 8;
-        let mut out =
-            BytesMut::with_capacity(40 + self.custody.len() + lists + labels.sum::<usize>());
+        let mut out = BytesMut::with_capacity(
+            40 + self.accepted_position.len() + lists + labels.sum::<usize>(),
+        );
         out.put_slice(&[VERSION, u8::from(self.is_settled)]);
         put_periods(&mut out, self.periods);
         out.put_i64_le(self.accepted_ns);
-        put_bytes(&mut out, self.custody);
+        put_bytes(&mut out, self.accepted_position);
         out.put_u16_le(self.batches.len() as u16);
         for (base_ns, batch) in self.batches {
             out.put_i64_le(base_ns);

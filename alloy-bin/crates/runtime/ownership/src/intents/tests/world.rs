@@ -253,10 +253,10 @@ impl World {
                     };
                     let mut repeats: VecDeque<Place> =
                         batches.into_iter().map(Place::decode).collect();
-                    let custody = inherited.custody.map(Place::decode);
+                    let accepted_position = inherited.custody.map(Place::decode);
                     let known = repeats
                         .pop_front()
-                        .or(custody)
+                        .or(accepted_position)
                         .or(machine.bookmarks.get(&key).copied());
                     let place = known.unwrap_or(Place {
                         last_ns: i64::MIN,
