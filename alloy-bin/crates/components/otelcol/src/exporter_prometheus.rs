@@ -97,7 +97,7 @@ impl Decode for Arguments {
 /// Largest number of resources that are processed at the same time. Resources of one lane are
 /// processed in order, because receivers require this order and because deltas have to be summed in
 /// it.
-const TURNS: usize = 64;
+const STRIPES: usize = 64;
 
 /// The component `otelcol.exporter.prometheus`.
 pub struct ExporterPrometheus {
@@ -117,14 +117,14 @@ struct Share {
 
 /// The state of the resources that are processed one after the other.
 #[derive(Default)]
-struct Turn {
+struct Stripe {
     known_series: Lanes<KnownSeries>,
     collisions: Lanes<Collisions>,
     /// In a cluster, the latest timestamp of each resource, by the hash of its attributes.
     latest_ms: Lanes<i64>,
 }
 
-impl Turn {
+impl Stripe {
     /// True if the resource has had a later sample than all of these.
     fn is_late(&mut self, resource: &Resource<'_>, samples: &SampleBatch) -> bool {
         let latest_ms = match samples.points() {
@@ -150,7 +150,7 @@ metrics! {
     struct Bridge {
         now: Mutex<ActiveSettings>,
         gc_frequency: Mutex<Duration>,
-        turns: [tokio::sync::Mutex<Turn>; TURNS],
+        stripes: [tokio::sync::Mutex<Stripe>; STRIPES],
         deltas: RwLock<Deltas>,
         /// Samples made of metrics and taken by the receivers.
         samples: AtomicU64 = counter("alloy_otelcol_exporter_prometheus_samples_total"),
@@ -168,7 +168,7 @@ impl Bridge {
         Bridge {
             now: Mutex::new(now),
             gc_frequency: Mutex::new(gc_frequency),
-            turns: std::array::from_fn(|_| tokio::sync::Mutex::default()),
+            stripes: std::array::from_fn(|_| tokio::sync::Mutex::default()),
             deltas: RwLock::default(),
             samples: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
@@ -238,10 +238,13 @@ impl Bridge {
             if let Some(share) = share {
                 resource.lane = shared_lane(resource.lane ^ share.destination);
             }
-            let mut turn = self.turns[(resource.lane % TURNS as u64) as usize]
+            let mut stripe = self.stripes[(resource.lane % STRIPES as u64) as usize]
                 .lock()
                 .await;
-            let mut known_series = turn.known_series.remove(resource.lane).unwrap_or_default();
+            let mut known_series = stripe
+                .known_series
+                .remove(resource.lane)
+                .unwrap_or_default();
             let was_read = Arc::new(AtomicBool::new(false));
             let mut translated = self.translate(
                 batch,
@@ -250,7 +253,7 @@ impl Bridge {
                 &mut known_series,
                 &was_read,
             );
-            if share.is_some() && turn.is_late(&resource, &translated.samples) {
+            if share.is_some() && stripe.is_late(&resource, &translated.samples) {
                 // The connectors of all members send the same resources. Their series differ, except for these.
                 let options = PrometheusOptions {
                     target_info: false,
@@ -263,7 +266,7 @@ impl Bridge {
             // Deltas of several resources are added up.
             if translated.additions.is_empty() {
                 let (mut collisions, now) = (
-                    turn.collisions.remove(resource.lane).unwrap_or_default(),
+                    stripe.collisions.remove(resource.lane).unwrap_or_default(),
                     Instant::now(),
                 );
                 if let Some(series) = collisions.find(
@@ -273,7 +276,7 @@ impl Bridge {
                 ) {
                     alloy_component::report(&COLLISION, series);
                 }
-                turn.collisions.insert(resource.lane, collisions, now);
+                stripe.collisions.insert(resource.lane, collisions, now);
             }
             let mut taken = Ok(());
             if !translated.samples.is_empty() {
@@ -289,7 +292,8 @@ impl Bridge {
                     known_series.was_read();
                 }
             }
-            turn.known_series
+            stripe
+                .known_series
                 .insert(resource.lane, known_series, Instant::now());
             match attempt {
                 // Receivers that have room get the other resources too.

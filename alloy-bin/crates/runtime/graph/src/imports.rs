@@ -16,7 +16,7 @@ use super::check::Original;
 use super::git::GitModule;
 use super::live::blocking;
 use super::load::{self, Texts};
-use super::modules::{ImportFile, ImportString, Origin};
+use super::modules::{ImportFile, ImportString, ModuleSource};
 use super::node::content;
 use alloy_component::Changes;
 use alloy_http::{HttpClient, PolledUrl};
@@ -36,7 +36,7 @@ type Module = (Arc<Texts>, Option<String>);
 
 #[derive(Clone)]
 struct Content {
-    origin: Origin,
+    module_source: ModuleSource,
     texts: Arc<Texts>,
     module_path: Option<String>,
     /// True if the current configuration uses this content.
@@ -50,7 +50,7 @@ impl Contents {
         let others = self
             .read
             .iter()
-            .filter(|(_, content)| !matches!(content.origin, Origin::File(_)));
+            .filter(|(_, content)| !matches!(content.module_source, ModuleSource::File(_)));
         let read = others
             .map(|(id, content)| (id.clone(), content.clone()))
             .collect();
@@ -70,21 +70,25 @@ impl Contents {
         scope: &Scope,
         storage: Option<&Path>,
     ) -> Result<Option<Module>, Diagnostics> {
-        let origin = match block.full_name().as_str() {
-            "import.file" => Origin::File(decode_block::<ImportFile>(block, scope)?.0),
-            "import.string" => Origin::Text(decode_block::<ImportString>(block, scope)?.0),
-            "import.git" => Origin::Git(Box::new(decode_block(block, scope)?)),
-            _ => Origin::Http(Box::new(decode_block(block, scope)?)),
+        let module_source = match block.full_name().as_str() {
+            "import.file" => ModuleSource::File(decode_block::<ImportFile>(block, scope)?.0),
+            "import.string" => ModuleSource::Text(decode_block::<ImportString>(block, scope)?.0),
+            "import.git" => ModuleSource::Git(Box::new(decode_block(block, scope)?)),
+            _ => ModuleSource::Http(Box::new(decode_block(block, scope)?)),
         };
         if content(&block.statements, scope)?.has_unknown() {
             return Ok(None);
         }
-        if let Some(known) = self.read.get_mut(id).filter(|known| known.origin == origin) {
+        if let Some(known) = self
+            .read
+            .get_mut(id)
+            .filter(|known| known.module_source == module_source)
+        {
             known.is_used = true;
             return Ok(Some((known.texts.clone(), known.module_path.clone())));
         }
-        let texts = match &origin {
-            Origin::File(path) => {
+        let texts = match &module_source {
+            ModuleSource::File(path) => {
                 let texts = load::read(path);
                 self.files.insert(
                     path.clone(),
@@ -92,9 +96,9 @@ impl Contents {
                 );
                 texts
             }
-            Origin::Text(text) => Ok(vec![(format!("{id}: content"), text.as_str().into())]),
-            Origin::Http(_) | Origin::Git(_) => {
-                let fetcher = storage.and_then(|storage| Fetcher::of(id, &origin, storage));
+            ModuleSource::Text(text) => Ok(vec![(format!("{id}: content"), text.as_str().into())]),
+            ModuleSource::Http(_) | ModuleSource::Git(_) => {
+                let fetcher = storage.and_then(|storage| Fetcher::of(id, &module_source, storage));
                 let Some(fetcher) = fetcher else {
                     return Ok(None);
                 };
@@ -105,9 +109,9 @@ impl Contents {
         let texts = Arc::new(texts.map_err(|error| {
             Diagnostic::error(block.header(), format!("{}: {error:#}", block.id()))
         })?);
-        let module_path = origin.module_path(&storage.unwrap_or(Path::new("")).join(id));
+        let module_path = module_source.module_path(&storage.unwrap_or(Path::new("")).join(id));
         let content = Content {
-            origin,
+            module_source,
             texts: texts.clone(),
             module_path: module_path.clone(),
             is_used: true,
@@ -145,7 +149,7 @@ impl Contents {
     pub(super) fn poll(&self, changes: &Arc<Changes>, storage: &Path) -> JoinSet<()> {
         let mut pollers = JoinSet::new();
         for (id, content) in &self.read {
-            if let Some(fetcher) = Fetcher::of(id, &content.origin, storage)
+            if let Some(fetcher) = Fetcher::of(id, &content.module_source, storage)
                 && let Some(every) = fetcher.every()
             {
                 pollers.spawn(alloy_system::inherit(poll(
@@ -181,11 +185,11 @@ enum Source {
 
 impl Fetcher {
     /// Returns `None` if the module is not on the network.
-    fn of(id: &str, origin: &Origin, storage: &Path) -> Option<Fetcher> {
-        let source = match origin {
-            Origin::Http(request) => Source::Http(request.clone(), request.client()),
-            Origin::Git(module) => Source::Git(module.clone(), storage.join(id)),
-            Origin::File(_) | Origin::Text(_) => return None,
+    fn of(id: &str, module_source: &ModuleSource, storage: &Path) -> Option<Fetcher> {
+        let source = match module_source {
+            ModuleSource::Http(request) => Source::Http(request.clone(), request.client()),
+            ModuleSource::Git(module) => Source::Git(module.clone(), storage.join(id)),
+            ModuleSource::File(_) | ModuleSource::Text(_) => return None,
         };
         Some(Fetcher {
             id: id.to_owned(),

@@ -146,29 +146,29 @@ impl Foreach {
 
 /// The source from which an `import` block reads its module.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Origin {
+pub(super) enum ModuleSource {
     File(PathBuf),
     Text(String),
     Http(Box<PolledUrl>),
     Git(Box<GitModule>),
 }
 
-impl Origin {
+impl ModuleSource {
     /// Returns the value of `module_path` in the module. Returns `None` if it is the same as in the
     /// surrounding body. `folder` belongs to the block and contains repositories.
     pub(super) fn module_path(&self, folder: &Path) -> Option<String> {
         match self {
-            Origin::File(path) if path.is_dir() => Some(path.display().to_string()),
-            Origin::File(path) => Some(folder_of(path)),
-            Origin::Text(_) => None,
-            Origin::Http(request) => Some(
+            ModuleSource::File(path) if path.is_dir() => Some(path.display().to_string()),
+            ModuleSource::File(path) => Some(folder_of(path)),
+            ModuleSource::Text(_) => None,
+            ModuleSource::Http(request) => Some(
                 request
                     .url
                     .rsplit_once('/')
                     .map_or("", |(folder, _)| folder)
                     .to_owned(),
             ),
-            Origin::Git(module) => Some(module.checkout(folder).display().to_string()),
+            ModuleSource::Git(module) => Some(module.checkout(folder).display().to_string()),
         }
     }
 }

@@ -36,22 +36,22 @@ const REGISTRATIONS: [Registration; 2] = [
 
 /// The record of the events in one world, with the contexts of its components.
 #[derive(Clone, Default)]
-struct Journal {
+struct EventLog {
     lines: watched::Sender<Vec<String>>,
     contexts: Arc<Mutex<HashMap<String, Context>>>,
     /// The names of components that currently cannot be built.
     broken: Arc<Mutex<Vec<String>>>,
 }
 
-/// The journals of all worlds. A component finds its own by the folder that contains its storage.
-static JOURNALS: LazyLock<Mutex<HashMap<PathBuf, Journal>>> = LazyLock::new(Mutex::default);
+/// The event logs of all worlds. A component finds its own by the folder that contains its storage.
+static EVENT_LOGS: LazyLock<Mutex<HashMap<PathBuf, EventLog>>> = LazyLock::new(Mutex::default);
 
-impl Journal {
-    fn of(storage: &Path) -> Journal {
-        let journals = JOURNALS.lock().unwrap();
+impl EventLog {
+    fn of(storage: &Path) -> EventLog {
+        let event_logs = EVENT_LOGS.lock().unwrap();
         storage
             .ancestors()
-            .find_map(|folder| journals.get(folder))
+            .find_map(|folder| event_logs.get(folder))
             .expect("a world's component")
             .clone()
     }
@@ -80,7 +80,7 @@ impl Journal {
 struct Node {
     name: String,
     behaviour: String,
-    journal: Journal,
+    events: EventLog,
 }
 
 struct Arguments {
@@ -112,17 +112,17 @@ impl Component for Node {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let name = context.id.replace("test.node.", "");
-        let journal = Journal::of(&context.storage);
-        journal.write(format!("build {name} {:?}", arguments.inputs));
+        let events = EventLog::of(&context.storage);
+        events.write(format!("build {name} {:?}", arguments.inputs));
         anyhow::ensure!(arguments.behaviour != "fail", "cannot be built");
         anyhow::ensure!(
             arguments.inputs.iter().all(|input| *input > -100),
             "cannot be built of that"
         );
-        anyhow::ensure!(!journal.broken.lock().unwrap().contains(&name), "is broken");
+        anyhow::ensure!(!events.broken.lock().unwrap().contains(&name), "is broken");
         context.exports.set("value", Value::from(Number::Int(1)));
         context.exports.set("list", Value::array([]));
-        journal
+        events
             .contexts
             .lock()
             .unwrap()
@@ -130,24 +130,24 @@ impl Component for Node {
         Ok(Node {
             name,
             behaviour: arguments.behaviour,
-            journal,
+            events,
         })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        self.journal.write(format!("run {}", self.name));
+        self.events.write(format!("run {}", self.name));
         match self.behaviour.as_str() {
             "panic" => panic!("the script says so"),
             "end" => return,
             _ => stop.cancelled().await,
         }
-        self.journal.write(format!("stopping {}", self.name));
+        self.events.write(format!("stopping {}", self.name));
         // Stopping takes a few turns of the scheduler. This exposes code that does not wait for the
         // end.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
-        self.journal.write(format!("stopped {}", self.name));
+        self.events.write(format!("stopped {}", self.name));
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
@@ -157,7 +157,7 @@ impl Component for Node {
             "a negative input"
         );
         anyhow::ensure!(arguments.behaviour == self.behaviour, "another behaviour");
-        self.journal
+        self.events
             .write(format!("update {} {:?}", self.name, arguments.inputs));
         Ok(())
     }
@@ -169,16 +169,16 @@ impl Component for Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.journal.write(format!("drop {}", self.name));
+        self.events.write(format!("drop {}", self.name));
     }
 }
 
-/// A folder with a configuration, the graph of it, and the journal of its events.
+/// A folder with a configuration, the graph of it, and the log of its events.
 struct World {
     folder: tempfile::TempDir,
     config: &'static str,
     graph: Option<Arc<Graph>>,
-    journal: Journal,
+    events: EventLog,
     stop: CancellationToken,
     task: Option<JoinHandle<()>>,
 }
@@ -186,16 +186,16 @@ struct World {
 impl World {
     fn new(text: &str) -> World {
         let folder = tempfile::tempdir().unwrap();
-        let journal = Journal::default();
-        JOURNALS
+        let events = EventLog::default();
+        EVENT_LOGS
             .lock()
             .unwrap()
-            .insert(folder.path().to_owned(), journal.clone());
+            .insert(folder.path().to_owned(), events.clone());
         let world = World {
             folder,
             config: "main.alloy",
             graph: None,
-            journal,
+            events,
             stop: CancellationToken::new(),
             task: None,
         };
@@ -261,9 +261,9 @@ impl World {
         let (graph, stop) = (self.graph().clone(), self.stop.clone());
         self.task = Some(tokio::spawn(async move { graph.run(stop).await }));
         for name in components {
-            self.journal.wait_for(&format!("run {name}")).await;
+            self.events.wait_for(&format!("run {name}")).await;
         }
-        self.journal.take();
+        self.events.take();
         self
     }
 
@@ -284,12 +284,12 @@ impl World {
     }
 
     fn export_value(&self, name: &str, field: &str, value: Value) {
-        let context = self.journal.contexts.lock().unwrap()[name].clone();
+        let context = self.events.contexts.lock().unwrap()[name].clone();
         context.exports.set(field, value);
     }
 
     fn health(&self, name: &str) -> Health {
-        self.journal.contexts.lock().unwrap()[name].health.clone()
+        self.events.contexts.lock().unwrap()[name].health.clone()
     }
 
     /// Returns the unhealthy component and the reason. There must be at most one.
@@ -317,7 +317,7 @@ impl World {
 
     async fn end(mut self) -> Vec<String> {
         self.stop().await;
-        self.journal.take()
+        self.events.take()
     }
 
     /// Stops the graph. It can be started again.

@@ -62,12 +62,12 @@ pub(super) enum Step {
     /// Wait for this time, then read the clocks again.
     Wait(Duration),
     /// Take a slot now.
-    Take(Turn),
+    Take(DueSlot),
 }
 
 /// A slot that has to be taken now.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Turn {
+pub(super) struct DueSlot {
     /// The time of the slot.
     pub(super) slot_ms: i64,
     /// The time of its samples.
@@ -110,7 +110,7 @@ impl Schedule {
             Ok(left_ms @ 1..) => Step::Wait(Duration::from_millis(left_ms).min(LOOK_AGAIN)),
             _ => {
                 let time_ms = self.slots.sample_time(slot_ms, now.wall_ms);
-                Step::Take(Turn {
+                Step::Take(DueSlot {
                     slot_ms,
                     time_ms,
                     is_late: self.is_late,
@@ -172,13 +172,13 @@ mod tests {
     /// Simulates an owner for three hours in virtual time. After one hour the wall clock is changed
     /// by `set_ms` and the machine is suspended for `suspended_ms`. Returns the turns with the
     /// uptime at which they were taken.
-    fn three_hours(set_ms: i64, suspended_ms: i64) -> Vec<(i64, Turn)> {
+    fn three_hours(set_ms: i64, suspended_ms: i64) -> Vec<(i64, DueSlot)> {
         let start = Clocks {
             wall_ms: 1_700_000_000_000,
             uptime_ms: 5_000,
         };
         let mut schedule = Schedule::new(Slots::new(7, INTERVAL_MS), None, start);
-        let (mut running_ms, mut turns) = (0, Vec::new());
+        let (mut running_ms, mut due_slots) = (0, Vec::new());
         while running_ms < 3 * HOUR_MS {
             let is_later = running_ms >= HOUR_MS;
             let asleep_ms = if is_later { suspended_ms } else { 0 };
@@ -188,13 +188,13 @@ mod tests {
             let now = Clocks { wall_ms, uptime_ms };
             match schedule.look(now) {
                 Step::Wait(wait) => running_ms += wait.as_millis() as i64,
-                Step::Take(turn) => {
-                    schedule.done(turn.slot_ms, now);
-                    turns.push((running_ms, turn));
+                Step::Take(due) => {
+                    schedule.done(due.slot_ms, now);
+                    due_slots.push((running_ms, due));
                 }
             }
         }
-        turns
+        due_slots
     }
 
     #[test]
@@ -214,23 +214,23 @@ mod tests {
             HOUR_MS,
             100 * 24 * HOUR_MS,
         ] {
-            let turns = three_hours(set_ms, 0);
-            let longest_ms = turns.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
+            let due_slots = three_hours(set_ms, 0);
+            let longest_ms = due_slots.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
             assert!(
                 longest_ms <= Some(2 * INTERVAL_MS + 10_000),
                 "{set_ms}: a pause of {longest_ms:?} ms"
             );
             assert!(
-                (177..=181).contains(&turns.len()),
+                (177..=181).contains(&due_slots.len()),
                 "{set_ms}: {} slots",
-                turns.len()
+                due_slots.len()
             );
-            let missed: i64 = turns.iter().map(|(_, turn)| turn.missed).sum();
+            let missed: i64 = due_slots.iter().map(|(_, due)| due.missed).sum();
             assert_eq!(
                 missed, 0,
                 "{set_ms}: slots that the clock jumped over are not missed"
             );
-            let late = turns.iter().filter(|(_, turn)| turn.is_late).count();
+            let late = due_slots.iter().filter(|(_, due)| due.is_late).count();
             assert_eq!(late, 0, "{set_ms}: nothing is caught up");
         }
     }
@@ -238,9 +238,9 @@ mod tests {
     #[test]
     fn a_small_step_back_takes_no_slot_twice() {
         for set_ms in [-1_000, -20_000, -59_000] {
-            let turns = three_hours(set_ms, 0);
+            let due_slots = three_hours(set_ms, 0);
             assert!(
-                turns.is_sorted_by(|before, after| before.1.slot_ms < after.1.slot_ms),
+                due_slots.is_sorted_by(|before, after| before.1.slot_ms < after.1.slot_ms),
                 "{set_ms}"
             );
         }
@@ -248,11 +248,11 @@ mod tests {
 
     #[test]
     fn slots_that_pass_while_the_machine_is_suspended_are_missed() {
-        let turns = three_hours(0, HOUR_MS);
-        let missed: i64 = turns.iter().map(|(_, turn)| turn.missed).sum();
+        let due_slots = three_hours(0, HOUR_MS);
+        let missed: i64 = due_slots.iter().map(|(_, due)| due.missed).sum();
         assert_eq!(
             (
-                turns.iter().filter(|(_, turn)| turn.is_late).count(),
+                due_slots.iter().filter(|(_, due)| due.is_late).count(),
                 missed
             ),
             (1, 59)

@@ -13,7 +13,7 @@ use super::fetch::{Fetcher, TooLarge};
 use super::known_series::KnownSeries;
 use super::metrics::ScrapeMetrics;
 use super::page::{Counts, Found, Reading};
-use super::schedule::{Clocks, Schedule, Step, Turn, now_ms, past_full_ms};
+use super::schedule::{Clocks, DueSlot, Schedule, Step, now_ms, past_full_ms};
 use super::settings::Settings;
 use super::shared_target::{Discard, SharedTarget};
 use super::slots::Slots;
@@ -218,12 +218,12 @@ pub(crate) fn live_with(
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
     async move {
-        while let Some(Turn {
+        while let Some(DueSlot {
             slot_ms,
             time_ms,
             is_late,
             missed,
-        }) = next_turn(&mut schedule, &stop).await
+        }) = next_due_slot(&mut schedule, &stop).await
         {
             if scraper
                 .shared
@@ -298,10 +298,10 @@ async fn cut_off(stop: &CancellationToken) {
 }
 
 /// Waits for the next slot. `None`: the target was stopped before it.
-async fn next_turn(schedule: &mut Schedule, stop: &CancellationToken) -> Option<Turn> {
+async fn next_due_slot(schedule: &mut Schedule, stop: &CancellationToken) -> Option<DueSlot> {
     while !stop.is_cancelled() {
         match schedule.look(Clocks::read()) {
-            Step::Take(turn) => return Some(turn),
+            Step::Take(due) => return Some(due),
             Step::Wait(wait) => {
                 // Scrapes that begin in the same millisecond wake the agent once.
                 let wait = wait.saturating_sub(past_full_ms());

@@ -10,7 +10,7 @@ use alloy_system::memory::Budget;
 pub fn check_payload(body: &[u8]) {
     const BYTES_MAX: usize = 1 << 16;
     if let Ok(map) = SourceMap::parse(body, "http://a/b.js") {
-        (0..4).for_each(|line| _ = map.origin(line, line * 7));
+        (0..4).for_each(|line| _ = map.source_location(line, line * 7));
     }
     let mended = alloy_formats::mended_json(body);
     let Ok(payload) = Payload::parse(mended.as_deref().unwrap_or(body)) else {

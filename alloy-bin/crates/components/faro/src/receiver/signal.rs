@@ -10,7 +10,7 @@ use twox_hash::XxHash3_64;
 
 use super::fields::Fields;
 use super::map_files::MapFiles;
-use super::source_map::Origin;
+use super::source_map::SourceLocation;
 
 /// An object of a payload.
 pub(super) type Object = Map<String, Value>;
@@ -210,12 +210,12 @@ fn stack(exception: &Object, maps: &MapFiles, release: &str) -> String {
         };
         if let (Some(line), Some(column)) = (number("lineno"), number("colno"))
             && let Some(map) = maps.find(&file, release)
-            && let Some(Origin {
+            && let Some(SourceLocation {
                 file,
                 line,
                 column,
                 name,
-            }) = map.origin(line, column)
+            }) = map.source_location(line, column)
         {
             let _ = write!(
                 stack,

@@ -31,7 +31,7 @@ struct From {
 
 /// A place in a source file.
 #[derive(Debug, PartialEq)]
-pub(super) struct Origin<'m> {
+pub(super) struct SourceLocation<'m> {
     pub(super) file: &'m str,
     /// Counted from 1.
     pub(super) line: u32,
@@ -136,7 +136,7 @@ impl SourceMap {
 
     /// Returns the origin of a place in the minified file: a line counted from 1, and a column as a
     /// browser names it.
-    pub(super) fn origin(&self, line: u32, column: u32) -> Option<Origin<'_>> {
+    pub(super) fn source_location(&self, line: u32, column: u32) -> Option<SourceLocation<'_>> {
         let at = (line.checked_sub(1)?, column);
         let behind = self.segments.partition_point(|segment| segment.at <= at);
         let segment = self.segments[..behind]
@@ -149,7 +149,7 @@ impl SourceMap {
             name,
         } = segment.from?;
         let name = name.and_then(|name| self.names.get(name as usize));
-        Some(Origin {
+        Some(SourceLocation {
             file: self.sources.get(source as usize)?,
             line: line + 1,
             column,

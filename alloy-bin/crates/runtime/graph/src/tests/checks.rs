@@ -27,7 +27,7 @@ test.node "c" { inputs = [test.node.f.list[0]] }
         "main.alloy:5:44: index 0 is out of range of an array of 0",
     ];
     assert_eq!(headlines(&errors), expected, "{errors}");
-    assert_eq!(world.journal.take(), ["build f []", "build a []", "drop f"]);
+    assert_eq!(world.events.take(), ["build f []", "build a []", "drop f"]);
 }
 
 #[test]

@@ -53,7 +53,7 @@ async fn a_module_follows_its_branch() {
     commit(&world, "modules/a.alloy", LIBRARY);
     let world = world.start(&["lib.thing.x/a"]).await;
     commit(&world, "modules/a.alloy", &LIBRARY.replace("[1]", "[1, 2]"));
-    world.journal.wait_for("update lib.thing.x/a [1, 2]").await;
+    world.events.wait_for("update lib.thing.x/a [1, 2]").await;
 
     // A wrong module is refused, and the next right one is taken.
     commit(&world, "modules/a.alloy", &LIBRARY.replace("[1]", "[13]"));
@@ -61,7 +61,7 @@ async fn a_module_follows_its_branch() {
     assert_eq!(id, "import.git.lib");
     assert!(reason.contains("13 is never right"), "{reason}");
     commit(&world, "modules/a.alloy", &LIBRARY.replace("[1]", "[3]"));
-    world.journal.wait_for("update lib.thing.x/a [3]").await;
+    world.events.wait_for("update lib.thing.x/a [3]").await;
     world.end().await;
 }
 
@@ -88,7 +88,7 @@ async fn tags_branches_and_commits_are_revisions() {
         match expected {
             Ok(line) => {
                 built.unwrap();
-                assert_eq!(world.journal.take(), [line], "{arguments}");
+                assert_eq!(world.events.take(), [line], "{arguments}");
             }
             Err(error) => {
                 let built = built.expect_err(arguments);

@@ -37,11 +37,11 @@ async fn a_custom_component_is_a_graph_of_its_own_between_the_others() {
         .start(&["a", "twice.x/inner", "twice.y/inner", "z"])
         .await;
     world.export("twice.x/inner", 5);
-    world.journal.wait_for("update twice.y/inner [5]").await;
+    world.events.wait_for("update twice.y/inner [5]").await;
     world.export("a", 3);
-    world.journal.wait_for("update twice.x/inner [3, 7]").await;
+    world.events.wait_for("update twice.x/inner [3, 7]").await;
     world.export("twice.y/inner", 8);
-    world.journal.wait_for("update z [8]").await;
+    world.events.wait_for("update z [8]").await;
     let mut page = Page::default();
     world.graph().collect(&mut page);
     let line = r#"test_node{component_id="test.node.inner",component_path="/twice.x"} 1"#;
@@ -87,7 +87,7 @@ async fn a_default_may_depend_on_other_arguments() {
         m "x" { one = test.node.a.value }"#;
     let world = World::new(text).start(&["a", "m.x/inner"]).await;
     world.export("a", 5);
-    world.journal.wait_for("update m.x/inner [5, 2]").await;
+    world.events.wait_for("update m.x/inner [5, 2]").await;
     world.end().await;
 }
 
@@ -182,8 +182,8 @@ async fn a_module_over_http_is_asked_for_again_and_swapped_when_it_is_another_on
         "{reason}"
     );
     *text.lock().unwrap() = r#"declare "a" { test.node "new" { } }"#.to_owned();
-    world.journal.wait_for("stopped m.a.x/old").await;
-    let lines = world.journal.take();
+    world.events.wait_for("stopped m.a.x/old").await;
+    let lines = world.events.take();
     assert_eq!(
         lines[..2],
         ["build m.a.x/new []", "run m.a.x/new"],
@@ -227,10 +227,10 @@ async fn a_template_has_a_graph_for_each_item_and_items_come_and_go() {
     };
     world.export_value("list", "list", Value::array([item("a", 1), item("b/c", 2)]));
     world
-        .journal
+        .events
         .wait_for("run foreach.each/foreach_b_c_1/n")
         .await;
-    let lines = world.journal.take();
+    let lines = world.events.take();
     place(&lines, "build foreach.each/foreach_a_1/n [1, 1]");
     world.export_value(
         "list",
@@ -238,26 +238,26 @@ async fn a_template_has_a_graph_for_each_item_and_items_come_and_go() {
         Value::array([item("a", 5), item("b/c", 2), item("a", 3)]),
     );
     world
-        .journal
+        .events
         .wait_for("run foreach.each/foreach_a_2/n")
         .await;
     world
-        .journal
+        .events
         .wait_for("update foreach.each/foreach_a_1/n [5, 1]")
         .await;
-    let lines = world.journal.take();
+    let lines = world.events.take();
     assert!(
         !lines.iter().any(|line| line.contains("b_c")),
         "an item that stays is left alone: {lines:?}"
     );
     world.export("outer", 9);
     world
-        .journal
+        .events
         .wait_for("update foreach.each/foreach_b_c_1/n [2, 9]")
         .await;
     world.export_value("list", "list", Value::array([item("b/c", 2)]));
     world
-        .journal
+        .events
         .wait_for("stopped foreach.each/foreach_a_1/n")
         .await;
     world.export_value("list", "list", Value::array([Value::from("no object")]));

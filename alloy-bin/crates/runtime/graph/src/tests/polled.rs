@@ -47,7 +47,7 @@ async fn world() -> World {
 async fn others_get_each_new_value_and_keep_the_last_good_one() {
     let world = world().await;
     world.write("one", "5");
-    world.journal.wait_for("update user [5]").await;
+    world.events.wait_for("update user [5]").await;
     std::fs::remove_file(world.path("one")).unwrap();
     let (id, reason) = world.until_unhealthy().await;
     assert_eq!(id, "test.text.a");
@@ -55,9 +55,9 @@ async fn others_get_each_new_value_and_keep_the_last_good_one() {
         reason,
         "No such file or directory (os error 2); the last good value is kept"
     );
-    assert_eq!(world.journal.take(), ["update user [5]"]);
+    assert_eq!(world.events.take(), ["update user [5]"]);
     world.write("one", "6");
-    world.journal.wait_for("update user [6]").await;
+    world.events.wait_for("update user [6]").await;
     assert_eq!(world.trouble(), None);
     world.end().await;
 }
@@ -70,12 +70,12 @@ async fn a_reload_calculates_other_arguments_from_the_new_value() {
         test.node "user" { inputs = [test.text.a.content, 7] }
         "#;
     world.reload(text).await.unwrap();
-    assert_eq!(world.journal.take(), ["update user [2, 7]"]);
+    assert_eq!(world.events.take(), ["update user [2, 7]"]);
     // Nobody reads the first file any more.
     world.write("one", "3");
     world.write("two", "4");
-    world.journal.wait_for("update user [4, 7]").await;
-    assert_eq!(world.journal.take(), ["update user [4, 7]"]);
+    world.events.wait_for("update user [4, 7]").await;
+    assert_eq!(world.events.take(), ["update user [4, 7]"]);
 
     let missing = text.replace("two", "three");
     let error = world
@@ -87,7 +87,7 @@ async fn a_reload_calculates_other_arguments_from_the_new_value() {
         ["main.alloy:2:9: test.text.a: No such file or directory (os error 2)"]
     );
     world.write("two", "5");
-    world.journal.wait_for("update user [5, 7]").await;
+    world.events.wait_for("update user [5, 7]").await;
     world.end().await;
 }
 

@@ -16,8 +16,8 @@ async fn before() -> World {
 async fn what_is_the_same_is_left_alone_whatever_its_text_and_its_place() {
     let world = before().await;
     world.export("sink", 2);
-    world.journal.wait_for("update source [2]").await;
-    world.journal.take();
+    world.events.wait_for("update source [2]").await;
+    world.events.take();
     let text = r#"
         // Another order, another layout, an expression that comes to the same.
         test.node "other" {
@@ -28,9 +28,9 @@ async fn what_is_the_same_is_left_alone_whatever_its_text_and_its_place() {
         test.node "source" { inputs = [test.node.sink.value] }
         "#;
     world.reload(text).await.unwrap();
-    assert_eq!(world.journal.take(), Vec::<String>::new());
+    assert_eq!(world.events.take(), Vec::<String>::new());
     world.export("sink", 3);
-    world.journal.wait_for("update source [3]").await;
+    world.events.wait_for("update source [3]").await;
     world.end().await;
 }
 
@@ -48,8 +48,8 @@ async fn new_ones_are_made_first_and_old_ones_stopped_last_each_along_the_graph(
         )
         .await
         .unwrap();
-    world.journal.wait_for("run new_source").await;
-    let lines = world.journal.take();
+    world.events.wait_for("run new_source").await;
+    let lines = world.events.take();
     let expected = [
         "build new_sink []",
         "build new_source [1]",
@@ -70,7 +70,7 @@ async fn new_ones_are_made_first_and_old_ones_stopped_last_each_along_the_graph(
         .reload("test.node \"other\" { inputs = [4] }")
         .await
         .unwrap();
-    let lines = world.journal.take();
+    let lines = world.events.take();
     assert!(
         place(&lines, "stopped source") < place(&lines, "stopping sink"),
         "{lines:?}"
@@ -88,7 +88,7 @@ async fn check_untouched(text: &str, expected: &[&str], allowed: &[&str]) {
     let world = before().await;
     let error = world.reload(text).await.expect_err("it is wrong");
     assert_eq!(headlines(&error), expected, "{error}");
-    assert_eq!(world.journal.take(), allowed, "{text}");
+    assert_eq!(world.events.take(), allowed, "{text}");
     let mut page = Page::default();
     world.graph().collect(&mut page);
     let page = page.render();
@@ -100,7 +100,7 @@ async fn check_untouched(text: &str, expected: &[&str], allowed: &[&str]) {
         assert!(page.contains(line), "{line}\n{page}");
     }
     world.export("sink", 2);
-    world.journal.wait_for("update source [2]").await;
+    world.events.wait_for("update source [2]").await;
     world.reload(BEFORE).await.unwrap();
     let mut page = Page::default();
     world.graph().collect(&mut page);
@@ -152,8 +152,8 @@ async fn a_component_that_cannot_be_made_anew_takes_back_all_that_was_done() {
         headlines(&error),
         ["main.alloy:3:9: test.node.sink: cannot be built of that"]
     );
-    world.journal.wait_for("run sink").await;
-    let lines = world.journal.take();
+    world.events.wait_for("run sink").await;
+    let lines = world.events.take();
     let expected = [
         "build new []",
         "update source [77]",
@@ -176,7 +176,7 @@ async fn a_component_that_cannot_be_made_anew_takes_back_all_that_was_done() {
         "{lines:?}"
     );
     world.export("sink", 2);
-    world.journal.wait_for("update source [2]").await;
+    world.events.wait_for("update source [2]").await;
     world.end().await;
 }
 
@@ -218,9 +218,9 @@ async fn a_component_that_is_gone_owns_nothing() {
 
 /// Waits until a watched world runs `new` and has stopped `gone`.
 async fn until_swapped(world: &World, new: &str, gone: &str) {
-    world.journal.wait_for(&format!("run {new}")).await;
-    world.journal.wait_for(&format!("stopped {gone}")).await;
-    world.journal.take();
+    world.events.wait_for(&format!("run {new}")).await;
+    world.events.wait_for(&format!("stopped {gone}")).await;
+    world.events.take();
 }
 
 fn node(name: &str) -> String {

@@ -135,14 +135,14 @@ async fn the_servers_configuration_runs_beside_the_local_one() {
     server.wait_for("5=[1=1]").await;
 
     // A local reload changes nothing there.
-    world.journal.take();
+    world.events.take();
     let more = format!("{}test.node \"more\" {{ }}", configuration(&url));
     world.reload(&more).await.unwrap();
-    assert_eq!(world.journal.take(), ["build more []", "run more"]);
+    assert_eq!(world.events.take(), ["build more []", "run more"]);
 
     // Without the block, its components end.
     world.reload("test.node \"local\" { }").await.unwrap();
-    let lines = world.journal.take();
+    let lines = world.events.take();
     assert!(
         lines.contains(&"stopped remotecfg/far".to_owned()),
         "{lines:?}"
@@ -156,7 +156,7 @@ async fn a_wrong_configuration_is_refused_and_reported() {
     let (server, url) = Server::start(REMOTE).await;
     let world = World::run(&configuration(&url), &["local", "remotecfg/far"]).await;
     server.wait_for("5=[1=1]").await;
-    world.journal.take();
+    world.events.take();
     // Other attributes are a reason to ask the server at once.
     let zone = |zone: &str| configuration(&url).replace("\"a\"", &format!("{zone:?}"));
     server.script(|script| script.text = REMOTE.replace("[1]", "[13, 0]"));
@@ -169,11 +169,11 @@ async fn a_wrong_configuration_is_refused_and_reported() {
         reason.contains("the server's configuration is refused"),
         "{reason}"
     );
-    assert_eq!(world.journal.take(), Vec::<String>::new());
+    assert_eq!(world.events.take(), Vec::<String>::new());
 
     server.script(|script| script.text = REMOTE.replace("[1]", "[2]"));
     world.reload(&zone("c")).await.unwrap();
-    world.journal.wait_for("update remotecfg/far [2]").await;
+    world.events.wait_for("update remotecfg/far [2]").await;
     server.wait_for("5=[1=1]").await;
     world.end().await;
 }

@@ -23,7 +23,7 @@ async fn components_are_built_behind_those_that_they_refer_to() {
         "build c [1, 1]",
         "build e [1, 1]",
     ];
-    assert_eq!(world.journal.take(), built);
+    assert_eq!(world.events.take(), built);
     assert_eq!(world.trouble(), None);
 }
 
@@ -49,12 +49,12 @@ async fn components_are_stopped_when_all_that_refer_to_them_have_stopped() {
 async fn a_change_is_heard_by_those_that_refer_to_it_alone() {
     let world = World::run(DIAMOND, &["a", "b", "c", "d", "e"]).await;
     world.export("b", 7);
-    world.journal.wait_for("update c [1, 7]").await;
+    world.events.wait_for("update c [1, 7]").await;
     world.export("b", 7);
     world.export("d", 5);
     world.export("a", 9);
-    world.journal.wait_for("update c [9, 7]").await;
-    world.journal.wait_for("update e [1, 9]").await;
+    world.events.wait_for("update c [9, 7]").await;
+    world.events.wait_for("update e [1, 9]").await;
     let updates: Vec<String> = world
         .end()
         .await
@@ -82,11 +82,11 @@ async fn arguments_that_are_wrong_show_in_the_health_and_the_old_ones_go_on() {
         reason.contains("main.alloy:3:26: inputs: 13 is never right"),
         "{reason}"
     );
-    assert_eq!(world.journal.take(), Vec::<String>::new());
+    assert_eq!(world.events.take(), Vec::<String>::new());
     world.export("a", 2);
-    world.journal.wait_for("update b [2]").await;
+    world.events.wait_for("update b [2]").await;
     world.export("a", 3);
-    world.journal.wait_for("update b [3]").await;
+    world.events.wait_for("update b [3]").await;
     assert_eq!(world.trouble(), None, "good arguments heal it");
     assert_eq!(world.end().await.len(), 2 + 4, "two updates, two stops");
 }
@@ -95,9 +95,9 @@ async fn arguments_that_are_wrong_show_in_the_health_and_the_old_ones_go_on() {
 async fn arguments_that_a_component_cannot_take_as_it_stands_make_another_one_of_it() {
     let world = World::run(PAIR, &["a", "b"]).await;
     world.export("a", -1);
-    world.journal.wait_for("run b").await;
+    world.events.wait_for("run b").await;
     assert_eq!(
-        world.journal.take(),
+        world.events.take(),
         ["stopping b", "stopped b", "drop b", "build b [-1]", "run b"]
     );
     assert_eq!(world.trouble(), None);
@@ -114,7 +114,7 @@ async fn a_component_that_cannot_be_made_of_new_arguments_is_made_of_the_old_one
         reason.contains("main.alloy:3:1: test.node.b: cannot be built of that"),
         "{reason}"
     );
-    world.journal.wait_for("run b").await;
+    world.events.wait_for("run b").await;
     let lines = [
         "stopping b",
         "stopped b",
@@ -123,7 +123,7 @@ async fn a_component_that_cannot_be_made_of_new_arguments_is_made_of_the_old_one
         "build b [1]",
         "run b",
     ];
-    assert_eq!(world.journal.take(), lines);
+    assert_eq!(world.events.take(), lines);
     world.end().await;
 }
 
@@ -132,9 +132,9 @@ async fn good_arguments_do_not_hide_what_a_component_says_of_itself() {
     let world = World::run(PAIR, &["a", "b"]).await;
     world.health("b").unhealthy("a file is missing");
     world.export("a", 2);
-    world.journal.wait_for("update b [2]").await;
+    world.events.wait_for("update b [2]").await;
     world.export("a", 3);
-    world.journal.wait_for("update b [3]").await;
+    world.events.wait_for("update b [3]").await;
     assert_eq!(
         world.trouble(),
         Some(("test.node.b".to_owned(), "a file is missing".to_owned()))
@@ -157,15 +157,15 @@ async fn a_component_that_panics_or_ends_is_unhealthy_and_made_anew_while_the_ot
             "{id}: {reason}"
         );
         world.export("a", 2);
-        world.journal.wait_for("update b [2]").await;
+        world.events.wait_for("update b [2]").await;
         let (_, reason) = world
             .trouble()
             .expect("new arguments do not bring it back to life");
         assert!(reason.starts_with(expected), "{reason}");
         let began = tokio::time::Instant::now();
         for times in 1..=3 {
-            world.journal.wait_for("run c").await;
-            let lines = world.journal.take();
+            world.events.wait_for("run c").await;
+            let lines = world.events.take();
             assert!(
                 place(&lines, "build c [2]") < place(&lines, "run c"),
                 "{times}: {lines:?}"
@@ -193,10 +193,10 @@ async fn a_component_that_panics_over_new_arguments_is_made_anew_with_them() {
     let text = format!("{PAIR}test.node \"c\" {{ inputs = [test.node.b.value] }}");
     let world = World::run(&text, &["a", "b", "c"]).await;
     world.export("a", 666);
-    world.journal.wait_for("run b").await;
-    world.journal.take();
+    world.events.wait_for("run b").await;
+    world.events.take();
     world.export("b", 4);
-    world.journal.wait_for("update c [4]").await;
+    world.events.wait_for("update c [4]").await;
     let lines = world.end().await;
     assert!(
         place(&lines, "stopped c") < place(&lines, "stopping b"),

@@ -14,10 +14,10 @@ const TRACES: u64 = 60;
 const SPANS: u64 = 4;
 
 /// Keeps traces under decision until the test asks for them. It has no room while the test holds the second lock.
-struct Keeper(Mutex<TailSampler>, tokio::sync::RwLock<()>);
+struct TestOwner(Mutex<TailSampler>, tokio::sync::RwLock<()>);
 
 #[async_trait]
-impl Consumer<OtlpBatch> for Keeper {
+impl Consumer<OtlpBatch> for TestOwner {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let _room = self.1.read().await;
         self.0
@@ -29,7 +29,7 @@ impl Consumer<OtlpBatch> for Keeper {
 }
 
 #[async_trait]
-impl Owner for Keeper {
+impl Owner for TestOwner {
     fn take_moving(&self, owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
         self.0.lock().unwrap().take_moving(Instant::now(), owner)
     }
@@ -51,7 +51,7 @@ impl Owner for Keeper {
 
 struct Member {
     ownership: Ownership,
-    keeper: Arc<Keeper>,
+    test_owner: Arc<TestOwner>,
     shared: Shared,
 }
 
@@ -90,22 +90,22 @@ impl Member {
             rule: Rule::Always,
             drops: false,
         };
-        let keeper = Arc::new(Keeper(
+        let test_owner = Arc::new(TestOwner(
             Mutex::new(TailSampler::new(limits, vec![all])),
             Default::default(),
         ));
-        let shared = Shared::new(&ownership, "component".into(), keeper.clone());
+        let shared = Shared::new(&ownership, "component".into(), test_owner.clone());
         ownership.activate().await;
         Member {
             ownership,
-            keeper,
+            test_owner,
             shared,
         }
     }
 
     /// Returns the number of spans that this member has of each trace.
     fn traces(&self) -> Vec<(TraceId, u64)> {
-        let mut sampler = self.keeper.0.lock().unwrap();
+        let mut sampler = self.test_owner.0.lock().unwrap();
         sampler.finish(Instant::now(), false, &mut |_, _, _| ());
         let mut traces: std::collections::BTreeMap<TraceId, u64> = Default::default();
         while let Some((spans, _)) = sampler.take_sampled() {
@@ -165,7 +165,7 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
             .await
             .unwrap();
     }
-    let load = |member: &Member| member.keeper.0.lock().unwrap().load().0 as u64;
+    let load = |member: &Member| member.test_owner.0.lock().unwrap().load().0 as u64;
     assert_eq!(
         load(&one) + load(&two) + load(&three),
         TRACES,
@@ -206,7 +206,7 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
     let all = [&one, &two, &three];
     see_each_other(&all).await;
     let message = spans(1);
-    let no_room = three.keeper.1.write().await;
+    let no_room = three.test_owner.1.write().await;
     // The client gives up on each member in turn.
     for member in all {
         let sending =

@@ -4,12 +4,12 @@ use super::*;
 
 /// Keeps batches without reading their labels.
 #[derive(Default)]
-struct Keeper {
+struct Collector {
     batches: watch::Sender<Vec<SampleBatch>>,
 }
 
 #[async_trait]
-impl Consumer<SampleBatch> for Keeper {
+impl Consumer<SampleBatch> for Collector {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         self.batches
             .send_modify(|batches| batches.push(batch.clone()));
@@ -20,10 +20,10 @@ impl Consumer<SampleBatch> for Keeper {
 #[tokio::test]
 async fn of_a_page_with_known_series_only_the_values_are_read() {
     for behaviour in [Behaviour::Text, Behaviour::OpenMetrics, Behaviour::Gzip] {
-        let (world, keeper) = (World::new().await, Arc::new(Keeper::default()));
+        let (world, collector) = (World::new().await, Arc::new(Collector::default()));
         world.targets.behave(0, behaviour);
-        let living = world.begin_with(None, keeper.clone());
-        let mut batches = keeper.batches.subscribe();
+        let living = world.begin_with(None, collector.clone());
+        let mut batches = collector.batches.subscribe();
         let enough = batches.wait_for(|batches| batches.len() >= 8);
         let batches = tokio::time::timeout(PATIENCE, enough)
             .await
