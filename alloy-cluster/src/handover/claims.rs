@@ -14,7 +14,7 @@ use std::time::Instant;
 use super::entry::{Held, Role, Source};
 use super::machine::{Handover, REMIND_INTERVAL, TICK};
 use super::types::{Event, Origin, Version};
-use super::wire::{Answer, AnswerKind, Copy};
+use super::wire::{Answer, AnswerKind, StateCopy};
 use crate::{Key, NodeName, Phase};
 
 /// A claim that waits for answers.
@@ -285,7 +285,7 @@ impl Handover {
         };
         let version = Version { term, sequence: 0 };
         entry.copy = Some(Held {
-            copy: Copy {
+            copy: StateCopy {
                 version,
                 writer: me,
                 state: state.clone(),

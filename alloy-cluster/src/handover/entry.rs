@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::loans::Loan;
 use super::saved::History;
 use super::types::Version;
-use super::wire::Copy;
+use super::wire::StateCopy;
 use crate::NodeName;
 
 /// The data about one key.
@@ -45,7 +45,7 @@ pub(super) enum Role {
 /// A state with its source.
 #[derive(Clone)]
 pub(super) struct Held {
-    pub(super) copy: Copy,
+    pub(super) copy: StateCopy,
     pub(super) source: Source,
 }
 
@@ -118,7 +118,7 @@ impl Entry {
     pub(super) fn write(&mut self, me: NodeName, state: Bytes) {
         let mut version = self.version().unwrap_or_default();
         version.sequence += 1;
-        let copy = Copy {
+        let copy = StateCopy {
             version,
             writer: me,
             state: Some(state),

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 
 use bytes::Bytes;
 
-use super::wire::{Answer, AnswerKind, Copy, MESSAGE_BYTES, Message};
+use super::wire::{Answer, AnswerKind, MESSAGE_BYTES, Message, StateCopy};
 use crate::{Key, NodeName};
 
 /// The outbox. The number of keys limits its size: each key is in each set at most once, and each
@@ -26,7 +26,7 @@ struct Waiting {
     acting: BTreeSet<Key>,
     offers: BTreeSet<Key>,
     taken: BTreeSet<Key>,
-    answers: BTreeMap<Key, (AnswerKind, Option<Copy>)>,
+    answers: BTreeMap<Key, (AnswerKind, Option<StateCopy>)>,
     messages: Vec<Message>,
     /// True if the rules precede the waiting claims already.
     has_rules: bool,
@@ -51,7 +51,13 @@ impl Outbox {
 
     /// Queues an answer. A newer answer for the same key replaces the older one. But if a claim
     /// arrives twice, "idle" must not replace "stopped", which contains more information.
-    pub(super) fn answer(&mut self, to: &NodeName, key: Key, kind: AnswerKind, copy: Option<Copy>) {
+    pub(super) fn answer(
+        &mut self,
+        to: &NodeName,
+        key: Key,
+        kind: AnswerKind,
+        copy: Option<StateCopy>,
+    ) {
         let answers = &mut self.waiting(to).answers;
         let says_less = matches!(kind, AnswerKind::Idle | AnswerKind::Saved)
             && answers
@@ -137,7 +143,7 @@ impl Waiting {
             while bytes < MESSAGE_BYTES
                 && let Some((key, (kind, copy))) = self.answers.pop_first()
             {
-                bytes += 16 + copy.as_ref().map_or(0, Copy::bytes);
+                bytes += 16 + copy.as_ref().map_or(0, StateCopy::bytes);
                 answers.push(Answer { key, kind, copy });
             }
             return Some(Message::Answer(answers));

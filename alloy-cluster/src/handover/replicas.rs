@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::entry::{Held, Source};
 use super::machine::Handover;
 use super::types::Version;
-use super::wire::{AnswerKind, Copy, MESSAGE_BYTES, Message};
+use super::wire::{AnswerKind, MESSAGE_BYTES, Message, StateCopy};
 use crate::{Key, NodeName};
 
 /// Time after which a batch without an acknowledgement is sent again.
@@ -74,7 +74,7 @@ impl Handover {
         }
         self.replicas.flush_at = None;
         self.replicas.flushed_at = Some(now);
-        let mut outgoing: BTreeMap<NodeName, Vec<(Key, Copy)>> = BTreeMap::new();
+        let mut outgoing: BTreeMap<NodeName, Vec<(Key, StateCopy)>> = BTreeMap::new();
         let entries = &self.entries;
         let sent = &mut self.replicas.sent;
         self.replicas.changed.retain(|key| {
@@ -112,7 +112,7 @@ impl Handover {
         }
     }
 
-    fn add_second_copies(&self, outgoing: &mut BTreeMap<NodeName, Vec<(Key, Copy)>>) {
+    fn add_second_copies(&self, outgoing: &mut BTreeMap<NodeName, Vec<(Key, StateCopy)>>) {
         for (keeper, copies) in outgoing.clone() {
             for (key, copy) in copies {
                 let mut ranked = self.first_ranked(key, 3).into_iter();
@@ -133,7 +133,7 @@ impl Handover {
         }
     }
 
-    fn send_batches(&mut self, to: &NodeName, copies: Vec<(Key, Copy)>) {
+    fn send_batches(&mut self, to: &NodeName, copies: Vec<(Key, StateCopy)>) {
         let mut copies = copies.into_iter().peekable();
         while copies.peek().is_some() {
             let mut bytes = 0;
@@ -205,7 +205,7 @@ impl Handover {
         now: Instant,
         from: &NodeName,
         batch: u64,
-        copies: Vec<(Key, Copy)>,
+        copies: Vec<(Key, StateCopy)>,
     ) {
         let mut are_all_kept = true;
         for (key, copy) in copies {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::entry::{Held, Role, Source};
 use super::machine::Handover;
 use super::types::{STATE_BYTES_MAX, Version};
-use super::wire::{AnswerKind, Copy, Message};
+use super::wire::{AnswerKind, Message, StateCopy};
 use crate::members::hint::MEMBERS_MAX;
 use crate::{Hint, Key, NodeName, Phase, View};
 
@@ -144,7 +144,7 @@ impl Handover {
         if state.len() > STATE_BYTES_MAX {
             self.stats.states_refused += 1;
         } else if !self.entries.get(&key).is_some_and(|entry| entry.acts()) {
-            let copy = Copy {
+            let copy = StateCopy {
                 version,
                 writer: self.me.clone(),
                 state: Some(state),

@@ -52,7 +52,7 @@ pub(super) enum Message {
     /// The sender asks the receiver to keep these copies.
     Replicate {
         batch: u64,
-        copies: Vec<(Key, Copy)>,
+        copies: Vec<(Key, StateCopy)>,
     },
     /// The sender owns these keys but cannot work on them, and asks whether the receiver can.
     Offer(Vec<Key>),
@@ -107,7 +107,7 @@ pub(super) struct BucketKeys {
 pub(super) struct Answer {
     pub(super) key: Key,
     pub(super) kind: AnswerKind,
-    pub(super) copy: Option<Copy>,
+    pub(super) copy: Option<StateCopy>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,14 +122,15 @@ pub(super) enum AnswerKind {
     Saved = 3,
 }
 
+/// One version of a key's state, with the member that wrote it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Copy {
+pub(super) struct StateCopy {
     pub(super) version: Version,
     pub(super) writer: NodeName,
     pub(super) state: Option<Bytes>,
 }
 
-impl Copy {
+impl StateCopy {
     pub(super) fn bytes(&self) -> usize {
         32 + self.writer.as_str().len() + self.state.as_ref().map_or(0, Bytes::len)
     }
@@ -341,7 +342,7 @@ fn take_answer(bytes: &mut &[u8]) -> Result<Answer, CodecError> {
     })
 }
 
-fn put_copy(out: &mut BytesMut, copy: Option<&Copy>) {
+fn put_copy(out: &mut BytesMut, copy: Option<&StateCopy>) {
     let Some(copy) = copy else {
         out.put_u8(0);
         return;
@@ -360,7 +361,7 @@ fn put_copy(out: &mut BytesMut, copy: Option<&Copy>) {
     }
 }
 
-fn take_copy(bytes: &mut &[u8]) -> Result<Option<Copy>, CodecError> {
+fn take_copy(bytes: &mut &[u8]) -> Result<Option<StateCopy>, CodecError> {
     if !take_flag(bytes)? {
         return Ok(None);
     }
@@ -370,7 +371,7 @@ fn take_copy(bytes: &mut &[u8]) -> Result<Option<Copy>, CodecError> {
     };
     let writer = take_name(bytes)?;
     if !take_flag(bytes)? {
-        return Ok(Some(Copy {
+        return Ok(Some(StateCopy {
             version,
             writer,
             state: None,
@@ -381,7 +382,7 @@ fn take_copy(bytes: &mut &[u8]) -> Result<Option<Copy>, CodecError> {
         return Err(CodecError::Malformed);
     }
     let state = Some(take_slice(bytes, len)?.into());
-    Ok(Some(Copy {
+    Ok(Some(StateCopy {
         version,
         writer,
         state,
@@ -403,7 +404,7 @@ mod tests {
 
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {
-        let copy = Copy {
+        let copy = StateCopy {
             version: Version {
                 term: 3,
                 sequence: 9,
@@ -417,7 +418,7 @@ mod tests {
             answer(AnswerKind::Stopped, Some(copy.clone())),
             answer(
                 AnswerKind::Wait,
-                Some(Copy {
+                Some(StateCopy {
                     state: None,
                     ..copy.clone()
                 }),
@@ -456,7 +457,7 @@ mod tests {
 
     #[test]
     fn messages_survive_the_wire_and_cuts_never_panic() {
-        let copy = Copy {
+        let copy = StateCopy {
             version: Version {
                 term: 3,
                 sequence: 9,
@@ -504,7 +505,7 @@ mod tests {
                 answer(AnswerKind::Stopped, Some(copy.clone())),
                 answer(
                     AnswerKind::Wait,
-                    Some(Copy {
+                    Some(StateCopy {
                         state: None,
                         ..copy.clone()
                     }),

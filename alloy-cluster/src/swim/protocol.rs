@@ -48,8 +48,9 @@ const GOODBYE_FAN_OUT: u8 = 32;
 /// Time for which news waits for more news before it is sent outside the regular gossip interval.
 const GOSSIP_DELAY: Duration = Duration::from_millis(10);
 
+/// Tells whether this node still takes part in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Participation {
     Member,
     Left,
     Withdrawn,
@@ -75,7 +76,7 @@ pub struct Swim {
     pub(super) cluster: u64,
     pub(super) speaks: Versions,
     pub(super) timing: Timing,
-    pub(super) standing: Standing,
+    pub(super) participation: Participation,
     pub(super) view: Arc<View>,
     pub(super) view_changed_at: Instant,
     /// True if foca has changes that are not in the view yet.
@@ -163,7 +164,7 @@ impl Swim {
             cluster: packet::cluster_hash(&cluster),
             speaks,
             timing,
-            standing: Standing::Member,
+            participation: Participation::Member,
             view: Arc::new(View::new(1, vec![me])),
             view_changed_at: now,
             view_is_stale: false,
@@ -243,7 +244,7 @@ impl Swim {
     /// Asks the nodes at these addresses to accept this node into the cluster. If more than eight addresses are
     /// unknown, eight of them are chosen at random. Repeated calls reach all addresses.
     pub fn handle_join(&mut self, now: Instant, addresses: &[SocketAddr]) {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         let known: HashSet<SocketAddr> = self
@@ -267,7 +268,7 @@ impl Swim {
 
     /// Announces a new phase of this node to the other members.
     pub fn set_phase(&mut self, now: Instant, phase: Phase) {
-        if self.standing == Standing::Member && self.mine.phase != phase {
+        if self.participation == Participation::Member && self.mine.phase != phase {
             self.mine.phase = phase;
             self.publish_mine(now);
         }
@@ -277,7 +278,7 @@ impl Swim {
     /// nothing. Ownership does not depend on metadata.
     pub fn set_metadata(&mut self, now: Instant, metadata: &[u8]) -> Result<(), Error> {
         check_metadata(metadata)?;
-        if self.standing == Standing::Member && *self.mine.metadata != *metadata {
+        if self.participation == Participation::Member && *self.mine.metadata != *metadata {
             self.mine.metadata = metadata.into();
             self.publish_mine(now);
         }
@@ -287,7 +288,7 @@ impl Swim {
     /// Announces that this node leaves. Poll the packets once more, and then drop the node. The others know after
     /// one or two gossip intervals.
     pub fn handle_leave(&mut self, now: Instant) {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         // Every packet of the two rounds announces that this node leaves.
@@ -300,12 +301,12 @@ impl Swim {
         let _sent_or_too_long = self.foca.leave_cluster(&mut self.runtime);
         let _sent_or_too_long = self.foca.gossip(&mut self.runtime);
         self.settle(now);
-        self.standing = Standing::Left;
+        self.participation = Participation::Left;
     }
 
     /// Does all work that is due at `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         self.renew_lease(now);
@@ -377,7 +378,7 @@ impl Swim {
 
     /// Returns the time at which [`handle_timeout`](Swim::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return None;
         }
         let view = self
@@ -466,7 +467,7 @@ impl Swim {
     /// Adapts the number of times that each piece of news is sent to the number of members.
     pub(super) fn follow_size(&mut self) {
         let wanted = transmissions(self.foca.num_members() + 1);
-        if wanted != self.transmissions && self.standing == Standing::Member {
+        if wanted != self.transmissions && self.participation == Participation::Member {
             self.transmissions = wanted;
             let _only_intervals_are_refused =
                 self.foca.set_config(foca_config(&self.timing, wanted));

@@ -9,7 +9,7 @@ use foca::{Message, State};
 
 use super::attributes::ATTRIBUTES_MAX;
 use super::duties::NEWCOMERS_MAX;
-use super::protocol::{Standing, Swim};
+use super::protocol::{Participation, Swim};
 use super::screen::screen;
 use super::sync::{FullState, SyncKind, Told};
 use crate::members::event::ClusterEvent;
@@ -23,7 +23,7 @@ impl Swim {
     /// changes nothing.
     pub fn handle_packet(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
         self.stats.packets_received += 1;
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         self.renew_lease(now);
@@ -56,7 +56,7 @@ impl Swim {
 
     /// Processes a message that a peer returned from [`poll_message`](Swim::poll_message).
     pub fn handle_message(&mut self, now: Instant, from: &NodeName, bytes: &[u8]) {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         self.renew_lease(now);
@@ -138,7 +138,9 @@ impl Swim {
         for (identity, state) in namesakes {
             self.handle_namesake(now, &identity, state);
         }
-        if self.standing != Standing::Member || !self.has_room_for(&screened.members, &source) {
+        if self.participation != Participation::Member
+            || !self.has_room_for(&screened.members, &source)
+        {
             return;
         }
         self.hear(now);
@@ -242,7 +244,7 @@ impl Swim {
     /// the name.
     fn handle_namesake(&mut self, now: Instant, other: &Identity, state: State) {
         let me = self.foca.identity();
-        if !other.beats(me) || self.standing != Standing::Member {
+        if !other.beats(me) || self.participation != Participation::Member {
             return;
         }
         if state == State::Down || other.address == me.address {
@@ -250,7 +252,7 @@ impl Swim {
             self.publish_mine(now);
             return;
         }
-        self.standing = Standing::Withdrawn;
+        self.participation = Participation::Withdrawn;
         self.push_event(ClusterEvent::NameTaken(other.node()));
         self.packets.clear();
         self.mine.phase = Phase::Joining;

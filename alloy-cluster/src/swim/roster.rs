@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::attributes::ATTRIBUTES_MAX;
-use super::protocol::{Standing, Swim};
+use super::protocol::{Participation, Swim};
 use crate::members::event::ClusterEvent;
 use crate::members::node::Identity;
 use crate::wire::codec::Attributes;
@@ -12,7 +12,7 @@ use crate::{Member, Node, NodeName, Phase, View};
 
 impl Swim {
     pub(super) fn renew_view(&mut self, now: Instant) {
-        if self.standing != Standing::Member {
+        if self.participation != Participation::Member {
             return;
         }
         self.view_is_stale = false;
