@@ -54,7 +54,8 @@ pub(super) struct Failures {
 
 impl Handover {
     /// Reports a failure that concerns all keys of this node, such as a full disk. If failures span 3 s and another
-    /// member has none, the keys move to the next members in rank. For a single key, see [`cannot`](Handover::cannot).
+    /// member has none, the keys move to the next members in rank. For a single key, see
+    /// [`report_unable`](Handover::report_unable).
     ///
     /// While [`is_failing`](Handover::is_failing) is true, test the cause about once a second, and report each result
     /// here or to [`report_success`](Handover::report_success).

@@ -2,12 +2,12 @@
 //! later.
 //!
 //! ```text
-//!   owner                                          another member
-//!   cannot(key): Offered   ---- offer ---->        Asked: poll_asked, the caller tries
-//!   Lent: stops            <--- claim -----        can(key): Borrowed
-//!                          ---- stopped, state ->  acts, with the owner as its successor
-//!   can(key): its own again ---- claim ---->       stops, hands the state back
-//!   its own again          <--- acting -----       cannot(key): gives it back
+//!   owner                                                  another member
+//!   report_unable(key): Offered     ---- offer ---->       Asked: poll_asked, the caller tries
+//!   Lent: stops                     <--- claim -----       report_able(key): Borrowed
+//!                                   -- stopped, state ->   acts, with the owner as its successor
+//!   report_able(key): its own again ---- claim ---->       stops, hands the state back
+//!   its own again                   <--- acting ----       report_unable(key): gives it back
 //! ```
 //! A loan uses the same claims and releases as a change of the view. So while messages arrive, no
 //! two members act on the key. Only the two members know about the loan. It ends as soon as the key
@@ -43,7 +43,7 @@ impl Handover {
     /// key is offered to another member, whose name is returned. An `attempt` of 0 selects the next
     /// member in rank, 1 the one after it, and so on. After the last member, the first one follows
     /// again. A borrowed key is given back.
-    pub fn cannot(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
+    pub fn report_unable(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
         let mut others = self.first_ranked(key, self.view.members().len());
         others.retain(|name| *name != self.me && self.is_eligible(name, key));
         let entry = self.entries.get_mut(&key)?;
@@ -70,7 +70,7 @@ impl Handover {
     /// Reports that this node can work on a key on which it does not act yet. If the key was
     /// offered to this node, it is borrowed. If this node has lent the key, it is taken back.
     /// Returns true if one of the two happens.
-    pub fn can(&mut self, now: Instant, key: Key) -> bool {
+    pub fn report_able(&mut self, now: Instant, key: Key) -> bool {
         let Some(entry) = self.entries.get_mut(&key) else {
             return false;
         };
@@ -89,8 +89,18 @@ impl Handover {
         true
     }
 
+    /// Calls [`report_unable`](Handover::report_unable), which has the clearer name.
+    pub fn cannot(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
+        self.report_unable(now, key, attempt)
+    }
+
+    /// Calls [`report_able`](Handover::report_able), which has the clearer name.
+    pub fn can(&mut self, now: Instant, key: Key) -> bool {
+        self.report_able(now, key)
+    }
+
     /// Returns the next key that another member cannot work on. The caller should try it, and call
-    /// [`can`](Handover::can) if it succeeds.
+    /// [`report_able`](Handover::report_able) if it succeeds.
     pub fn poll_asked(&mut self) -> Option<Key> {
         self.asked.pop_first()
     }

@@ -364,7 +364,8 @@ impl Shard {
     /// Reports that this node has tested a key that it does not work on, and can work on it. The
     /// key may be its own or another member's. Returns true if this node takes the key over.
     pub fn can(&self, key: u64) -> bool {
-        self.core.change(|handover, now| handover.can(now, key))
+        self.core
+            .change(|handover, now| handover.report_able(now, key))
     }
 
     /// Returns the keys of this node that other members work on in its place.
@@ -466,7 +467,7 @@ impl Keeper {
     pub fn cannot(&self, key: u64, attempt: usize) -> Option<String> {
         let asked = self
             .core
-            .change(|handover, now| handover.cannot(now, key, attempt));
+            .change(|handover, now| handover.report_unable(now, key, attempt));
         asked.map(|name| name.to_string())
     }
 }
