@@ -1,7 +1,7 @@
 //! Tests of an outbox with a local endpoint that answers as the test scripts it.
 
-mod apart;
 mod backends;
+mod bisection;
 mod by_series;
 mod chaos;
 mod cleared;
@@ -13,10 +13,10 @@ mod journal;
 mod killed;
 mod newer;
 mod outage;
+mod reassignment;
 mod rejected;
 mod series;
 mod store;
-mod succession;
 mod tenants;
 #[cfg(feature = "otelcol")]
 mod unclear;

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::culprits::{Culprit, Suspicion};
+use super::quarantine::{Culprit, Suspicion};
 use crate::Rejection;
 use crate::sending::delivery::{Closing, Delivery, Extent, Refused, Sent};
 use crate::sending::lane::{Lane, Pending};
@@ -94,12 +94,12 @@ impl<'a> SeriesSearch<'a> {
     }
 
     fn all(&self) -> Vec<Series> {
-        let (culprits, mut all) = (self.lane.culprits(), Vec::new());
+        let (quarantine, mut all) = (self.lane.quarantine(), Vec::new());
         for (record, (pending, list)) in self.records.iter().enumerate() {
             let (target, scrape_ms) = (pending.piece.lane, pending.piece.newest_ms);
             all.extend(list.keys().enumerate().map(|(place, key)| {
                 let is_known =
-                    culprits.suspicion((target, Some(key)), self.began) == Suspicion::Known;
+                    quarantine.suspicion((target, Some(key)), self.began) == Suspicion::Known;
                 Series {
                     record,
                     place,
@@ -122,17 +122,17 @@ impl<'a> SeriesSearch<'a> {
         let has_bad_scrape = part.chunk_by(Series::has_scrape_of).any(is_bad_scrape);
         let (mut known, mut suspected, mut good) =
             (Vec::new(), Vec::new(), Vec::with_capacity(part.len()));
-        let culprits = self.lane.culprits();
+        let quarantine = self.lane.quarantine();
         for series in part {
             match series.is_known {
                 true => known.push(series),
-                false if culprits.suspicion(series.culprit(), self.began) == Suspicion::None => {
+                false if quarantine.suspicion(series.culprit(), self.began) == Suspicion::None => {
                     good.push(series)
                 }
                 false => suspected.push(series),
             }
         }
-        drop(culprits);
+        drop(quarantine);
         let known = match has_bad_scrape {
             true => self.send(known, Next::SplitScrapes),
             false => self.send_known(known, CULPRIT_REQUESTS),
@@ -163,8 +163,11 @@ impl<'a> SeriesSearch<'a> {
                 return Ok(part);
             };
             let permit = self.requests.acquire().await;
-            let is_suspected =
-                self.lane.culprits().suspicion(first.culprit(), self.began) != Suspicion::None;
+            let is_suspected = self
+                .lane
+                .quarantine()
+                .suspicion(first.culprit(), self.began)
+                != Suspicion::None;
             let tries = self.delivery.tries();
             let mut tries = if is_suspected {
                 tries.beyond_limit()
@@ -244,7 +247,10 @@ impl<'a> SeriesSearch<'a> {
             return Ok([left, rest].concat());
         }
         let is_refused = |series: &Series| {
-            self.lane.culprits().suspicion(series.culprit(), self.began) != Suspicion::None
+            self.lane
+                .quarantine()
+                .suspicion(series.culprit(), self.began)
+                != Suspicion::None
         };
         if !tested.iter().all(is_refused) {
             return self.send(rest, Next::SplitSeries).await;
@@ -276,14 +282,16 @@ impl<'a> SeriesSearch<'a> {
             return Ok(part);
         }
         self.delivery.give_up(&request, refused);
-        self.lane.culprits().refused(part[0].culprit(), self.began);
+        self.lane
+            .quarantine()
+            .refused(part[0].culprit(), self.began);
         Ok(Vec::new())
     }
 
     fn forget(&self, part: &[Series]) {
-        let mut culprits = self.lane.culprits();
+        let mut quarantine = self.lane.quarantine();
         part.iter()
-            .for_each(|series| culprits.forget(series.culprit()));
+            .for_each(|series| quarantine.forget(series.culprit()));
     }
 
     fn request(&self, part: &[Series]) -> Vec<Pending> {

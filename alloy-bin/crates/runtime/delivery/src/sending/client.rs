@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use super::standing::Standing;
 use crate::Rejection;
 use crate::refusals::answer::{Count, Obstacle, Verdict};
-use crate::refusals::successes::Successes;
+use crate::refusals::success_feed::SuccessFeed;
 #[cfg(feature = "otelcol")]
 use crate::settings::options::Dialect;
 use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests};
@@ -130,7 +130,7 @@ pub(crate) struct Client {
     on_too_many_requests: OnTooManyRequests,
     /// Remembers whether the endpoint refuses every request now.
     pub(crate) standing: Standing,
-    pub(crate) successes: Successes,
+    pub(crate) successes: SuccessFeed,
     /// Items that count as sent, although the endpoint may have refused them.
     pub(crate) uncertain_items: AtomicU64,
 }

@@ -15,7 +15,7 @@ use super::request::{self, Request};
 use crate::cluster::file_order::FileOrder;
 use crate::metrics::add;
 use crate::refusals::answer::Obstacle;
-use crate::refusals::successes::Subscription;
+use crate::refusals::success_feed::Subscription;
 use crate::refusals::tenants::Tenants;
 use crate::settings::options::{Form, Options};
 use crate::wal::endpoint_log::{EndpointLog, now_ms};

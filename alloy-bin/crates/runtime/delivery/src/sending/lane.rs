@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::delivery::Delivery;
 use crate::cluster::file_order::FileOrder;
-use crate::refusals::apart::Apart;
-use crate::refusals::culprits::Culprits;
+use crate::refusals::bisection::Bisection;
+use crate::refusals::quarantine::Quarantine;
 use crate::settings::options::Options;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
@@ -61,7 +61,7 @@ impl Pending {
 pub(crate) struct Lane {
     queue: Mutex<Queue>,
     changed: Notify,
-    culprits: Mutex<Culprits>,
+    quarantine: Mutex<Quarantine>,
 }
 
 #[derive(Default)]
@@ -100,8 +100,8 @@ impl Lane {
             .for_each(|pending| queue.records.push_front(pending));
     }
 
-    pub(crate) fn culprits(&self) -> MutexGuard<'_, Culprits> {
-        self.culprits
+    pub(crate) fn quarantine(&self) -> MutexGuard<'_, Quarantine> {
+        self.quarantine
             .lock()
             .expect("no code panics while holding it")
     }
@@ -118,7 +118,7 @@ impl Lane {
             .run_until_cancelled(self.next_batch(&delivery.options, &mut flushes))
             .await
         {
-            Apart::deliver(delivery, self, batch).await;
+            Bisection::deliver(delivery, self, batch).await;
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
-use crate::wal::succession;
+use crate::wal::reassignment;
 use crate::wal::unowned::Unowned;
 use alloy_config::{
     Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, check_backoff,
@@ -99,7 +99,7 @@ impl EndpointBlock {
         storage: &Path,
         endpoints: impl Iterator<Item = &'e EndpointBlock>,
     ) -> anyhow::Result<Vec<Unowned>> {
-        succession::succeed(storage, &endpoints.collect::<Vec<_>>())
+        reassignment::reassign(storage, &endpoints.collect::<Vec<_>>())
     }
 
     /// The endpoint's name for labels, log lines and the folder of the log.

@@ -264,7 +264,7 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
     world.receiver.answer_next(vec![limit; 8]);
     let outbox = world.open().await;
     outbox
-        .accept(&[apart::scrape(7, 1, 4000, &[])])
+        .accept(&[bisection::scrape(7, 1, 4000, &[])])
         .await
         .unwrap();
     accept(&outbox, 2..3).await;

@@ -7,7 +7,7 @@
 //! | `copies.rs` | finds the copy of a damaged base |
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
-//! | `succession.rs` | which endpoint gets the log of an endpoint that was removed |
+//! | `reassignment.rs` | which endpoint gets the log of an endpoint that was removed |
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
 //! | `stored.rs` | reads the bodies in a log for tools, without opening it |
@@ -23,7 +23,7 @@ pub(crate) mod journal;
 pub(crate) mod keeper;
 pub(crate) mod ledger;
 pub(crate) mod open_logs;
+pub(crate) mod reassignment;
 pub(crate) mod record;
 pub(crate) mod stored;
-pub(crate) mod succession;
 pub(crate) mod unowned;

@@ -163,7 +163,7 @@ const IN_FOLDERS: &[(&str, &str)] = &[
     ("alloy_delivery::otlp", "alloy_delivery::sending::otlp"),
     (
         "alloy_delivery::succession",
-        "alloy_delivery::wal::succession",
+        "alloy_delivery::wal::reassignment",
     ),
 ];
 
@@ -358,6 +358,11 @@ mod tests {
             &[("alloy_delivery::keeper", 2)],
             "alloy_delivery::wal::budget",
             0,
+        );
+        check(
+            &[("alloy_bin::outbox::succession", 2)],
+            "alloy_delivery::wal::reassignment",
+            2,
         );
         // The name of the crate itself covers all of it.
         check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);

@@ -34,7 +34,7 @@ struct Names {
 
 /// Assigns the logs below `storage` to the endpoints of the component. Returns the logs that
 /// contain undelivered data and are assigned to no endpoint.
-pub(crate) fn succeed(
+pub(crate) fn reassign(
     storage: &Path,
     endpoints: &[&EndpointBlock],
 ) -> anyhow::Result<Vec<Unowned>> {
@@ -82,16 +82,16 @@ pub(crate) fn succeed(
     });
     let gone_names: Vec<String> = gone.iter().map(|(name, _)| name.clone()).collect();
     let mut unowned = Vec::new();
-    for ((name, content), heir) in gone.iter().zip(heirs(&gone_names, &new)) {
+    for ((name, content), replacement) in gone.iter().zip(replacements(&gone_names, &new)) {
         let path = wal.join(name);
-        if let Some(heir) = heir {
-            let to = wal.join(&heir);
+        if let Some(replacement) = replacement {
+            let to = wal.join(&replacement);
             fs::rename(&path, &to)
                 .with_context(|| format!("cannot rename the WAL {}", path.display()))?;
             let _ = fs::remove_file(to.join(MARK));
             tracing::info!(
                 from = name,
-                to = heir,
+                to = replacement,
                 "an endpoint goes on with the WAL of the one that it replaces"
             );
             continue;
@@ -120,21 +120,21 @@ pub(crate) fn succeed(
 
 /// Finds the new endpoint that gets each log of a removed endpoint. The endpoint is given by its
 /// folder name.
-fn heirs(gone: &[String], new: &[Names]) -> Vec<Option<String>> {
-    let mut heirs: Vec<Option<String>> = vec![None; gone.len()];
+fn replacements(gone: &[String], new: &[Names]) -> Vec<Option<String>> {
+    let mut replacements: Vec<Option<String>> = vec![None; gone.len()];
     let mut new: Vec<&Names> = new.iter().collect();
     // The first choice is an endpoint with the same URL that was given a name.
-    for (log, heir) in gone.iter().zip(&mut heirs) {
+    for (log, replacement) in gone.iter().zip(&mut replacements) {
         if let Some(index) = new.iter().position(|names| names.by_url == *log) {
-            *heir = Some(new.remove(index).own.clone());
+            *replacement = Some(new.remove(index).own.clone());
         }
     }
     let open: Vec<usize> = (0..gone.len())
-        .filter(|index| heirs[*index].is_none())
+        .filter(|index| replacements[*index].is_none())
         .collect();
     if let ([log], [names]) = (open.as_slice(), new.as_slice()) {
-        heirs[*log] = Some(names.own.clone());
-        return heirs;
+        replacements[*log] = Some(names.own.clone());
+        return replacements;
     }
     for index in &open {
         let Some(host) = host(&gone[*index]) else {
@@ -149,10 +149,10 @@ fn heirs(gone: &[String], new: &[Names]) -> Vec<Option<String>> {
             .filter(|names| self::host(&names.by_url) == Some(host))
             .collect();
         if let (1, [names]) = (before, after.as_slice()) {
-            heirs[*index] = Some(names.own.clone());
+            replacements[*index] = Some(names.own.clone());
         }
     }
-    heirs
+    replacements
 }
 
 /// The host in the folder name of an endpoint without a name: `HOST_PORT-HASH`.
@@ -186,7 +186,7 @@ mod tests {
                 .iter()
                 .map(|name| name.map(str::to_owned))
                 .collect();
-            assert_eq!(heirs(&gone, &new), expected, "{gone:?} {new:?}");
+            assert_eq!(replacements(&gone, &new), expected, "{gone:?} {new:?}");
         };
         let (a, a2, b, b2) = (
             "a_9009-00000001",

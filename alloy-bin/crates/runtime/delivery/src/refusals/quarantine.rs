@@ -1,5 +1,5 @@
 //! Remembers the series and sources whose data an endpoint has refused, so that each request does not have to be split
-//! again to find them.
+//! again to find them. Each of them is called a culprit.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(crate) enum Suspicion {
 
 /// The culprits of one lane, by the lane keys of their records.
 #[derive(Debug, Default)]
-pub(crate) struct Culprits {
+pub(crate) struct Quarantine {
     sources: HashMap<u64, HashMap<Option<SeriesKey>, Refusals>>,
     count: usize,
     swept: Option<Instant>,
@@ -46,7 +46,7 @@ struct Refusals {
     last: Instant,
 }
 
-impl Culprits {
+impl Quarantine {
     /// Returns true if the source or one of its series is a culprit.
     pub(crate) fn has(&self, source: u64) -> bool {
         self.sources.contains_key(&source)
@@ -120,34 +120,34 @@ mod tests {
 
     #[test]
     fn a_culprit_is_known_after_two_searches_for_as_long_as_it_was_refused() {
-        let (mut culprits, start, culprit) = (Culprits::default(), Instant::now(), (7, None));
+        let (mut quarantine, start, culprit) = (Quarantine::default(), Instant::now(), (7, None));
         let at = |seconds| start + Duration::from_secs(seconds);
-        culprits.refused(culprit, at(0));
-        culprits.refused(culprit, at(0));
-        assert_eq!(culprits.suspicion(culprit, at(1)), Suspicion::Suspected);
+        quarantine.refused(culprit, at(0));
+        quarantine.refused(culprit, at(0));
+        assert_eq!(quarantine.suspicion(culprit, at(1)), Suspicion::Suspected);
         for (refused, known_until) in [(15, 75), (75, 150), (1000, 1600)] {
-            culprits.refused(culprit, at(refused));
+            quarantine.refused(culprit, at(refused));
             assert_eq!(
-                culprits.suspicion(culprit, at(known_until - 1)),
+                quarantine.suspicion(culprit, at(known_until - 1)),
                 Suspicion::Known
             );
             assert_eq!(
-                culprits.suspicion(culprit, at(known_until)),
+                quarantine.suspicion(culprit, at(known_until)),
                 Suspicion::Suspected
             );
         }
-        culprits.sweep(at(2800));
-        assert_eq!(culprits.suspicion(culprit, at(2800)), Suspicion::None);
+        quarantine.sweep(at(2800));
+        assert_eq!(quarantine.suspicion(culprit, at(2800)), Suspicion::None);
     }
 
     #[test]
     fn the_number_of_culprits_is_limited() {
-        let (mut culprits, now) = (Culprits::default(), Instant::now());
+        let (mut quarantine, now) = (Quarantine::default(), Instant::now());
         let last = CULPRITS_MAX as u64;
-        (0..=last).for_each(|source| culprits.refused((source, None), now));
-        assert!(culprits.has(last - 1) && !culprits.has(last));
-        culprits.forget((0, None));
-        culprits.refused((last, None), now);
-        assert!(culprits.has(last) && !culprits.has(0));
+        (0..=last).for_each(|source| quarantine.refused((source, None), now));
+        assert!(quarantine.has(last - 1) && !quarantine.has(last));
+        quarantine.forget((0, None));
+        quarantine.refused((last, None), now);
+        assert!(quarantine.has(last) && !quarantine.has(0));
     }
 }

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use tokio::time::Instant;
 
 use super::by_series::SeriesSearch;
-use super::culprits::{Culprit, Suspicion};
-use super::witness::Witnesses;
+use super::probe::Probes;
+use super::quarantine::{Culprit, Suspicion};
 use crate::Rejection;
 use crate::sending::delivery::{Closing, Delivery, Extent, Refused, Sent, Tries, items};
 use crate::sending::lane::{Lane, Pending};
@@ -34,39 +34,39 @@ enum Stage {
 }
 
 /// The delivery of one batch.
-pub(crate) struct Apart<'a> {
+pub(crate) struct Bisection<'a> {
     delivery: &'a Delivery,
     lane: &'a Lane,
     began: Instant,
     /// The parts that still have to be sent; the last one is next.
     rest: Vec<(Vec<Pending>, Stage)>,
     may_search_series: bool,
-    witnesses: Witnesses,
+    probes: Probes,
     /// The number of dropped items of each source, or `None` if the endpoint has taken some.
     dropped: HashMap<u64, Option<u64>>,
 }
 
-impl<'a> Apart<'a> {
+impl<'a> Bisection<'a> {
     /// Sends the records until the endpoint has taken or refused each, or the sender closes.
     pub(crate) async fn deliver(delivery: &'a Delivery, lane: &'a Lane, batch: Vec<Pending>) {
-        let mut apart = Apart {
+        let mut bisection = Bisection {
             delivery,
             lane,
             began: Instant::now(),
             rest: vec![(batch, Stage::Whole)],
             may_search_series: delivery.policy.has_series,
-            witnesses: Witnesses::default(),
+            probes: Probes::default(),
             dropped: HashMap::new(),
         };
-        lane.culprits().sweep(apart.began);
-        while let Some((part, stage)) = apart.rest.pop() {
-            if apart.send(part, stage).await.is_err() {
+        lane.quarantine().sweep(bisection.began);
+        while let Some((part, stage)) = bisection.rest.pop() {
+            if bisection.send(part, stage).await.is_err() {
                 return;
             }
         }
-        for (source, dropped) in apart.dropped {
+        for (source, dropped) in bisection.dropped {
             if dropped.is_some_and(|items| items >= SOURCE_ITEMS_MIN) {
-                lane.culprits().refused((source, None), apart.began);
+                lane.quarantine().refused((source, None), bisection.began);
             }
         }
     }
@@ -74,7 +74,7 @@ impl<'a> Apart<'a> {
     async fn send(&mut self, mut part: Vec<Pending>, stage: Stage) -> Result<(), Closing> {
         let has_culprits = part
             .iter()
-            .any(|pending| self.lane.culprits().has(pending.piece.lane));
+            .any(|pending| self.lane.quarantine().has(pending.piece.lane));
         if has_culprits && stage != Stage::Failing && self.search_series(&mut part, None).await? {
             return Ok(());
         }
@@ -145,10 +145,10 @@ impl<'a> Apart<'a> {
         extent: Extent<'_>,
         tries: &mut Tries,
     ) -> Result<Sent, Closing> {
-        let mut needs_witness = false;
+        let mut needs_probe = false;
         loop {
             let mut successes = self.delivery.successes(&part[0].piece);
-            if needs_witness {
+            if needs_probe {
                 let is_last_step = self.is_last_step(part);
                 let mut queued = self.lane.take_all();
                 let later = self
@@ -161,11 +161,11 @@ impl<'a> Apart<'a> {
                     true => (part.as_slice(), later.collect()),
                     false => (&[][..], [&mut *part].into_iter().chain(later).collect()),
                 };
-                let sent = self.witnesses.send(self.delivery, earlier, parts).await;
+                let sent = self.probes.send(self.delivery, earlier, parts).await;
                 self.lane.put_back(queued);
                 sent?;
             }
-            needs_witness = true;
+            needs_probe = true;
             let works = tokio::time::timeout(tries.take_wait(), successes.next());
             let works = self
                 .delivery
@@ -206,7 +206,7 @@ impl<'a> Apart<'a> {
             if let (1, Some(series)) = (items(&part), self.culprits_in(&part)) {
                 series
                     .into_iter()
-                    .for_each(|culprit| self.lane.culprits().refused(culprit, self.began));
+                    .for_each(|culprit| self.lane.quarantine().refused(culprit, self.began));
             }
             return;
         }
@@ -227,11 +227,11 @@ impl<'a> Apart<'a> {
         if items(part) == 0 || second.is_none() && first.is_some_and(is_indivisible) {
             return true;
         }
-        if !first.is_some_and(|first| self.lane.culprits().has(first.piece.lane)) {
+        if !first.is_some_and(|first| self.lane.quarantine().has(first.piece.lane)) {
             return false;
         }
         let is_known =
-            |culprit| self.lane.culprits().suspicion(culprit, self.began) == Suspicion::Known;
+            |culprit| self.lane.quarantine().suspicion(culprit, self.began) == Suspicion::Known;
         let is_one_unit = second.is_none() || self.delivery.policy.has_series;
         is_one_unit
             && self
@@ -259,7 +259,7 @@ impl<'a> Apart<'a> {
     fn note_taken(&mut self, part: &[Pending]) {
         for pending in part {
             self.dropped.insert(pending.piece.lane, None);
-            self.lane.culprits().forget((pending.piece.lane, None));
+            self.lane.quarantine().forget((pending.piece.lane, None));
         }
     }
 }

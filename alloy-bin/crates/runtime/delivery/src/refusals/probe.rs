@@ -1,5 +1,5 @@
-//! Tells an outage from data that always fails: a single item is sent ahead of the failing request. An empty request
-//! would prove nothing, because backends answer it without their storage.
+//! Tells an outage from data that always fails: a single item, the probe, is sent ahead of the failing request. An
+//! empty request would prove nothing, because backends answer it without their storage.
 
 use std::collections::HashSet;
 
@@ -12,16 +12,16 @@ use alloy_formats::{Part, SeriesKey, SeriesList};
 /// The most records that are decompressed to find a series that may be sent ahead.
 const RECORDS_MAX: usize = 256;
 
-/// The choice of witnesses for one batch.
+/// The choice of probes for one batch.
 #[derive(Default)]
-pub(crate) struct Witnesses {
-    /// The number of items before the next witness. It doubles with each failure, because bad items come in runs.
+pub(crate) struct Probes {
+    /// The number of items before the next probe. It doubles with each failure, because bad items come in runs.
     distance: u64,
 }
 
 /// An item, and the rest of its record.
-struct Witness {
-    /// The place of the record among all that may have the witness.
+struct Probe {
+    /// The place of the record among all that may have the probe.
     record: usize,
     item: Part,
     rest: Vec<Part>,
@@ -29,7 +29,7 @@ struct Witness {
     is_last: bool,
 }
 
-impl Witnesses {
+impl Probes {
     /// Sends one item of `parts` once, and removes it there if the endpoint takes it. `earlier` are the undelivered
     /// records before these parts.
     pub(crate) async fn send(
@@ -39,16 +39,16 @@ impl Witnesses {
         mut parts: Vec<&mut Vec<Pending>>,
     ) -> Result<(), Closing> {
         let records: Vec<&Pending> = parts.iter().flat_map(|part| part.iter()).collect();
-        let witness = match delivery.policy.has_series {
+        let probe = match delivery.policy.has_series {
             true => series_at(self.distance, earlier, &records),
             false => item_at(self.distance, &records, &delivery.options.batching.form),
         };
-        let Some(Witness {
+        let Some(Probe {
             mut record,
             item,
             mut rest,
             is_last,
-        }) = witness
+        }) = probe
         else {
             return Ok(());
         };
@@ -64,7 +64,7 @@ impl Witnesses {
             self.distance = if is_last { 0 } else { 2 * self.distance + 1 };
             return Ok(());
         }
-        // The next witness is needed for an item that is one closer to the good ones.
+        // The next probe is needed for an item that is one closer to the good ones.
         self.distance = self.distance.saturating_sub(1);
         for part in &mut parts {
             if let Some(pending) = part.get_mut(record) {
@@ -84,7 +84,7 @@ impl Witnesses {
 }
 
 /// Returns the item at this distance, or the last one.
-fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Witness> {
+fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Probe> {
     let total: u64 = records
         .iter()
         .map(|pending| u64::from(pending.piece.items))
@@ -103,7 +103,7 @@ fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Witness> 
         place,
         form,
     );
-    Some(Witness {
+    Some(Probe {
         record,
         item,
         rest,
@@ -112,8 +112,8 @@ fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Witness> 
 }
 
 /// Returns the series at this distance, or the last one. Only the oldest undelivered sample of a series counts, so a
-/// witness never makes another sample late.
-fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option<Witness> {
+/// probe never makes another sample late.
+fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option<Probe> {
     let read = |pending: &Pending| SeriesList::read(&pending.piece.body);
     let mut seen: HashSet<SeriesKey> = HashSet::new();
     earlier
@@ -142,7 +142,7 @@ fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option
         .then(|| list.part(others))
         .into_iter()
         .collect();
-    Some(Witness {
+    Some(Probe {
         record,
         item: list.part([place]),
         rest,

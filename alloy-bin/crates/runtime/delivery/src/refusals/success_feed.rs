@@ -10,7 +10,7 @@ use super::tenants::Tenant;
 const CAPACITY: usize = 16;
 
 /// The successful requests to an endpoint.
-pub(crate) struct Successes(broadcast::Sender<Request>);
+pub(crate) struct SuccessFeed(broadcast::Sender<Request>);
 
 /// The successful requests that prove that a failing one does not fail because of an outage.
 pub(crate) struct Subscription {
@@ -26,13 +26,13 @@ struct Request {
     began: Instant,
 }
 
-impl Default for Successes {
+impl Default for SuccessFeed {
     fn default() -> Self {
-        Successes(broadcast::Sender::new(CAPACITY))
+        SuccessFeed(broadcast::Sender::new(CAPACITY))
     }
 }
 
-impl Successes {
+impl SuccessFeed {
     pub(crate) fn publish(&self, tenant: Tenant, backend: Option<Uri>, began: Instant) {
         // An error means that no request is failing.
         let _ = self.0.send(Request {
