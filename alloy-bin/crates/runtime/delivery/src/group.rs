@@ -234,7 +234,7 @@ impl<X> Group<X> {
             tasks.spawn(essential(watch_log(reporter.outboxes[index].clone())));
             tasks.spawn(essential(async move {
                 let outbox = &reporter.outboxes[index];
-                let mut endpoint = outbox.sender.standing().subscribe();
+                let mut endpoint = outbox.sender.endpoint_status().subscribe();
                 let mut disk = outbox.endpoint_log.disk_trouble();
                 let mut refusal = outbox.endpoint_log.refusal();
                 let mut gone = outbox.logs.order.gone.subscribe();
@@ -277,7 +277,7 @@ async fn watch_log(outbox: Outbox) {
     let (folder, gone) = (&outbox.sender.options.directory, Condition::default());
     let (mut backlog, condition, mut dropped) = (Backlog::default(), Condition::default(), 0);
     loop {
-        let (state, ledger) = (outbox.log(), &outbox.endpoint_log.ledger);
+        let (state, account) = (outbox.log(), &outbox.endpoint_log.account);
         match backlog.check(
             &state,
             outbox.sender.options.batching.deadline,
@@ -289,7 +289,7 @@ async fn watch_log(outbox: Outbox) {
             None => _ = condition.clear(),
         }
         // Records that were read before they were dropped are still sent.
-        if state.dropped_records > dropped && ledger.unread(ledger.stored()) > 0 {
+        if state.dropped_records > dropped && account.unread(account.stored()) > 0 {
             outbox.endpoint_log.report_dropped(state.dropped_records);
         }
         dropped = state.dropped_records;

@@ -65,8 +65,8 @@ pub use wal::journal::StoredRecord as Found;
 use cluster::leaving::Leaving;
 use cluster::logs::Logs;
 use sending::sender::{Sender, Sending};
+use wal::account;
 use wal::endpoint_log::{EndpointLog, items};
-use wal::ledger;
 
 /// The reason why an outbox could not be opened or accepts no data.
 #[derive(Debug, thiserror::Error)]
@@ -252,8 +252,8 @@ impl Outbox {
                 }
                 let detail = format_args!("{bytes} bytes, of which {bytes_max} are allowed");
                 self.endpoint_log
-                    .ledger
-                    .turn_away(&ledger::OVERSIZED, items(group), detail);
+                    .account
+                    .turn_away(&account::OVERSIZED, items(group), detail);
                 self.figures().rejected(items(group), Rejection::TooLarge);
             }
         })
@@ -274,7 +274,7 @@ impl Outbox {
             return;
         }
         // Waiting for a backlog would only keep the next owner from working.
-        let is_in_vain = self.sender.standing().is_away() || order.is_behind(&self.sender);
+        let is_in_vain = self.sender.endpoint_status().is_away() || order.is_behind(&self.sender);
         if !self
             .sender
             .flush(if is_in_vain { Duration::ZERO } else { patience })
@@ -316,7 +316,7 @@ impl Outbox {
             Some(leaving) => leaving.send(patience).await,
             None => self.logs.flush(patience).await,
         }
-        let answer = if self.sender.standing().is_away() {
+        let answer = if self.sender.endpoint_status().is_away() {
             AWAY_PATIENCE
         } else {
             ANSWER_PATIENCE
@@ -404,7 +404,7 @@ impl Outbox {
         let disk = self.endpoint_log.disk_trouble().borrow().clone();
         let disk =
             disk.map(|error| format!("the WAL cannot be written, new data is refused: {error}"));
-        let endpoint = self.sender.standing().trouble();
+        let endpoint = self.sender.endpoint_status().trouble();
         let endpoint =
             endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the WAL"));
         let troubles: Vec<String> = disk.into_iter().chain(endpoint).collect();
@@ -420,7 +420,7 @@ impl Outbox {
             "refused"
         };
         let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
-        let outage = self.sender.standing().delay();
+        let outage = self.sender.endpoint_status().delay();
         let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the WAL"));
         let delays: Vec<String> = refusal
             .into_iter()

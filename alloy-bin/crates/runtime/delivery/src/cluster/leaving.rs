@@ -51,7 +51,7 @@ impl Leaving<'_> {
             records = left;
             let is_over = match self.destination.staying_members().is_empty() {
                 true => now >= give_up_at.min(self.deadline.max(began + HAND_OVER_TIME_MIN)),
-                false => now >= hand_over_at || self.logs.own.standing().is_away(),
+                false => now >= hand_over_at || self.logs.own.endpoint_status().is_away(),
             };
             if is_over {
                 return;

@@ -116,7 +116,7 @@ impl Order {
         let state = own.endpoint_log.state();
         // Held records are released on all members at once, so each has to know which ones the others hold.
         let is_late = own.gate.is_holding() || state.lag > own.options.batching.deadline + LAG_MAX;
-        if is_late || own.standing().is_away() {
+        if is_late || own.endpoint_status().is_away() {
             self.fall_behind(own);
         }
         let all = logs.all();
@@ -163,7 +163,7 @@ impl Order {
                 .sent_items
                 .load(Ordering::Relaxed)
                 > 0;
-            destination.tick(has_sent && !logs.own.standing().is_away());
+            destination.tick(has_sent && !logs.own.endpoint_status().is_away());
             let before = std::mem::replace(&mut statuses, destination.statuses());
             log_changes(logs.own.name(), &before, &statuses);
             let gone: Vec<_> = statuses

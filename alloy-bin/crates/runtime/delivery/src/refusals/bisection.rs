@@ -185,7 +185,7 @@ impl<'a> Bisection<'a> {
                     break;
                 }
                 if count == CONFIRMATIONS || !self.is_last_step(part) {
-                    self.delivery.client.standing.takes();
+                    self.delivery.client.endpoint_status.takes();
                     return Ok(sent);
                 }
                 tries.take_wait();

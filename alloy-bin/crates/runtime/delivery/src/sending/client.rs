@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, heade
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
-use super::standing::Standing;
+use super::endpoint_status::EndpointStatus;
 use crate::Rejection;
 use crate::refusals::answer::{Count, Obstacle, Verdict};
 use crate::refusals::success_feed::SuccessFeed;
@@ -129,7 +129,7 @@ pub(crate) struct Client {
     endpoint: Endpoint,
     on_too_many_requests: OnTooManyRequests,
     /// Remembers whether the endpoint refuses every request now.
-    pub(crate) standing: Standing,
+    pub(crate) endpoint_status: EndpointStatus,
     pub(crate) successes: SuccessFeed,
     /// Items that count as sent, although the endpoint may have refused them.
     pub(crate) uncertain_items: AtomicU64,
@@ -138,12 +138,12 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
         let http = HttpClient::new(&endpoint.http);
-        let (standing, successes, uncertain_items) = Default::default();
+        let (endpoint_status, successes, uncertain_items) = Default::default();
         Client {
             http,
             endpoint,
             on_too_many_requests,
-            standing,
+            endpoint_status,
             successes,
             uncertain_items,
         }

@@ -18,8 +18,8 @@ use crate::refusals::answer::Obstacle;
 use crate::refusals::success_feed::Subscription;
 use crate::refusals::tenants::Tenants;
 use crate::settings::options::{Form, Options};
+use crate::wal::account::SENT_ELSEWHERE;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
-use crate::wal::ledger::SENT_ELSEWHERE;
 use crate::{Clear, Piece, Policy, Rejection};
 use alloy_formats::compress;
 
@@ -232,7 +232,7 @@ impl Delivery {
     /// Acknowledges a record whose items another member sends.
     pub(crate) fn leave_to_other(&self, position: Option<u64>, piece: &Piece) {
         self.endpoint_log
-            .ledger
+            .account
             .discard(&SENT_ELSEWHERE, piece.items.into(), "");
         if let Some(position) = position {
             self.acknowledge(position, piece);
@@ -417,7 +417,7 @@ impl Delivery {
         metrics.request_seconds.observe(began.elapsed());
         add(&metrics.requests, 1);
         if let Outcome::Taken { rejected, .. } = &outcome {
-            self.client.standing.takes();
+            self.client.endpoint_status.takes();
             self.tenants.takes(&piece.tenant, began);
             // A backend that finds no valid item in a request answers without its storage.
             if rejected.is_none() || items(batch) > 1 {
@@ -441,7 +441,7 @@ impl Delivery {
         if tries.repeat == Repeat::Never {
             return Some(Sent::Failing(Refused::new(why, Rejection::Other)));
         }
-        self.client.standing.refuses(obstacle, &why);
+        self.client.endpoint_status.refuses(obstacle, &why);
         add(&self.endpoint_log.metrics().retried_items, items(batch));
         let failures = tries.failures();
         if failures.is_power_of_two()

@@ -10,11 +10,12 @@
 //! | `request.rs` | joins records into the body of a request |
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
-//! | `standing.rs` | whether an endpoint takes data, for health and metrics |
+//! | `endpoint_status.rs` | whether an endpoint takes data, for health and metrics |
 
 pub(crate) mod backoff;
 pub(crate) mod client;
 pub(crate) mod delivery;
+pub(crate) mod endpoint_status;
 pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
@@ -22,5 +23,4 @@ pub(crate) mod prepared_bases;
 pub(crate) mod reader;
 pub(crate) mod request;
 pub(crate) mod sender;
-pub(crate) mod standing;
 pub(crate) mod tenant_lanes;

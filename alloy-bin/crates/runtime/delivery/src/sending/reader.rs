@@ -81,7 +81,7 @@ impl Reader {
                 tokio::time::sleep(HELD_INTERVAL).await;
                 continue;
             }
-            let stored = endpoint_log.ledger.stored();
+            let stored = endpoint_log.account.stored();
             let items = endpoint_log.read(next).await;
             if items.is_empty() {
                 if next >= endpoint_log.written_end() && !self.has_deferred && !gate.is_holding() {

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::client::{Client, TENANT};
 use super::delivery::Delivery;
+use super::endpoint_status::EndpointStatus;
 use super::reader::Reader;
-use super::standing::Standing;
 use crate::cluster::order::{Gate, Index};
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::{Clearance, Options, Piece, Policy};
@@ -108,8 +108,8 @@ impl Sender {
         self.options.endpoint.headers.get(TENANT)?.to_str().ok()
     }
 
-    pub(crate) fn standing(&self) -> &Standing {
-        &self.delivery.client.standing
+    pub(crate) fn endpoint_status(&self) -> &EndpointStatus {
+        &self.delivery.client.endpoint_status
     }
 
     pub(crate) fn wants_newer(&self) -> bool {
@@ -123,7 +123,7 @@ impl Sender {
 
     /// Writes the metrics of the endpoint's answers.
     pub(crate) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        self.standing().collect(page, labels);
+        self.endpoint_status().collect(page, labels);
         page.labelled(labels, |page| {
             write_metrics! { page,
                 /// Items that count as sent, of requests that the endpoint stored in part without saying how much it refused.

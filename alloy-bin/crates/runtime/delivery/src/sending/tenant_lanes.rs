@@ -158,7 +158,7 @@ impl TenantLanes {
             }));
             lane
         });
-        self.log.endpoint_log.ledger.read(piece.items.into());
+        self.log.endpoint_log.account.read(piece.items.into());
         lane.push(Pending {
             position: Some(position),
             piece,

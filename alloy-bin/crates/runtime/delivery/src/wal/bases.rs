@@ -25,7 +25,7 @@ use alloy_formats::reference_samples;
 use alloy_wal::{ConsumerId, Position};
 use bytes::Bytes;
 
-use super::keeper::Round;
+use super::flusher::Round;
 use super::record::Refers;
 use crate::Piece;
 use crate::sending::prepared_bases::PreparedBases;

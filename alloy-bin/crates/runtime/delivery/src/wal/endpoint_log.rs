@@ -1,5 +1,5 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
-//! disk: the thread in `keeper.rs` does. `endpoint_log/accepting.rs` stores records,
+//! disk: the thread in `flusher.rs` does. `endpoint_log/accepting.rs` stores records,
 //! `endpoint_log/losses.rs` counts those that do not arrive, and `endpoint_log/records.rs` makes records of pieces, and pieces of records.
 
 mod accepting;
@@ -25,11 +25,11 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::accepting::{first_group, items};
+use super::account::WalAccount;
 use super::bases::{self, Bases};
 use super::budget;
 use super::copies::Copies;
-use super::keeper::Keeper;
-use super::ledger::Ledger;
+use super::flusher::Flusher;
 use crate::metrics::EndpointMetrics;
 use crate::settings::options::WithPoints;
 use crate::{LogLimits, LogState, Options};
@@ -81,12 +81,12 @@ pub(crate) struct EndpointLog {
     acknowledged: watch::Sender<()>,
     /// The last note of what is acknowledged, until it is written.
     note: AsyncMutex<Option<tokio::task::JoinHandle<()>>>,
-    keeper: Keeper,
-    keeper_thread: Mutex<Option<JoinHandle<()>>>,
+    flusher: Flusher,
+    flusher_thread: Mutex<Option<JoinHandle<()>>>,
     /// Cancelled when the thread has ended: records that are only staged will then never be
     /// written.
     ended: CancellationToken,
-    pub(crate) ledger: Ledger,
+    pub(crate) account: WalAccount,
     /// The records before this position are from an earlier run.
     opened_at: Position,
     /// True if the reader has passed damaged records whose items are not counted as lost yet.
@@ -187,15 +187,15 @@ impl EndpointLog {
             }
             None => None,
         };
-        let keeper = Keeper::new(name, limits.sync_interval);
+        let flusher = Flusher::new(name, limits.sync_interval);
         let thread = std::thread::Builder::new().name("log".to_owned());
-        let (thread_wal, thread_keeper) = (wal.clone(), keeper.clone());
+        let (thread_wal, thread_flusher) = (wal.clone(), flusher.clone());
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
         let account = Account::current();
         let handle = thread.spawn(move || {
             let _end = end;
-            account.enter(|| thread_keeper.keep(&thread_wal));
+            account.enter(|| thread_flusher.run(&thread_wal));
         })?;
         Ok(EndpointLog {
             opened_at: wal.watermarks().written,
@@ -208,10 +208,10 @@ impl EndpointLog {
             upgraded_at: 0,
             is_optional: AtomicBool::new(false),
             dropped_before,
-            keeper,
-            keeper_thread: Mutex::new(Some(handle)),
+            flusher,
+            flusher_thread: Mutex::new(Some(handle)),
             ended,
-            ledger: Ledger::new(name),
+            account: WalAccount::new(name),
             has_damage: AtomicBool::new(false),
             refusal: watch::Sender::new(None),
             released_at_refusal: Mutex::default(),
@@ -224,7 +224,7 @@ impl EndpointLog {
     /// The reason why the disk cannot be written, or `None` if it can. The receiver is notified of
     /// changes.
     pub(crate) fn disk_trouble(&self) -> watch::Receiver<Option<String>> {
-        self.keeper.troubles()
+        self.flusher.troubles()
     }
 
     /// The time and the reason of the last refusal, if the log has refused data lately. The receiver
@@ -323,12 +323,12 @@ impl EndpointLog {
     pub(crate) async fn note(&self) {
         let mut note = self.note.lock().await;
         finished(&mut note).await;
-        let (wal, keeper) = (self.wal.clone(), self.keeper.clone());
+        let (wal, flusher) = (self.wal.clone(), self.flusher.clone());
         *note = Some(tokio::task::spawn_blocking(move || {
             if let Err(error) = wal.note_cursors() {
                 // The only cost is a request that is sent again after a kill. Problems of the disk are
                 // reported by the thread that writes.
-                tracing::debug!(endpoint = keeper.endpoint(), %error, "cannot note what is delivered");
+                tracing::debug!(endpoint = flusher.endpoint(), %error, "cannot note what is delivered");
             }
         }));
     }
@@ -340,7 +340,7 @@ impl EndpointLog {
 
     pub(crate) fn acknowledge_all(&self, positions: Range<Position>) {
         if let Err(error) = self.wal.acknowledge(self.consumer, positions.clone()) {
-            tracing::error!(endpoint = self.keeper.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
+            tracing::error!(endpoint = self.flusher.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
         }
         // The bases must not keep the only segment of a full disk.
         if self.wal.lacks_space() {
@@ -392,12 +392,12 @@ impl EndpointLog {
     /// Records that are accepted later are refused.
     pub(crate) async fn close(&self) {
         let handle = self
-            .keeper_thread
+            .flusher_thread
             .lock()
             .expect("no code panics while holding it")
             .take();
         let Some(handle) = handle else { return };
-        self.keeper.stop();
+        self.flusher.stop();
         handle.thread().unpark();
         let _ = tokio::task::spawn_blocking(move || handle.join()).await;
         while Arc::strong_count(&self.wal) > 1 {
@@ -424,7 +424,7 @@ impl EndpointLog {
         match result {
             Ok(items) => items,
             Err(error) => {
-                tracing::error!(endpoint = self.keeper.endpoint(), %error, position, "cannot read the WAL; trying again");
+                tracing::error!(endpoint = self.flusher.endpoint(), %error, position, "cannot read the WAL; trying again");
                 tokio::time::sleep(FAILED_WAIT).await;
                 Vec::new()
             }
@@ -442,8 +442,8 @@ impl Drop for EndpointLog {
     /// must be released before it is opened again. The wait is limited, because this may be a
     /// thread of the async runtime and the disk may hang.
     fn drop(&mut self) {
-        self.keeper.stop();
-        if let Ok(handle) = self.keeper_thread.lock()
+        self.flusher.stop();
+        if let Ok(handle) = self.flusher_thread.lock()
             && let Some(handle) = handle.as_ref()
         {
             handle.thread().unpark();

@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 
 use super::endpoint_log::{EndpointLog, Segments, first_group};
-use super::keeper::Round;
+use super::flusher::Round;
 use super::open_logs;
 use crate::{Error, LogLimits, Piece};
 use alloy_formats::telemetry::Page;

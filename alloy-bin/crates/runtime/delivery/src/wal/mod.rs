@@ -5,23 +5,23 @@
 //! | `endpoint_log.rs` | the log of one endpoint |
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
 //! | `copies.rs` | finds the copy of a damaged base |
-//! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
+//! | `flusher.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
 //! | `reassignment.rs` | which endpoint gets the log of an endpoint that was removed |
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
 //! | `stored.rs` | reads the bodies in a log for tools, without opening it |
 //! | `budget.rs` | the disk space that all logs may use together |
-//! | `ledger.rs`, `backlog.rs` | the items of a log in its component's account; a backlog as a problem |
+//! | `account.rs`, `backlog.rs` | the items of a log in its component's account; a backlog as a problem |
 
+pub(crate) mod account;
 pub(crate) mod backlog;
 pub(crate) mod bases;
 pub(crate) mod budget;
 pub(crate) mod copies;
 pub(crate) mod endpoint_log;
+pub(crate) mod flusher;
 pub(crate) mod journal;
-pub(crate) mod keeper;
-pub(crate) mod ledger;
 pub(crate) mod open_logs;
 pub(crate) mod reassignment;
 pub(crate) mod record;

@@ -153,7 +153,7 @@ const IN_FOLDERS: &[(&str, &str)] = &[
         "alloy_delivery::endpoint_log",
         "alloy_delivery::wal::endpoint_log",
     ),
-    ("alloy_delivery::keeper", "alloy_delivery::wal::keeper"),
+    ("alloy_delivery::keeper", "alloy_delivery::wal::flusher"),
     (
         "alloy_delivery::leaving",
         "alloy_delivery::cluster::leaving",
@@ -351,7 +351,7 @@ mod tests {
         );
         check(
             &[("alloy_delivery", 1), ("alloy_bin::outbox::keeper", 2)],
-            "alloy_delivery::wal::keeper",
+            "alloy_delivery::wal::flusher",
             2,
         );
         check(

@@ -8,8 +8,8 @@ use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
 use crate::metrics::add;
-use crate::wal::keeper::Round;
-use crate::wal::ledger::{LOG_FULL, LOG_FULL_LOST, Ledger};
+use crate::wal::account::{LOG_FULL, LOG_FULL_LOST, WalAccount};
+use crate::wal::flusher::Round;
 use crate::{Error, Piece, WhenFull};
 use alloy_component::Attempt;
 
@@ -34,7 +34,7 @@ impl EndpointLog {
             let accepted = async {
                 let (end, round) = self.append(group)?;
                 let mut staged = Staged {
-                    ledger: &self.ledger,
+                    account: &self.account,
                     items: items(group),
                 };
                 self.written(end, &round)
@@ -78,7 +78,7 @@ impl EndpointLog {
         for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
             self.written(*end, round).await?;
             add(&self.metrics.accepted_items, piece.items.into());
-            self.ledger.store(piece.items.into());
+            self.account.store(piece.items.into());
         }
         Ok(())
     }
@@ -121,7 +121,7 @@ impl EndpointLog {
             .lock()
             .expect("no code panics while holding it");
         let is_full = refused == Some(self.wal.watermarks().released) && !self.is_empty();
-        !is_full && self.keeper.trouble().is_none()
+        !is_full && self.flusher.trouble().is_none()
     }
 
     /// Counts the refused items. They are lost if nobody offers them again.
@@ -139,7 +139,7 @@ impl EndpointLog {
         // If the log is closed, the component's successor gets the batch.
         if !self.is_closed() {
             let is_lost = self.is_optional() || Attempt::current() == Attempt::Last;
-            self.ledger.turn_away(
+            self.account.turn_away(
                 if is_lost { &LOG_FULL_LOST } else { &LOG_FULL },
                 items,
                 error,
@@ -158,7 +158,7 @@ impl EndpointLog {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
         let staged = self
-            .keeper
+            .flusher
             .stage(|round| self.stage(pieces, round, stamp_ms));
         match staged
             .inspect_err(|_| self.make_room())
@@ -196,15 +196,15 @@ impl EndpointLog {
     }
 }
 
-/// Enters items in the ledger when it is dropped: staged records are written even if their sender stops waiting.
+/// Enters items in the account when it is dropped: staged records are written even if their sender stops waiting.
 struct Staged<'a> {
-    ledger: &'a Ledger,
+    account: &'a WalAccount,
     items: u64,
 }
 
 impl Drop for Staged<'_> {
     fn drop(&mut self) {
-        self.ledger.store(self.items);
+        self.account.store(self.items);
     }
 }
 

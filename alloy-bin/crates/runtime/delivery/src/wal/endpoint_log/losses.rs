@@ -6,14 +6,14 @@ use alloy_wal::{Gap, GapReason, Position, Record};
 
 use super::EndpointLog;
 use crate::metrics::add;
-use crate::wal::ledger::{DAMAGED, TOO_OLD};
+use crate::wal::account::{DAMAGED, TOO_OLD};
 use crate::{Piece, Rejection};
 
 impl EndpointLog {
-    /// Enters a record in the ledger if it is from an earlier run. Called when the record is read for the first time.
+    /// Enters a record in the account if it is from an earlier run. Called when the record is read for the first time.
     pub(crate) fn found(&self, record: &Record) {
         if record.position < self.opened_at {
-            self.ledger
+            self.account
                 .store(Piece::decode(&record.payload).map_or(1, |(piece, _)| piece.items.into()));
         }
     }
@@ -21,27 +21,27 @@ impl EndpointLog {
     /// Counts items that the endpoint has taken.
     pub(crate) fn sent(&self, items: u64) {
         add(&self.metrics.sent_items, items);
-        self.ledger.deliver(items);
+        self.account.deliver(items);
     }
 
     /// Counts items that the endpoint refuses for good. `why` has its words.
     pub(crate) fn rejected(&self, items: u64, reason: Rejection, why: &str) {
         self.metrics.rejected(items, reason);
-        self.ledger.discard(&reason.loss(), items, why);
+        self.account.discard(&reason.loss(), items, why);
     }
 
     /// Counts items that are too old to be sent.
     pub(crate) fn expired(&self, items: u64) {
         add(&self.metrics.expired_items, items);
-        self.ledger
+        self.account
             .discard(&TOO_OLD, items, "it was not delivered in time");
     }
 
     /// Drops a record that cannot be decoded.
     pub(crate) fn undecodable(&self, position: Position, items: u64, why: &str) {
         self.metrics.rejected(items, Rejection::Other);
-        self.ledger.read(items);
-        self.ledger
+        self.account.read(items);
+        self.account
             .discard(&DAMAGED, items, format_args!("at {position}, {why}"));
         self.acknowledge(position);
     }
@@ -52,7 +52,7 @@ impl EndpointLog {
         let records = gap.positions.end - gap.positions.start;
         if gap.reason == GapReason::Damaged {
             self.has_damage.store(true, Ordering::Relaxed);
-            self.ledger.discard(
+            self.account.discard(
                 &DAMAGED,
                 0,
                 format_args!("{records} from {} on", gap.positions.start),
@@ -65,7 +65,7 @@ impl EndpointLog {
 
     /// Reports records that the age limit has dropped. Their items are counted by [`EndpointLog::caught_up`].
     pub(crate) fn report_dropped(&self, records: u64) {
-        self.ledger.discard(
+        self.account.discard(
             &TOO_OLD,
             0,
             format_args!("the WAL has dropped {records} records"),
@@ -75,7 +75,7 @@ impl EndpointLog {
     /// Counts the items of records that are gone. The reader has reached the end that the log had with `stored` items,
     /// so it will never see those that it has not seen yet.
     pub(crate) fn caught_up(&self, stored: u64) {
-        let items = self.ledger.unread(stored);
+        let items = self.account.unread(stored);
         if items == 0 {
             return;
         }
@@ -84,8 +84,8 @@ impl EndpointLog {
             false if self.state().dropped_records > 0 => &TOO_OLD,
             false => return,
         };
-        self.ledger.read(items);
-        self.ledger
+        self.account.read(items);
+        self.account
             .discard(reason, items, "the records were gone before they were sent");
     }
 }

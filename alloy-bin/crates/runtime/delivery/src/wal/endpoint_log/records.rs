@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::EndpointLog;
 use crate::sending::prepared_bases::PreparedBase;
 use crate::wal::bases::{COMPLETE_BYTES, Limits, Link};
-use crate::wal::keeper::Round;
+use crate::wal::flusher::Round;
 use crate::wal::record::{Refers, body_and_points, has_difference};
 use crate::{Piece, Series};
 
@@ -88,7 +88,7 @@ impl EndpointLog {
         if let Some(needed) = needed
             && let Err(error) = self.wal.acknowledge(bases.consumer, 0..needed)
         {
-            tracing::error!(endpoint = self.keeper.endpoint(), %error, needed, "cannot free the WAL");
+            tracing::error!(endpoint = self.flusher.endpoint(), %error, needed, "cannot free the WAL");
         }
     }
 
@@ -141,7 +141,7 @@ impl EndpointLog {
         let complete = match read {
             Err(GapReason::Dropped) => {
                 // The age limit keeps a base for longer than the records that refer to it.
-                self.ledger.read(piece.items.into());
+                self.account.read(piece.items.into());
                 self.expired(piece.items.into());
                 self.acknowledge(record.position);
                 return None;

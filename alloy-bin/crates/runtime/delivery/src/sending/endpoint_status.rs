@@ -9,7 +9,7 @@ use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The current state of the endpoint's answers.
 #[derive(Debug, Default)]
-pub(crate) struct Standing(watch::Sender<State>);
+pub(crate) struct EndpointStatus(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -27,7 +27,7 @@ struct Outage {
     error: String,
 }
 
-impl Standing {
+impl EndpointStatus {
     /// Notes that the endpoint has taken a request.
     pub(crate) fn takes(&self) {
         self.0.send_if_modified(|state| {
@@ -78,7 +78,7 @@ impl Standing {
     }
 
     /// A description of an outage that may end by itself. `None` if there is none, or if
-    /// [`Standing::trouble`] describes it.
+    /// [`EndpointStatus::trouble`] describes it.
     pub(crate) fn delay(&self) -> Option<String> {
         let state = self.0.borrow();
         let Outage { since, error } = state.outage.as_ref().filter(|_| state.refusal.is_none())?;
@@ -117,22 +117,31 @@ mod tests {
 
     #[test]
     fn an_outage_is_described_until_the_endpoint_takes_data() {
-        let standing = Standing::default();
-        let changes = standing.subscribe();
-        standing.refuses(Obstacle::Unavailable, "connection refused");
-        let delay = standing.delay().unwrap();
+        let endpoint_status = EndpointStatus::default();
+        let changes = endpoint_status.subscribe();
+        endpoint_status.refuses(Obstacle::Unavailable, "connection refused");
+        let delay = endpoint_status.delay().unwrap();
         assert!(
             delay.starts_with("the endpoint has taken no data since 2"),
             "{delay}"
         );
         assert!(delay.ends_with("Z: connection refused"), "{delay}");
-        assert!(standing.is_away() && standing.trouble().is_none());
+        assert!(endpoint_status.is_away() && endpoint_status.trouble().is_none());
         assert!(changes.has_changed().unwrap());
 
-        standing.refuses(Obstacle::Credentials, "401 Unauthorized");
-        assert_eq!(standing.delay(), None, "the refusal says more");
-        assert!(standing.trouble().unwrap().ends_with("401 Unauthorized"));
-        standing.takes();
-        assert!(!standing.is_away() && standing.delay().is_none() && standing.trouble().is_none());
+        endpoint_status.refuses(Obstacle::Credentials, "401 Unauthorized");
+        assert_eq!(endpoint_status.delay(), None, "the refusal says more");
+        assert!(
+            endpoint_status
+                .trouble()
+                .unwrap()
+                .ends_with("401 Unauthorized")
+        );
+        endpoint_status.takes();
+        assert!(
+            !endpoint_status.is_away()
+                && endpoint_status.delay().is_none()
+                && endpoint_status.trouble().is_none()
+        );
     }
 }

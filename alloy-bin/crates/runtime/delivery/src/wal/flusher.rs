@@ -29,7 +29,7 @@ const STAGED_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The state that the thread shares with the tasks.
 #[derive(Clone)]
-pub(crate) struct Keeper {
+pub(crate) struct Flusher {
     stop: Arc<AtomicBool>,
     /// Locked while records are staged, so that nothing is staged during a withdrawal.
     round: Arc<Mutex<Arc<Round>>>,
@@ -62,9 +62,9 @@ impl Round {
     }
 }
 
-impl Keeper {
+impl Flusher {
     pub(crate) fn new(endpoint: &str, sync_interval: Duration) -> Self {
-        Keeper {
+        Flusher {
             stop: Arc::default(),
             round: Arc::default(),
             trouble: Arc::default(),
@@ -109,7 +109,7 @@ impl Keeper {
     }
 
     /// The main loop of the thread.
-    pub(crate) fn keep(&self, log: &Log) {
+    pub(crate) fn run(&self, log: &Log) {
         let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
         let mut context = Context::from_waker(&waker);
         let (mut synced, mut tidied) = (Instant::now(), Instant::now());

@@ -35,7 +35,7 @@ pub(crate) const OVERSIZED: Reason = Reason::lost(
 pub(crate) const SENT_ELSEWHERE: Reason = Reason::filtered("sent_by_another_member");
 
 /// Counts the items of a log. The log itself knows only its records.
-pub(crate) struct Ledger {
+pub(crate) struct WalAccount {
     account: Account,
     endpoint: String,
     /// The items that were written in this run, or were found from an earlier one.
@@ -46,11 +46,11 @@ pub(crate) struct Ledger {
     settled: AtomicU64,
 }
 
-impl Ledger {
-    /// Creates the ledger of a log of the current component.
+impl WalAccount {
+    /// Creates the account of a log of the current component.
     pub(crate) fn new(endpoint: &str) -> Self {
         let (account, endpoint) = (Account::current(), endpoint.to_owned());
-        Ledger {
+        WalAccount {
             account,
             endpoint,
             stored: 0.into(),
@@ -95,7 +95,7 @@ impl Ledger {
     }
 }
 
-impl Drop for Ledger {
+impl Drop for WalAccount {
     fn drop(&mut self) {
         self.account
             .left_in_log(self.stored().saturating_sub(self.settled.load(SeqCst)));
