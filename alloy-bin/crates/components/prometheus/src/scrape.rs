@@ -1,5 +1,9 @@
 //! `prometheus.scrape`: scrapes its share of the targets in their slots, and passes the samples of
 //! each page on.
+//!
+//! This file turns the arguments into a [`Plan`], which the [`Scraper`] carries out. Each target gets a [`Spec`] (its
+//! URL and labels) and a [`Pace`] (its interval and timeout). Targets with the same pace share a [`Way`]: the HTTP
+//! client, the settings and the receivers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -9,10 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::Target;
 use alloy_component::{
-    Component, Context, ExportType, Health, MadeOf, MetricsReceiver, Outlet, SharedTarget, Watcher,
+    Component, Context, ExportType, Fanout, Health, MadeOf, MetricsReceiver, Outlet, SharedTarget,
+    Watcher,
 };
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, SampleBatch};
 use alloy_scraping::scraper::{Clustering, Options, Pace, Plan, Scraper, Way};
 use alloy_scraping::{Common, Spec, SpecError};
 
@@ -41,26 +46,36 @@ pub struct Scrape {
     scraper: Scraper,
     outlet: Outlet,
     health: Health,
-    /// The state of the last arguments; `None` before the first ones are applied.
-    before: Mutex<Option<Before>>,
+    /// This is `None` until the first arguments are applied.
+    applied: Mutex<Option<Applied>>,
 }
 
-/// The values that were created from the last arguments.
-struct Before {
+/// The values that were derived from the last arguments. The next update reuses what has not changed.
+struct Applied {
+    /// The arguments that go into the URL and the labels of every target.
     common: Common,
-    pace: Pace,
-    /// The result for each target, so that unchanged targets need no work.
-    made: MadeOf<Result<Prepared, SpecError>>,
-    ways: HashMap<Pace, Arc<Way>>,
+    /// The interval and the timeout of targets whose labels set no others.
+    default_pace: Pace,
+    /// The result of [`Scrape::prepare`] for each target, so that unchanged targets need no work.
+    cache: MadeOf<Result<PreparedTarget, SpecError>>,
+    clients: Clients,
 }
 
-/// A target with its pace and its zone.
-type Prepared = (Arc<Spec>, Pace, Option<Arc<str>>);
+/// The HTTP client, with its settings and receivers, for each interval and timeout that a target has.
+type Clients = HashMap<Pace, Arc<Way>>;
+
+/// A target that can be scraped.
+#[derive(Clone)]
+struct PreparedTarget {
+    spec: Arc<Spec>,
+    pace: Pace,
+    zone: Option<Arc<str>>,
+}
 
 impl Scrape {
     /// Applies new arguments. Targets that cannot be scraped are reported and left out; the others
     /// continue.
-    fn adopt(&self, arguments: Arguments) {
+    fn apply(&self, arguments: Arguments) {
         let Arguments {
             targets,
             forward_to,
@@ -68,85 +83,115 @@ impl Scrape {
             options,
         } = arguments;
         let common = options.common(&self.id, &clustering.excluded_labels);
-        let default = options.pace();
-        let mut before = self.before.lock().expect("no code panics while holding it");
-        let none = MadeOf::default();
-        let is_same = |before: &&Before| before.common == common && before.pace == default;
-        let made = before
-            .as_ref()
-            .filter(is_same)
-            .map_or(&none, |before| &before.made);
-        let spec = |target: &Target| {
-            let pace =
-                Pace::of(target, default).map_err(|reason| SpecError::new(target, reason))?;
-            let zone = self.scraper.zone_labels().zone(|name| target.get(name));
-            Ok((Arc::new(Spec::new(target, &common)?), pace, zone))
+        let default_pace = options.pace();
+        let mut applied = self
+            .applied
+            .lock()
+            .expect("no code panics while holding it");
+
+        // A cached result is valid only for the arguments with which it was prepared.
+        let old_cache = match applied.as_ref() {
+            Some(old) if old.common == common && old.default_pace == default_pace => &old.cache,
+            _ => &MadeOf::default(),
         };
-        let (made, specs) = MadeOf::new(&targets, made, spec);
-        let (specs, errors): (Vec<_>, Vec<_>) = specs.into_iter().partition(Result::is_ok);
-        let errors: Vec<String> = errors
-            .into_iter()
-            .filter_map(|error| Some(error.err()?.to_string()))
-            .collect();
-        match errors.first() {
-            Some(first) => {
-                tracing::warn!(
-                    component_id = &*self.id,
-                    targets = errors.len(),
-                    first,
-                    "targets cannot be scraped and are left out"
-                );
-                self.health.unhealthy(format!(
-                    "{} targets cannot be scraped; the first: {first}",
-                    errors.len()
-                ));
-            }
-            None => self.health.ok(),
-        }
-        let zones = specs
-            .iter()
-            .flatten()
-            .filter_map(|(spec, _, zone)| Some((spec.key, zone.clone()?)))
-            .collect();
-        let specs: HashMap<u64, (Arc<Spec>, Pace)> = specs
-            .into_iter()
-            .flatten()
-            .map(|(spec, pace, _)| (spec.key, (spec, pace)))
-            .collect();
-        let fallback = clustering.falls_back.then_some(default.interval);
-        let receivers = self.outlet.fanout(forward_to);
-        let ways_before = before.take().map(|before| before.ways).unwrap_or_default();
-        let mut ways: HashMap<Pace, Arc<Way>> = HashMap::new();
-        for (_, pace) in specs.values() {
-            if !ways.contains_key(pace) {
-                // Any other `Way` has connections that can be reused.
-                let similar = ways_before
-                    .get(pace)
-                    .or_else(|| ways.values().chain(ways_before.values()).next());
-                let settings = options.settings_for(specs.len(), *pace);
-                let way = Way::new(settings, receivers.clone(), similar.map(|way| &**way));
-                ways.insert(*pace, Arc::new(way));
-            }
-        }
-        let targets = specs
-            .into_iter()
-            .map(|(key, (spec, pace))| (key, (spec, ways[&pace].clone())))
-            .collect();
-        *before = Some(Before {
-            common,
-            pace: default,
-            made,
-            ways,
+        let (cache, results) = MadeOf::new(&targets, old_cache, |target| {
+            self.prepare(target, &common, default_pace)
         });
-        self.scraper.adopt_with_zones(
-            Plan {
-                targets,
-                receivers,
-                fallback,
-            },
-            zones,
-        );
+
+        let mut prepared = HashMap::with_capacity(results.len());
+        let mut zones = Vec::new();
+        let mut errors = Vec::new();
+        for result in results {
+            match result {
+                Ok(target) => {
+                    if let Some(zone) = &target.zone {
+                        zones.push((target.spec.key, zone.clone()));
+                    }
+                    prepared.insert(target.spec.key, target);
+                }
+                Err(error) => errors.push(error),
+            }
+        }
+        self.report_health(&errors);
+
+        let receivers = self.outlet.fanout(forward_to);
+        let old_clients = applied.take().map(|old| old.clients).unwrap_or_default();
+        let clients = create_clients(&prepared, &options, &receivers, &old_clients);
+        let mut plan = Plan {
+            targets: HashMap::with_capacity(prepared.len()),
+            receivers,
+            fallback: clustering.falls_back.then_some(default_pace.interval),
+        };
+        for (key, target) in prepared {
+            let client = clients[&target.pace].clone();
+            plan.targets.insert(key, (target.spec, client));
+        }
+
+        *applied = Some(Applied {
+            common,
+            default_pace,
+            cache,
+            clients,
+        });
+        self.scraper.adopt_with_zones(plan, zones);
     }
+
+    /// Reads a target's URL, labels, interval, timeout and zone.
+    fn prepare(
+        &self,
+        target: &Target,
+        common: &Common,
+        default_pace: Pace,
+    ) -> Result<PreparedTarget, SpecError> {
+        let pace =
+            Pace::of(target, default_pace).map_err(|reason| SpecError::new(target, reason))?;
+        let zone = self.scraper.zone_labels().zone(|name| target.get(name));
+        let spec = Arc::new(Spec::new(target, common)?);
+        Ok(PreparedTarget { spec, pace, zone })
+    }
+
+    /// Makes the component unhealthy if there are targets that cannot be scraped, and healthy otherwise.
+    fn report_health(&self, errors: &[SpecError]) {
+        let Some(first) = errors.first() else {
+            self.health.ok();
+            return;
+        };
+        let first = first.to_string();
+        tracing::warn!(
+            component_id = &*self.id,
+            targets = errors.len(),
+            first,
+            "targets cannot be scraped and are left out"
+        );
+        self.health.unhealthy(format!(
+            "{} targets cannot be scraped; the first: {first}",
+            errors.len()
+        ));
+    }
+}
+
+/// Creates a client for each pace of the targets. It takes over the connections of an existing one if it can.
+fn create_clients(
+    targets: &HashMap<u64, PreparedTarget>,
+    options: &Options,
+    receivers: &Fanout<SampleBatch>,
+    old_clients: &Clients,
+) -> Clients {
+    let mut clients = Clients::new();
+    for target in targets.values() {
+        if clients.contains_key(&target.pace) {
+            continue;
+        }
+        // The old client of this pace fits best, but any other has connections that can be reused.
+        let existing = old_clients
+            .get(&target.pace)
+            .or(clients.values().next())
+            .or(old_clients.values().next());
+        let settings = options.settings_for(targets.len(), target.pace);
+        let client = Way::new(settings, receivers.clone(), existing.map(Arc::as_ref));
+        clients.insert(target.pace, Arc::new(client));
+    }
+    clients
 }
 
 #[async_trait]
@@ -163,9 +208,9 @@ impl Component for Scrape {
             scraper,
             outlet: Outlet::default(),
             health,
-            before: Mutex::default(),
+            applied: Mutex::default(),
         };
-        scrape.adopt(arguments);
+        scrape.apply(arguments);
         Ok(scrape)
     }
 
@@ -174,16 +219,17 @@ impl Component for Scrape {
     }
 
     fn target(&self, key: u64) -> Option<SharedTarget> {
-        let before = self.before.lock().expect("no code panics while holding it");
-        before
-            .as_ref()?
-            .made
-            .find(|made| made.as_ref().is_ok_and(|(spec, ..)| spec.key == key))
+        let applied = self
+            .applied
+            .lock()
+            .expect("no code panics while holding it");
+        let cache = &applied.as_ref()?.cache;
+        cache.find(|result| result.as_ref().is_ok_and(|target| target.spec.key == key))
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         self.scraper.check(arguments.clustering.sharing)?;
-        self.adopt(arguments);
+        self.apply(arguments);
         Ok(())
     }
 
