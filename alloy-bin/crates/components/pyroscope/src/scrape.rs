@@ -183,21 +183,18 @@ impl Scrape {
 
     /// Starts the targets again whose URLs, labels or settings have changed.
     fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
-        let changed: Vec<u64> = {
-            let plan = lock(&self.plan);
-            let is_changed = |(key, target): &(&u64, &RunningTarget)| {
-                let is_same =
-                    |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &target.jobs) || *jobs == target.jobs;
-                plan.targets
-                    .get(key)
-                    .is_some_and(|now| !is_same(now) || target.generation != plan.generation)
+        let mut changed = Vec::new();
+        let plan = lock(&self.plan);
+        for (key, target) in targets.iter() {
+            let Some(jobs) = plan.targets.get(key) else {
+                continue;
             };
-            targets
-                .iter()
-                .filter(is_changed)
-                .map(|(key, _)| *key)
-                .collect()
-        };
+            let has_same_jobs = Arc::ptr_eq(jobs, &target.jobs) || *jobs == target.jobs;
+            if !has_same_jobs || target.generation != plan.generation {
+                changed.push(*key);
+            }
+        }
+        drop(plan);
         for key in changed {
             targets.remove(&key);
             targets.extend(self.begin(key).map(|target| (key, target)));

@@ -369,18 +369,18 @@ impl Scraper {
     /// changed are started again.
     async fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
         let plan = self.current();
-        let changed = targets.iter().filter(|(key, running)| {
-            let same = |spec: &Arc<Spec>| {
-                Arc::ptr_eq(spec, &running.spec)
-                    || spec.name == running.spec.name && spec.labels == running.spec.labels
+        let mut changed = Vec::new();
+        for (key, running) in targets.iter() {
+            let Some((spec, way)) = plan.targets.get(key) else {
+                continue;
             };
-            let falls_back = plan.fallback.is_some() == running.falls_back;
-            let goes_on = |(spec, way): &(Arc<Spec>, Arc<Way>)| {
-                same(spec) && way.is_as(&running.way) && falls_back
-            };
-            plan.targets.get(key).is_some_and(|now| !goes_on(now))
-        });
-        let changed: Vec<u64> = changed.map(|(key, _)| *key).collect();
+            let has_same_page = Arc::ptr_eq(spec, &running.spec)
+                || (spec.name == running.spec.name && spec.labels == running.spec.labels);
+            let has_same_fallback = plan.fallback.is_some() == running.falls_back;
+            if !has_same_page || !way.is_as(&running.way) || !has_same_fallback {
+                changed.push(*key);
+            }
+        }
         for key in &changed {
             targets[key].stop.cancel();
         }
