@@ -119,15 +119,15 @@ impl Intents {
         lineage.inherit(&state);
         self.relabelled
             .extend(lineage.former_keys.iter().map(|former| (*former, key)));
-        let first_ns = state.batches.first().map(|(base_ns, _)| *base_ns);
-        let last = state.periods.last().map_or(
-            OwnershipPeriod {
-                id: 0,
-                from_ns: i64::MIN,
-            },
-            |last| *last,
-        );
-        let known_ns = first_ns.map_or(state.accepted_ns.max(from_ns), |first_ns| first_ns - 1);
+        let last = state.periods.last().copied().unwrap_or(OwnershipPeriod {
+            id: 0,
+            from_ns: i64::MIN,
+        });
+        // The period begins just before the first batch that it repeats, or else after the accepted lines.
+        let known_ns = match state.batches.first() {
+            Some((base_ns, _)) => base_ns - 1,
+            None => state.accepted_ns.max(from_ns),
+        };
         let id = u64::try_from(now_ns).unwrap_or(0).max(last.id + 1);
         let mut periods = state.periods;
         periods.push(OwnershipPeriod {
@@ -138,17 +138,15 @@ impl Intents {
             periods.remove(0);
         }
         let repeats_to = state.batches.last().map(|(base_ns, _)| *base_ns);
-        let batch = |(base_ns, bytes)| Batch {
-            base_ns,
-            bytes,
-            since: None,
-        };
-        let batches = (0..).zip(state.batches.into_iter().map(batch));
+        let mut batches = BTreeMap::new();
+        for (sequence, (base_ns, bytes)) in (0..).zip(state.batches) {
+            batches.insert(sequence, Batch::new(base_ns, bytes));
+        }
         let acting = Acting {
             periods,
             accepted_position: state.accepted_position,
             accepted_ns: state.accepted_ns,
-            batches: batches.collect(),
+            batches,
             delivered_ns: i64::MIN,
             repeats_to,
             endpoints: BTreeMap::new(),
@@ -231,10 +229,9 @@ impl Intents {
         let Some(acting) = self.acting.get_mut(&key) else {
             return;
         };
-        acting
-            .batches
-            .values_mut()
-            .for_each(|batch| _ = batch.since.get_or_insert(version));
+        for batch in acting.batches.values_mut() {
+            batch.since.get_or_insert(version);
+        }
     }
 
     /// Handles a record that is about to be written to an endpoint's log.
@@ -308,38 +305,39 @@ impl Intents {
                 .batches
                 .get(&lines.sequence)
                 .filter(|batch| batch.base_ns == lines.base_ns);
+            let announced_in = batch.and_then(|batch| batch.since);
+            let is_saved = announced_in.is_some_and(|version| version <= acting.saved);
             if may_restart {
                 // The next start reads all batches that are not in the saved state with new times.
-                let is_saved = batch
-                    .and_then(|batch| batch.since)
-                    .is_some_and(|since| since <= acting.saved);
                 return if is_saved {
                     Verdict::Send
                 } else {
                     Verdict::Wait
                 };
             }
-            let is_stuck = batch.is_none() && acting.batches.len() >= BATCHES_MAX;
-            let is_known = match batch.and_then(|batch| batch.since) {
-                Some(version) => {
-                    let is_saved = !are_states_saved || acting.saved >= version;
-                    handover
-                        .is_replicated(lines.key, version)
-                        .unwrap_or(is_saved)
-                }
+            let is_known = match announced_in {
+                Some(version) => match handover.is_replicated(lines.key, version) {
+                    Some(is_replicated) => is_replicated,
+                    // Without a successor, only this node's next start has to know the batch.
+                    None => is_saved || !are_states_saved,
+                },
                 // Without a successor, there is no node to inform.
                 None => handover
                     .is_replicated(lines.key, Version::default())
                     .is_none(),
             };
-            return match waited {
-                _ if is_known => Verdict::Send,
-                Some(waited) if is_stuck || waited >= CONFIRM_PATIENCE => {
-                    self.stats.unconfirmed += 1;
-                    Verdict::Send
-                }
-                _ => Verdict::Wait,
+            if is_known {
+                return Verdict::Send;
+            }
+            let Some(waited) = waited else {
+                return Verdict::Wait;
             };
+            let cannot_be_announced = batch.is_none() && acting.batches.len() >= BATCHES_MAX;
+            if cannot_be_announced || waited >= CONFIRM_PATIENCE {
+                self.stats.unconfirmed += 1;
+                return Verdict::Send;
+            }
+            return Verdict::Wait;
         }
         if let Some(from_ns) = self.read_again_from(lines) {
             self.wanted.remove(&lines.key);
@@ -437,22 +435,14 @@ impl Intents {
 
     /// Returns the time after which the lines of the record's period are read again, if a later period is known.
     fn read_again_from(&self, lines: &Lines) -> Option<i64> {
+        let own = self.settled_periods(lines.key);
         let reported = self.reported.get(&lines.key).map(Vec::as_slice);
-        let lists = self.settled_periods(lines.key).into_iter().chain(reported);
-        let later = lists.filter_map(|periods| {
-            let at = periods.iter().position(|period| period.id > lines.tenure)?;
-            // A list that skips the record's period has continued from an earlier one, and has read all its lines.
-            let is_skipped = at > 0 && periods[at - 1].id != lines.tenure;
-            Some((
-                periods[at].id,
-                if is_skipped {
-                    i64::MIN
-                } else {
-                    periods[at].from_ns
-                },
-            ))
-        });
-        later.min_by_key(|(id, _)| *id).map(|(_, from_ns)| from_ns)
+        let next = [own, reported]
+            .into_iter()
+            .flatten()
+            .filter_map(|periods| period_after(periods, lines.tenure))
+            .min_by_key(|period| period.id)?;
+        Some(next.from_ns)
     }
 
     /// Asks other nodes about the key. Returns the time of the first question.
@@ -460,6 +450,19 @@ impl Intents {
         self.ask_at.get_or_insert(now);
         *self.wanted.entry(key).or_insert(now)
     }
+}
+
+/// Returns the first period that is later than the one with this number, with the time after which it reads the lines
+/// of that period again.
+fn period_after(periods: &[OwnershipPeriod], id: u64) -> Option<OwnershipPeriod> {
+    let index = periods.iter().position(|period| period.id > id)?;
+    let mut next = periods[index];
+    // A list that skips the period has continued from an earlier one, and has read all its lines.
+    let is_skipped = index > 0 && periods[index - 1].id != id;
+    if is_skipped {
+        next.from_ns = i64::MIN;
+    }
+    Some(next)
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ impl Ownership {
                 .members()
                 .iter()
                 .all(|member| member.phase != Phase::Active);
-            if waited >= patience || is_alone && waited >= ALONE_PATIENCE {
+            if waited >= patience || (is_alone && waited >= ALONE_PATIENCE) {
                 let components = self.awaited_discovery().join(", ");
                 tracing::warn!(
                     components,

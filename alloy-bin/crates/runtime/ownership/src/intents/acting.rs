@@ -36,6 +36,17 @@ pub(super) struct Batch {
     pub(super) since: Option<Version>,
 }
 
+impl Batch {
+    /// Creates a batch that no version of the state contains yet.
+    pub(super) fn new(base_ns: i64, bytes: Bytes) -> Self {
+        Batch {
+            base_ns,
+            bytes,
+            since: None,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Endpoint {
     /// The number of records in the endpoint's log that are not delivered.
@@ -55,73 +66,93 @@ impl Acting {
             if batch.base_ns == base_ns {
                 return false;
             }
-            // The file has changed since the batch was announced. The node that had read the old lines may still have
-            // them in its log.
-            let announced = self.batches.split_off(&sequence).into_values();
-            if let Some(period) = self.periods.last_mut() {
-                period.from_ns = period.from_ns.max(base_ns - 1);
-            }
-            // If that node had read the new file too, its batches from this one on are still repeated.
-            self.batches
-                .extend((sequence..).zip(announced.skip_while(|batch| batch.base_ns != base_ns)));
+            self.handle_changed_file(sequence, base_ns);
             if self.batches.contains_key(&sequence) {
                 return true;
             }
             self.repeats_to = None;
         }
-        // A later batch would skip those in between, which are announced when there is room. Some batches never
-        // become a record: nothing is skipped once all lines before are delivered.
-        let is_next = self.batches.last_key_value().is_none_or(|(last, batch)| {
-            *last + 1 == sequence || *last < sequence && batch.base_ns <= self.delivered_ns
-        });
-        let is_new = is_next && self.batches.len() < BATCHES_MAX;
-        if is_new {
-            self.batches.insert(
-                sequence,
-                Batch {
-                    base_ns,
-                    bytes: bytes.clone(),
-                    since: None,
-                },
-            );
+        if !self.is_next(sequence) || self.batches.len() >= BATCHES_MAX {
+            return false;
         }
-        is_new
+        self.batches
+            .insert(sequence, Batch::new(base_ns, bytes.clone()));
+        true
+    }
+
+    /// Handles a batch that has another time than was announced for its number: the file has changed since then.
+    fn handle_changed_file(&mut self, sequence: u64, base_ns: i64) {
+        let announced = self.batches.split_off(&sequence);
+        // The node that had read the old lines may still have them in its log.
+        if let Some(period) = self.periods.last_mut() {
+            period.from_ns = period.from_ns.max(base_ns - 1);
+        }
+        // If that node had read the new file too, its batches from this one on are still repeated.
+        let repeated = announced
+            .into_values()
+            .skip_while(|batch| batch.base_ns != base_ns);
+        for (new_sequence, batch) in (sequence..).zip(repeated) {
+            self.batches.insert(new_sequence, batch);
+        }
+    }
+
+    /// Returns true if this batch can be announced without skipping one that still has to be delivered.
+    fn is_next(&self, sequence: u64) -> bool {
+        let Some((&last_sequence, last_batch)) = self.batches.last_key_value() else {
+            return true;
+        };
+        if sequence <= last_sequence {
+            return false;
+        }
+        if sequence == last_sequence + 1 {
+            return true;
+        }
+        // The batches in between are announced when there is room. But some batches never become a record, so nothing
+        // is skipped once all lines before are delivered.
+        last_batch.base_ns <= self.delivered_ns
     }
 
     /// Removes batches that all endpoints have. While records wait, the last one stays: the next begins there.
     pub(super) fn tidy(&mut self) {
-        let mut waiting = self
-            .endpoints
-            .values()
-            .filter(|endpoint| endpoint.outstanding > 0)
-            .peekable();
-        let delivered_ns = if waiting.peek().is_some() {
-            waiting
-                .map(|endpoint| endpoint.reached_ns)
-                .min()
-                .flatten()
-                .map(|reached_ns| reached_ns - 1)
-        } else {
-            // Inherited batches that are not accepted yet are still being offered to other endpoints.
-            self.repeats_to.is_none().then_some(self.accepted_ns)
-        };
-        let is_waiting = self
-            .endpoints
-            .values()
-            .any(|endpoint| endpoint.outstanding > 0);
-        let Some(delivered_ns) = delivered_ns else {
+        let Some(delivered_ns) = self.delivered_everywhere_ns() else {
             return;
         };
         self.delivered_ns = self.delivered_ns.max(delivered_ns);
-        while let Some(first) = self.batches.first_entry()
-            && first.get().base_ns <= delivered_ns
-        {
-            self.lineage.delivered_ns = self.lineage.delivered_ns.max(first.get().base_ns);
-            if is_waiting && self.batches.len() == 1 {
+        let keeps_last = self.has_outstanding_records();
+        while let Some((_, first)) = self.batches.first_key_value() {
+            if first.base_ns > delivered_ns {
+                break;
+            }
+            self.lineage.delivered_ns = self.lineage.delivered_ns.max(first.base_ns);
+            if keeps_last && self.batches.len() == 1 {
                 break;
             }
             self.batches.pop_first();
         }
+    }
+
+    /// Returns the time up to which all endpoints have all lines, or `None` if it is not known.
+    fn delivered_everywhere_ns(&self) -> Option<i64> {
+        if !self.has_outstanding_records() {
+            // Inherited batches that are not accepted yet are still being offered to other endpoints.
+            if self.repeats_to.is_some() {
+                return None;
+            }
+            return Some(self.accepted_ns);
+        }
+        let mut slowest_ns = i64::MAX;
+        for endpoint in self.endpoints.values() {
+            if endpoint.outstanding > 0 {
+                slowest_ns = slowest_ns.min(endpoint.reached_ns?);
+            }
+        }
+        Some(slowest_ns - 1)
+    }
+
+    fn has_outstanding_records(&self) -> bool {
+        self.endpoints
+            .values()
+            .any(|endpoint| endpoint.outstanding > 0)
     }
 
     pub(super) fn encode(&self) -> Bytes {

@@ -106,19 +106,22 @@ impl State {
         let (Some(own), Some(others)) = (self.progress(), other.progress()) else {
             return false;
         };
-        let has = |id: u64| self.periods.iter().any(|period| period.id == id);
-        match has(other.last_period()) {
-            true => own > others,
-            false => {
-                let is_repeated = other
-                    .batches
-                    .iter()
-                    .any(|(base_ns, _)| *base_ns == own.delivered_ns);
-                own.delivered_ns > others.delivered_ns
-                    && !is_repeated
-                    && other.periods.iter().any(|period| has(period.id))
-            }
+        if self.has_period(other.last_period()) {
+            return own > others;
         }
+        let has_common_period = other
+            .periods
+            .iter()
+            .any(|period| self.has_period(period.id));
+        let is_repeated = other
+            .batches
+            .iter()
+            .any(|(base_ns, _)| *base_ns == own.delivered_ns);
+        has_common_period && own.delivered_ns > others.delivered_ns && !is_repeated
+    }
+
+    fn has_period(&self, id: u64) -> bool {
+        self.periods.iter().any(|period| period.id == id)
     }
 }
 

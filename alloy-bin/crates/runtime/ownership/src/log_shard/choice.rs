@@ -16,6 +16,22 @@ struct Candidate {
     state: State,
 }
 
+/// The rank of a state of another key. The fields are compared in their order, and the largest wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Preference {
+    /// True if no other state has taken the place of this one.
+    is_last: bool,
+    common_labels: usize,
+    recency: Recency,
+}
+
+/// A value that is larger for newer states. The fields are compared in their order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Recency {
+    period: u64,
+    accepted_ns: i64,
+}
+
 /// Returns the state at which the key continues, or `None` if that is the state that the handover gave it. `records`
 /// are the states of its source.
 pub(super) fn choose(
@@ -25,13 +41,15 @@ pub(super) fn choose(
     targets: &BTreeMap<u64, Target>,
 ) -> Option<Bytes> {
     records.sort_by_key(|record| std::cmp::Reverse(record.version));
+    let mut states = Vec::new();
+    if let Some(given) = given {
+        states.push((key, given.clone()));
+    }
+    states.extend(records.into_iter().map(|record| (record.key, record.state)));
+
+    // This map has the furthest state of each key.
     let mut best: BTreeMap<u64, Candidate> = BTreeMap::new();
-    let states = records.into_iter().map(|record| (record.key, record.state));
-    for (key, bytes) in given
-        .map(|given| (key, given.clone()))
-        .into_iter()
-        .chain(states)
-    {
+    for (key, bytes) in states {
         let Some(state) = State::decode(bytes.clone()) else {
             if given == Some(&bytes) {
                 // This is a plain position, which has nothing to compare.
@@ -39,11 +57,13 @@ pub(super) fn choose(
             }
             continue;
         };
-        if state.has_position()
-            && best
-                .get(&key)
-                .is_none_or(|known| state.is_further_than(&known.state))
-        {
+        if !state.has_position() {
+            continue;
+        }
+        let is_furthest = best
+            .get(&key)
+            .is_none_or(|known| state.is_further_than(&known.state));
+        if is_furthest {
             best.insert(key, Candidate { key, bytes, state });
         }
     }
@@ -59,9 +79,10 @@ pub(super) fn choose(
             .unwrap_or(own),
         None => {
             let labels = targets.get(&key).and_then(|target| target.labels.as_ref());
-            let is_last = |one: &Candidate| !best.values().any(|other| other.continues(one));
-            former.max_by_key(|other| {
-                (is_last(other), other.common_labels(labels), other.recency())
+            former.max_by_key(|candidate| Preference {
+                is_last: !best.values().any(|other| other.continues(candidate)),
+                common_labels: candidate.common_labels(labels),
+                recency: candidate.recency(),
             })?
         }
     };
@@ -71,17 +92,18 @@ pub(super) fn choose(
 impl Candidate {
     /// Returns true if this state has taken the place of the other one, which has another key.
     fn continues(&self, other: &Candidate) -> bool {
-        let former_keys = self
-            .state
-            .lineage
-            .as_ref()
-            .map_or(&[][..], |lineage| &lineage.former_keys);
-        former_keys.contains(&other.key) && self.state.last_period() > other.state.last_period()
+        let Some(lineage) = &self.state.lineage else {
+            return false;
+        };
+        lineage.former_keys.contains(&other.key)
+            && self.state.last_period() > other.state.last_period()
     }
 
-    /// Returns a value that is larger for newer states.
-    fn recency(&self) -> (u64, i64) {
-        (self.state.last_period(), self.state.accepted_ns)
+    fn recency(&self) -> Recency {
+        Recency {
+            period: self.state.last_period(),
+            accepted_ns: self.state.accepted_ns,
+        }
     }
 
     /// Returns the number of these labels that the state's lines have too.
