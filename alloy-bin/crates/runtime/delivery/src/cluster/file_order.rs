@@ -24,6 +24,22 @@ pub(crate) struct FileOrder {
 /// The records of each file that are read and not reported as delivered. The window of the log limits their number.
 type Files = HashMap<u64, VecDeque<(Position, Origin)>>;
 
+/// The identity of a batch among those of its file.
+#[derive(PartialEq)]
+struct BatchId {
+    period: u64,
+    sequence: u64,
+}
+
+impl BatchId {
+    fn of(origin: &Origin) -> Self {
+        BatchId {
+            period: origin.tenure,
+            sequence: origin.sequence,
+        }
+    }
+}
+
 impl FileOrder {
     pub(crate) fn new(clearance: Arc<dyn Clearance>, endpoint_log: Arc<EndpointLog>) -> Self {
         FileOrder {
@@ -45,7 +61,7 @@ impl FileOrder {
     pub(crate) async fn clear(&self, origin: &Origin) -> Clear {
         loop {
             let oldest = self.report(&mut self.lock(), origin.key);
-            if oldest.is_none_or(|oldest| oldest == (origin.tenure, origin.sequence)) {
+            if oldest.is_none_or(|oldest| oldest == BatchId::of(origin)) {
                 return self.clearance.clear(origin).await;
             }
             if let Some(clear) = self.clearance.try_clear(origin) {
@@ -76,17 +92,15 @@ impl FileOrder {
         drop(self.lock());
     }
 
-    /// Reports the acknowledged records at the beginning of a file. Returns the period and the number of the next batch.
-    fn report(&self, files: &mut Files, key: u64) -> Option<(u64, u64)> {
+    /// Reports the acknowledged records at the beginning of a file. Returns the next batch.
+    fn report(&self, files: &mut Files, key: u64) -> Option<BatchId> {
         let records = files.get_mut(&key)?;
         while let Some((_, origin)) =
             records.pop_front_if(|(position, _)| self.endpoint_log.is_delivered(*position))
         {
             self.clearance.delivered(&origin);
         }
-        let oldest = records
-            .front()
-            .map(|(_, origin)| (origin.tenure, origin.sequence));
+        let oldest = records.front().map(|(_, origin)| BatchId::of(origin));
         if oldest.is_none() {
             files.remove(&key);
         }

@@ -149,31 +149,15 @@ impl<'a> Bisection<'a> {
         loop {
             let mut successes = self.delivery.successes(&part[0].piece);
             if needs_probe {
-                let is_last_step = self.is_last_step(part);
-                let mut queued = self.lane.take_all();
-                let later = self
-                    .rest
-                    .iter_mut()
-                    .rev()
-                    .map(|(part, _)| part)
-                    .chain([&mut queued]);
-                let (earlier, parts) = match is_last_step {
-                    true => (part.as_slice(), later.collect()),
-                    false => (&[][..], [&mut *part].into_iter().chain(later).collect()),
-                };
-                let sent = self.probes.send(self.delivery, earlier, parts).await;
-                self.lane.put_back(queued);
-                sent?;
+                self.send_probe(part).await?;
             }
             needs_probe = true;
-            let works = tokio::time::timeout(tries.take_wait(), successes.next());
-            let works = self
-                .delivery
-                .closing
-                .run_until_cancelled(works)
-                .await
-                .ok_or(Closing)?
-                .is_ok();
+            let next_success = tokio::time::timeout(tries.take_wait(), successes.next());
+            let closing = &self.delivery.closing;
+            let Some(waited) = closing.run_until_cancelled(next_success).await else {
+                return Err(Closing);
+            };
+            let endpoint_works = waited.is_ok();
             let failures_before = tries.failures();
             for count in 1.. {
                 let sent = self.delivery.send(part, extent, tries).await?;
@@ -181,7 +165,7 @@ impl<'a> Bisection<'a> {
                     return Ok(sent);
                 }
                 // After a failure of another kind, time has passed.
-                if !works || tries.failures() != failures_before + count {
+                if !endpoint_works || tries.failures() != failures_before + count {
                     break;
                 }
                 if count == CONFIRMATIONS || !self.is_last_step(part) {
@@ -191,6 +175,26 @@ impl<'a> Bisection<'a> {
                 tries.take_wait();
             }
         }
+    }
+
+    /// Sends one item ahead of a failing part. It comes from the part itself, unless the search ends at that part.
+    async fn send_probe(&mut self, part: &mut Vec<Pending>) -> Result<(), Closing> {
+        let is_last_step = self.is_last_step(part);
+        let mut queued = self.lane.take_all();
+        let mut earlier: &[Pending] = &[];
+        let mut candidates = Vec::new();
+        if is_last_step {
+            earlier = part.as_slice();
+        } else {
+            candidates.push(part);
+        }
+        for (later, _) in self.rest.iter_mut().rev() {
+            candidates.push(later);
+        }
+        candidates.push(&mut queued);
+        let sent = self.probes.send(self.delivery, earlier, candidates).await;
+        self.lane.put_back(queued);
+        sent
     }
 
     /// Sends the halves of the part next, or drops it if it is not split any further.
@@ -203,14 +207,19 @@ impl<'a> Bisection<'a> {
         }
         self.delivery.give_up(&part, refused);
         if self.delivery.policy.has_series {
-            if let (1, Some(series)) = (items(&part), self.culprits_in(&part)) {
-                series
-                    .into_iter()
-                    .for_each(|culprit| self.lane.quarantine().refused(culprit, self.began));
+            if items(&part) == 1
+                && let Some(culprits) = self.culprits_in(&part)
+            {
+                for culprit in culprits {
+                    self.lane.quarantine().refused(culprit, self.began);
+                }
             }
             return;
         }
-        for pending in part.iter().filter(|_| !is_last || items(&part) == 1) {
+        if is_last && items(&part) != 1 {
+            return;
+        }
+        for pending in &part {
             if let Some(dropped) = self.dropped.entry(pending.piece.lane).or_insert(Some(0)) {
                 *dropped += u64::from(pending.piece.items);
             }
@@ -219,24 +228,30 @@ impl<'a> Bisection<'a> {
 
     /// Returns true if a search ends at this part: it cannot be split, or has no items as metadata, or only known culprits.
     fn is_last_step(&self, part: &[Pending]) -> bool {
-        let mut records = part.iter().filter(|pending| !pending.is_sent());
-        let (first, second) = (records.next(), records.next());
-        let is_indivisible = |only: &Pending| {
-            (self.delivery.options.batching.form.split)(&only.piece.body).is_none()
-        };
-        if items(part) == 0 || second.is_none() && first.is_some_and(is_indivisible) {
+        if items(part) == 0 {
             return true;
         }
-        if !first.is_some_and(|first| self.lane.quarantine().has(first.piece.lane)) {
+        let mut unsent = part.iter().filter(|pending| !pending.is_sent());
+        let Some(first) = unsent.next() else {
+            return false;
+        };
+        let is_one_record = unsent.next().is_none();
+        let split = self.delivery.options.batching.form.split;
+        if is_one_record && split(&first.piece.body).is_none() {
+            return true;
+        }
+        if !self.lane.quarantine().has(first.piece.lane) {
             return false;
         }
-        let is_known =
-            |culprit| self.lane.quarantine().suspicion(culprit, self.began) == Suspicion::Known;
-        let is_one_unit = second.is_none() || self.delivery.policy.has_series;
-        is_one_unit
-            && self
-                .culprits_in(part)
-                .is_some_and(|all| all.into_iter().all(is_known))
+        if !is_one_record && !self.delivery.policy.has_series {
+            return false;
+        }
+        let Some(culprits) = self.culprits_in(part) else {
+            return false;
+        };
+        culprits.into_iter().all(|culprit| {
+            self.lane.quarantine().suspicion(culprit, self.began) == Suspicion::Known
+        })
     }
 
     /// Returns the series of the part, or its sources if it has no series.

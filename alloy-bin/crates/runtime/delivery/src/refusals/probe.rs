@@ -114,15 +114,17 @@ fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Probe> {
 /// Returns the series at this distance, or the last one. Only the oldest undelivered sample of a series counts, so a
 /// probe never makes another sample late.
 fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option<Probe> {
-    let read = |pending: &Pending| SeriesList::read(&pending.piece.body);
     let mut seen: HashSet<SeriesKey> = HashSet::new();
-    earlier
-        .iter()
-        .filter_map(read)
-        .for_each(|list| seen.extend(list.keys()));
+    for pending in earlier {
+        if let Some(list) = SeriesList::read(&pending.piece.body) {
+            seen.extend(list.keys());
+        }
+    }
     let (mut found, mut passed) = (None, 0);
     for (record, pending) in records.iter().enumerate().take(RECORDS_MAX) {
-        let Some(list) = read(pending) else { continue };
+        let Some(list) = SeriesList::read(&pending.piece.body) else {
+            continue;
+        };
         let first = list.keys().enumerate().filter(|(_, key)| seen.insert(*key));
         let places: Vec<usize> = first
             .map(|(place, _)| place)
@@ -137,11 +139,11 @@ fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option
         }
     }
     let (record, place, list) = found?;
-    let others = (0..list.keys().len()).filter(|other| *other != place);
-    let rest = (list.keys().len() > 1)
-        .then(|| list.part(others))
-        .into_iter()
-        .collect();
+    let count = list.keys().len();
+    let mut rest = Vec::new();
+    if count > 1 {
+        rest.push(list.part((0..count).filter(|other| *other != place)));
+    }
     Some(Probe {
         record,
         item: list.part([place]),

@@ -94,17 +94,27 @@ struct Budget {
     /// The disk space for all logs. `None`: there is no common limit, and each log has its own
     /// default.
     bytes: Option<u64>,
-    /// The logs. `Ok` is the log's own limit, `Err` is the smallest share that a log without its
-    /// own limit needs.
-    logs: Vec<(Weak<Log>, Result<u64, u64>)>,
+    logs: Vec<(Weak<Log>, Demand)>,
+}
+
+/// The disk space that a log asks for.
+#[derive(Clone, Copy)]
+enum Demand {
+    /// The log has a limit of its own.
+    Fixed { bytes: u64 },
+    /// The log shares the space that the fixed limits leave.
+    Shared { least_bytes: u64 },
 }
 
 impl Budget {
     fn join(&mut self, log: &Arc<Log>, limits: &LogLimits) -> anyhow::Result<()> {
-        self.logs.push((
-            Arc::downgrade(log),
-            limits.max_bytes.ok_or(limits.least_bytes()),
-        ));
+        let demand = match limits.max_bytes {
+            Some(bytes) => Demand::Fixed { bytes },
+            None => Demand::Shared {
+                least_bytes: limits.least_bytes(),
+            },
+        };
+        self.logs.push((Arc::downgrade(log), demand));
         self.share().inspect_err(|_| drop(self.logs.pop()))
     }
 
@@ -113,18 +123,21 @@ impl Budget {
             return Ok(());
         };
         self.logs.retain(|(log, _)| log.strong_count() > 0);
-        let rest = bytes.saturating_sub(self.logs.iter().filter_map(|(_, own)| own.ok()).sum());
-        let sharing: Vec<_> = self
-            .logs
-            .iter()
-            .filter_map(|(log, own)| own.err().zip(log.upgrade()))
-            .collect();
+        let mut rest = bytes;
+        let mut sharing = Vec::new();
+        let mut least = 0;
+        for (log, demand) in &self.logs {
+            match *demand {
+                Demand::Fixed { bytes } => rest = rest.saturating_sub(bytes),
+                Demand::Shared { least_bytes } => {
+                    if let Some(log) = log.upgrade() {
+                        sharing.push(log);
+                        least = least.max(least_bytes);
+                    }
+                }
+            }
+        }
         let share = rest / sharing.len().max(1) as u64;
-        let least = sharing
-            .iter()
-            .map(|(least, _)| *least)
-            .max()
-            .unwrap_or_default();
         if share < least {
             bail!(
                 "{} logs share {} of --storage.max-size, and each needs {} at least: enlarge it, or set segment_bytes to less",
@@ -133,9 +146,10 @@ impl Budget {
                 ByteSize(least),
             );
         }
-        sharing
-            .iter()
-            .try_for_each(|(_, log)| Ok(log.set_max_bytes(share)?))
+        for log in &sharing {
+            log.set_max_bytes(share)?;
+        }
+        Ok(())
     }
 }
 

@@ -129,12 +129,12 @@ pub(crate) fn content(directory: &Path) -> Content {
     let is_clean = log.cursors == CursorsState::Saved
         && log.segments.iter().all(is_whole)
         && log.others.iter().all(|name| name == MARK);
-    let good = || {
-        log.segments
-            .iter()
-            .filter(|segment| segment.state == SegmentState::Good)
-    };
-    let Some((first, last)) = good().next().zip(good().next_back()) else {
+    let good: Vec<&SegmentEntry> = log
+        .segments
+        .iter()
+        .filter(|segment| segment.state == SegmentState::Good)
+        .collect();
+    let (Some(first), Some(last)) = (good.first(), good.last()) else {
         return if is_clean {
             Content::Delivered
         } else {
@@ -166,7 +166,7 @@ pub(crate) fn content(directory: &Path) -> Content {
     }
     Content::Waiting(Waiting {
         records,
-        disk_bytes: good().map(|segment| segment.file_bytes).sum(),
+        disk_bytes: good.iter().map(|segment| segment.file_bytes).sum(),
     })
 }
 

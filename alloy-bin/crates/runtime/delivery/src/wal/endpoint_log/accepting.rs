@@ -86,18 +86,23 @@ impl EndpointLog {
     /// Returns an error if the pieces would take space of the reserve. That space is for batches that another
     /// destination has taken already.
     pub(crate) fn lack_of_reserve(&self, pieces: &[Piece]) -> Option<Error> {
-        let (limit, segment) = (self.wal.max_bytes(), self.wal.options().segment_bytes);
+        let max_bytes = self.wal.max_bytes();
+        let segment_bytes = self.wal.options().segment_bytes;
+        let reserve_bytes = segment_bytes.max(max_bytes / RESERVE_PART);
         let bytes: u64 = pieces.iter().map(|piece| piece.body.len() as u64).sum();
-        if pieces.is_empty() || self.wal.room_bytes() >= bytes + segment.max(limit / RESERVE_PART) {
+        if pieces.is_empty() || self.wal.room_bytes() >= bytes + reserve_bytes {
             return None;
         }
         // A log without a backlog takes all that fits: the batch may be larger than the log, or bases fill it.
-        let backlog = self.wal.cursor(self.consumer).unwrap_or_default().lag_bytes;
-        let full = || alloy_wal::Error::Full {
+        let backlog_bytes = self.wal.cursor(self.consumer).unwrap_or_default().lag_bytes;
+        if backlog_bytes < segment_bytes / 2 {
+            return None;
+        }
+        let full = alloy_wal::Error::Full {
             limit: Limit::Disk,
-            bytes: limit,
+            bytes: max_bytes,
         };
-        (backlog >= segment / 2).then(|| Error::Full(full().to_string()))
+        Some(Error::Full(full.to_string()))
     }
 
     pub(crate) fn set_when_full(&self, when_full: WhenFull) {

@@ -21,40 +21,39 @@ impl EndpointLog {
         round: &Arc<Round>,
         now_ms: u64,
     ) -> alloy_wal::Result<Range<Position>> {
-        let append = |records: &[Vec<u8>]| {
-            self.wal.append(
-                &records.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-                now_ms,
-            )
-        };
+        let mut records = Vec::with_capacity(pieces.len());
         let Some((bases, _)) = &self.bases else {
-            return append(
-                &pieces
-                    .iter()
-                    .map(|piece| piece.encode(Refers::Nothing))
-                    .collect::<Vec<_>>(),
-            );
+            for piece in pieces {
+                records.push(piece.encode(Refers::Nothing));
+            }
+            return self.stage_records(&records, now_ms);
         };
         let mut bases = bases.lock();
         let limits = self.limits();
         let next = self.wal.watermarks().staged;
         bases.begin(next, round, limits, now_ms);
-        let link = |(piece, position)| bases.link(piece, position, limits, now_ms);
-        let links: Vec<Link> = pieces.iter().zip(next..).map(link).collect();
-        let encode = |(piece, link): (&Piece, &Link)| {
-            piece.encode_with(link.refers, link.reference.as_deref())
-        };
-        let records: Vec<Vec<u8>> = pieces.iter().zip(&links).map(encode).collect();
-        let positions = append(&records)?;
-        for (((piece, link), record), position) in pieces
-            .iter()
-            .zip(links)
-            .zip(&records)
-            .zip(positions.clone())
-        {
-            bases.staged(piece, link, position, record.len() as u64, now_ms);
+        let mut links: Vec<Link> = Vec::with_capacity(pieces.len());
+        for (position, piece) in (next..).zip(pieces) {
+            let link = bases.link(piece, position, limits, now_ms);
+            records.push(piece.encode_with(link.refers, link.reference.as_deref()));
+            links.push(link);
+        }
+        let positions = self.stage_records(&records, now_ms)?;
+        for (index, link) in links.into_iter().enumerate() {
+            let position = positions.start + index as u64;
+            let record_bytes = records[index].len() as u64;
+            bases.staged(&pieces[index], link, position, record_bytes, now_ms);
         }
         Ok(positions)
+    }
+
+    fn stage_records(
+        &self,
+        records: &[Vec<u8>],
+        now_ms: u64,
+    ) -> alloy_wal::Result<Range<Position>> {
+        let records: Vec<&[u8]> = records.iter().map(Vec::as_slice).collect();
+        self.wal.append(&records, now_ms)
     }
 
     fn limits(&self) -> Limits {
