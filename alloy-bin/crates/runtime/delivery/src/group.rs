@@ -142,7 +142,8 @@ impl<X> Group<X> {
     ) -> Result<(), ConsumeError> {
         let is_stored = &AtomicBool::new(false);
         let store = |index: usize| {
-            let (outbox, pieces) = (&self.members[index].0, pieces(index));
+            let outbox = &self.members[index].0;
+            let pieces = pieces(index);
             async move {
                 outbox
                     .store(pieces)
@@ -274,10 +275,14 @@ impl<X> Group<X> {
 
 /// Reports the backlog of an endpoint, what the age limit drops from it, and the removal of its folder.
 async fn watch_log(outbox: Outbox) {
-    let (folder, gone) = (&outbox.sender.options.directory, Condition::default());
-    let (mut backlog, condition, mut dropped) = (Backlog::default(), Condition::default(), 0);
+    let folder = &outbox.sender.options.directory;
+    let gone = Condition::default();
+    let mut backlog = Backlog::default();
+    let condition = Condition::default();
+    let mut dropped = 0;
     loop {
-        let (state, account) = (outbox.log(), &outbox.endpoint_log.account);
+        let state = outbox.log();
+        let account = &outbox.endpoint_log.account;
         match backlog.check(
             &state,
             outbox.sender.options.batching.deadline,

@@ -207,7 +207,8 @@ impl Outbox {
 
     /// Stores the pieces of a batch that a component has got, under the conditions of its [`Attempt`].
     async fn store(&self, pieces: &[Piece]) -> Result<(), Error> {
-        let (log, attempt) = (&self.endpoint_log, Attempt::current());
+        let log = &self.endpoint_log;
+        let attempt = Attempt::current();
         let options = &self.sender.options;
         let pieces = &*options
             .batching
@@ -309,7 +310,8 @@ impl Outbox {
 
     /// Sends for at most `patience`, and ends the tasks of all logs.
     async fn stop(&self, own: Sending, patience: Duration) {
-        let (stopped, leaving) = (Instant::now(), self.leaving());
+        let stopped = Instant::now();
+        let leaving = self.leaving();
         let mut tasks = self.logs.stop_adopting().await;
         tasks.push(own);
         match &leaving {
@@ -343,10 +345,8 @@ impl Outbox {
     /// Returns the last work on the logs, if this is a member that leaves its cluster.
     fn leaving(&self) -> Option<Leaving<'_>> {
         let (ownership, relay) = self.cluster.get()?;
-        let (destination, deadline) = (
-            self.logs.order.destination.get()?,
-            ownership.leave_deadline()?,
-        );
+        let destination = self.logs.order.destination.get()?;
+        let deadline = ownership.leave_deadline()?;
         Some(Leaving {
             logs: &self.logs,
             destination,

@@ -62,15 +62,14 @@ impl Ownership {
     pub fn destination(&self, name: &str, folder: PathBuf) -> Option<Destination> {
         self.network()?;
         let id = format!("{:016x}", XxHash3_64::oneshot(name.as_bytes()));
-        let (channel, file) = (
-            format!("{id}{BACKLOGS}"),
-            folder.join(format!("backlogs-{id}")),
-        );
+        let channel = format!("{id}{BACKLOGS}");
+        let file = folder.join(format!("backlogs-{id}"));
         let saved = std::fs::read(&file).unwrap_or_default();
         let Destinations { wait, by_channel } = self.destinations();
         let mut by_channel = lock(by_channel);
         let core = by_channel.entry(channel.clone()).or_insert_with(|| {
-            let (now, me) = (Instant::now(), self.membership().me().clone());
+            let now = Instant::now();
+            let me = self.membership().me().clone();
             let mut backlogs = Backlogs::new(now, me, *wait.get_or_init(|| BACKLOG_WAIT));
             backlogs.restore(now, &saved);
             Arc::new(Core {
@@ -183,7 +182,8 @@ impl Destination {
 
     /// Returns the members that stay and could take this member's backlog, beginning with the least own backlog.
     pub fn staying_members(&self) -> Vec<String> {
-        let (view, me) = (self.ownership.membership().view(), self.ownership.me());
+        let view = self.ownership.membership().view();
+        let me = self.ownership.me();
         let backlogs = lock(&self.core.backlogs);
         let records: BTreeMap<_, _> = backlogs
             .statuses()

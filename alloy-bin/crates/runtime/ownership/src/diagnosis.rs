@@ -83,7 +83,8 @@ impl Ownership {
         let Some(peers) = self.network() else {
             return Vec::new();
         };
-        let (view, me) = (self.membership().view(), self.membership().me());
+        let view = self.membership().view();
+        let me = self.membership().me();
         let others = view
             .members()
             .iter()
@@ -98,7 +99,8 @@ impl Ownership {
                 question.id.to_le_bytes().to_vec().into(),
             );
         }
-        let (mut reports, deadline) = (HashMap::new(), tokio::time::Instant::now() + PATIENCE);
+        let mut reports = HashMap::new();
+        let deadline = tokio::time::Instant::now() + PATIENCE;
         while reports.len() < others.len()
             && let Ok(Some((from, report))) =
                 tokio::time::timeout_at(deadline, answers.recv()).await
@@ -133,7 +135,9 @@ impl Ownership {
             self.network(),
             ANSWERING.try_acquire(),
         ) {
-            let (id, to, cluster) = (*id, message.from.clone(), peers.cluster.clone());
+            let id = *id;
+            let to = message.from.clone();
+            let cluster = peers.cluster.clone();
             // The task that delivers messages also hands keys over, so it must not wait for the report.
             alloy_system::spawn(async move {
                 let _permit = permit;
@@ -191,7 +195,8 @@ impl Ownership {
 
     /// Counts the targets that this member has scraped. Unlike [`Ownership::targets`], this copies nothing.
     pub fn target_counts(&self) -> TargetCounts {
-        let (mut counts, shards) = (TargetCounts::default(), self.shards().clone());
+        let mut counts = TargetCounts::default();
+        let shards = self.shards().clone();
         for core in shards.values().filter(|core| core.labels.get().is_some()) {
             let mut first: Option<(u64, String)> = None;
             let notes = lock(&core.notes);

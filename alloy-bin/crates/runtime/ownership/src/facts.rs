@@ -206,10 +206,8 @@ impl Ownership {
         let Some(core) = self.shards().get(component).cloned() else {
             return HashMap::new();
         };
-        let (inner, notes) = (
-            core.lock(),
-            core.notes.lock().expect("no code panics while holding it"),
-        );
+        let inner = core.lock();
+        let notes = core.notes.lock().expect("no code panics while holding it");
         let fact = |key: &String| {
             let number = u64::from_str_radix(key, 16).ok()?;
             let seconds = inner.handover.status(number)?.since.elapsed().as_secs();

@@ -115,7 +115,8 @@ fn read(path: &Path) -> anyhow::Result<String> {
 /// Parses the keys. Errors never contain a key.
 fn parse(text: &str) -> anyhow::Result<Option<KeyRing>> {
     let mut ring: Option<KeyRing> = None;
-    let (mut plain_first, mut plain_last) = (false, false);
+    let mut plain_first = false;
+    let mut plain_last = false;
     let lines = text
         .lines()
         .enumerate()

@@ -139,7 +139,8 @@ impl Ownership {
         let Some(peers) = self.network() else {
             return costs;
         };
-        let (view, me) = (self.membership().view(), self.membership().me());
+        let view = self.membership().view();
+        let me = self.membership().me();
         let others: Vec<&NodeName> = members
             .iter()
             .filter(|name| *name != me && view.understands(name, COSTS_VERSION))
@@ -204,7 +205,8 @@ impl Ownership {
             .iter()
             .filter(|core| core.sharing == Sharing::Clustered)
         {
-            let (component, inner) = (Key::of(&*core.component), core.lock());
+            let component = Key::of(&*core.component);
+            let inner = core.lock();
             let wanted = inner
                 .handover
                 .costs()

@@ -166,7 +166,8 @@ impl Ownership {
         let shard = Arc::new(self.shard_of_files(component, sharing));
         let clustered = (sharing == Sharing::Clustered && self.network().is_some()).then(|| {
             shard.expect_saved_states();
-            let (targets, stop) = (Targets::default(), CancellationToken::new());
+            let targets = Targets::default();
+            let stop = CancellationToken::new();
             let (sender, turns) = mpsc::unbounded_channel();
             let (own_sender, own) = oneshot::channel();
             let task =

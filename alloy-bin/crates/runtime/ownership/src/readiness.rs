@@ -19,14 +19,16 @@ impl Ownership {
     /// Waits until all discovery that feeds clustered components has answered, at most for `patience`. An agent without
     /// a cluster does not wait.
     pub async fn wait_for_discovery(&self, patience: Duration) {
-        let (begin, mut is_logged) = (Instant::now(), false);
+        let begin = Instant::now();
+        let mut is_logged = false;
         while self.network().is_some()
             && self
                 .discovering()
                 .as_ref()
                 .is_none_or(|awaited| !awaited.is_empty())
         {
-            let (waited, view) = (begin.elapsed(), self.membership().view());
+            let waited = begin.elapsed();
+            let view = self.membership().view();
             let is_alone = view
                 .members()
                 .iter()

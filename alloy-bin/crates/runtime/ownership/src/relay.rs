@@ -225,7 +225,8 @@ impl Ownership {
         deadline_ms: Option<u64>,
         content: Bytes,
     ) {
-        let (to, channel) = (message.from.clone(), message.channel.clone());
+        let to = message.from.clone();
+        let channel = message.channel.clone();
         let Some((core, recipient)) =
             core.and_then(|core| Some((core.clone(), core.recipient.upgrade()?)))
         else {

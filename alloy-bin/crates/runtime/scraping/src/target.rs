@@ -216,7 +216,8 @@ pub(crate) fn live_with(
         ..TargetScraper::new(spec, settings, fetcher, receivers, metrics)
     };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
-    let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
+    let mut last_slot_ms = done_ms;
+    let mut last_time_ms = done_ms;
     async move {
         while let Some(DueSlot {
             slot_ms,

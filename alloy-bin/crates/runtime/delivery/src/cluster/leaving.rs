@@ -41,10 +41,12 @@ impl Leaving<'_> {
     pub(crate) async fn send(&self, patience: Duration) {
         let began = Instant::now();
         let hand_over_at = began + patience.min(self.deadline.saturating_duration_since(began) / 2);
-        let (mut records, mut give_up_at) = (self.logs.state().lag_records, began + patience);
+        let mut records = self.logs.state().lag_records;
+        let mut give_up_at = began + patience;
         while records > 0 {
             self.logs.flush(SEND_INTERVAL).await;
-            let (now, left) = (Instant::now(), self.logs.state().lag_records);
+            let now = Instant::now();
+            let left = self.logs.state().lag_records;
             if left < records {
                 give_up_at = give_up_at.max(self.deadline.min(now + patience));
             }
@@ -79,7 +81,8 @@ impl Leaving<'_> {
                 refusal: reason,
                 ..
             } = transfer;
-            let (endpoint, left) = (log.name(), log.endpoint_log.state().lag_records);
+            let endpoint = log.name();
+            let left = log.endpoint_log.state().lag_records;
             if records > 0 {
                 tracing::info!(
                     endpoint,
@@ -148,17 +151,16 @@ impl<'a> Transfer<'a> {
     /// Returns the next records with their positions. None are left if the result is empty.
     async fn next_parcel(&mut self) -> (Vec<Position>, Parcel) {
         let endpoint_log = &self.log.endpoint_log;
-        let (from, tenant) = (
-            self.leaving.member.clone(),
-            self.log.tenant().map(Into::into),
-        );
+        let from = self.leaving.member.clone();
+        let tenant = self.log.tenant().map(Into::into);
         let mut parcel = Parcel {
             log: self.id,
             from,
             tenant,
             records: Vec::new(),
         };
-        let (mut positions, mut bytes) = (Vec::new(), 0);
+        let mut positions = Vec::new();
+        let mut bytes = 0;
         while let Some(record) = self.next_record().await {
             let is_full = bytes + record.payload.len() > PARCEL_BYTES
                 || !endpoint_log.is_in_window(record.position);

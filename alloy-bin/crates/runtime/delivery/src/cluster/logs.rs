@@ -63,7 +63,8 @@ impl Logs {
                 }
             }
         }
-        let (own, adopted) = (Arc::new(own), Mutex::new(adopted));
+        let own = Arc::new(own);
+        let adopted = Mutex::new(adopted);
         Ok(Logs {
             own,
             adopted,

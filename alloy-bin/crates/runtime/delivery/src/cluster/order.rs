@@ -240,7 +240,8 @@ fn log_changes(endpoint: &str, before: &[BacklogStatus], after: &[BacklogStatus]
         let Some(before) = before.iter().find(|before| before.name == status.name) else {
             continue;
         };
-        let (member, records) = (status.name.as_str(), status.records);
+        let member = status.name.as_str();
+        let records = status.records;
         if status.is_gone && !before.is_gone {
             tracing::warn!(
                 problem = false,

@@ -59,13 +59,15 @@ impl Parcel {
             return None;
         }
         let log = bytes.try_get_u64_le().ok()?;
-        let (from, tenant) = (take_text(&mut bytes)?, take_text(&mut bytes)?);
+        let from = take_text(&mut bytes)?;
+        let tenant = take_text(&mut bytes)?;
         let tenant = (1..=Piece::TENANT_BYTES_MAX)
             .contains(&tenant.len())
             .then(|| tenant.into());
         let mut records = Vec::new();
         while bytes.has_remaining() {
-            let (stamp_ms, base) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+            let stamp_ms = bytes.try_get_u64_le().ok()?;
+            let base = bytes.try_get_u64_le().ok()?;
             let points = take_bytes(&mut bytes)?;
             let (piece, Refers::Nothing) = Piece::decode(&take_bytes(&mut bytes)?)? else {
                 return None;

@@ -94,9 +94,11 @@ impl<'a> SeriesSearch<'a> {
     }
 
     fn all(&self) -> Vec<Series> {
-        let (quarantine, mut all) = (self.lane.quarantine(), Vec::new());
+        let quarantine = self.lane.quarantine();
+        let mut all = Vec::new();
         for (record, (pending, list)) in self.records.iter().enumerate() {
-            let (target, scrape_ms) = (pending.piece.lane, pending.piece.newest_ms);
+            let target = pending.piece.lane;
+            let scrape_ms = pending.piece.newest_ms;
             all.extend(list.keys().enumerate().map(|(place, key)| {
                 let is_known =
                     quarantine.suspicion((target, Some(key)), self.began) == Suspicion::Known;
@@ -120,8 +122,9 @@ impl<'a> SeriesSearch<'a> {
             2 * scrape.iter().filter(|series| series.is_known).count() > scrape.len()
         };
         let has_bad_scrape = part.chunk_by(Series::has_scrape_of).any(is_bad_scrape);
-        let (mut known, mut suspected, mut good) =
-            (Vec::new(), Vec::new(), Vec::with_capacity(part.len()));
+        let mut known = Vec::new();
+        let mut suspected = Vec::new();
+        let mut good = Vec::with_capacity(part.len());
         let quarantine = self.lane.quarantine();
         for series in part {
             match series.is_known {

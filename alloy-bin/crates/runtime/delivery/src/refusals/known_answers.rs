@@ -151,10 +151,8 @@ fn ignored_lines(text: &str) -> Count {
 fn grouped_errors(text: &str) -> Count {
     const ABOUT_A_LINE: [&str; 3] = ["max entry size", "has timestamp too", "structured metadata"];
     let pieces: Vec<&str> = text.split(" errors like: ").collect();
-    let (counts, errors) = (
-        &pieces[..pieces.len() - 1],
-        &pieces[usize::from(pieces.len() > 1)..],
-    );
+    let counts = &pieces[..pieces.len() - 1];
+    let errors = &pieces[usize::from(pieces.len() > 1)..];
     let count = counts
         .iter()
         .filter_map(|piece| last_number(piece))

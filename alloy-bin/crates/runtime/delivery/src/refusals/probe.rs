@@ -89,7 +89,8 @@ fn item_at(distance: u64, records: &[&Pending], form: &Form) -> Option<Probe> {
         .iter()
         .map(|pending| u64::from(pending.piece.items))
         .sum();
-    let (mut place, mut record) = (distance.min(total.checked_sub(1)?), 0);
+    let mut place = distance.min(total.checked_sub(1)?);
+    let mut record = 0;
     while place >= u64::from(records[record].piece.items) {
         place -= u64::from(records[record].piece.items);
         record += 1;
@@ -120,7 +121,8 @@ fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option
             seen.extend(list.keys());
         }
     }
-    let (mut found, mut passed) = (None, 0);
+    let mut found = None;
+    let mut passed = 0;
     for (record, pending) in records.iter().enumerate().take(RECORDS_MAX) {
         let Some(list) = SeriesList::read(&pending.piece.body) else {
             continue;
@@ -154,7 +156,8 @@ fn series_at(distance: u64, earlier: &[Pending], records: &[&Pending]) -> Option
 
 /// Splits a body until the item at this place is alone. Returns it, and the other parts in their order.
 fn isolate(mut item: Part, mut place: u64, form: &Form) -> (Part, Vec<Part>) {
-    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut before = Vec::new();
+    let mut after = Vec::new();
     while item.items > 1
         && let Some([left, right]) = (form.split)(&item.body)
     {

@@ -138,14 +138,13 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
         let http = HttpClient::new(&endpoint.http);
-        let (endpoint_status, successes, uncertain_items) = Default::default();
         Client {
             http,
             endpoint,
             on_too_many_requests,
-            endpoint_status,
-            successes,
-            uncertain_items,
+            endpoint_status: EndpointStatus::default(),
+            successes: SuccessFeed::default(),
+            uncertain_items: Default::default(),
         }
     }
 
@@ -223,7 +222,8 @@ impl Client {
         }
         let is_redirected = is_redirected(&response);
         let (head, body) = response.into_parts();
-        let (status, after) = (head.status, retry_after(&head.headers, SystemTime::now()));
+        let status = head.status;
+        let after = retry_after(&head.headers, SystemTime::now());
         let written = newer.and_then(|newer| written(&head.headers, newer));
         let text = beginning(body, ANSWER_BYTES).await;
         // A login page can also refuse the request, for example because it has no form.

@@ -307,7 +307,8 @@ impl Delivery {
         extent: Extent<'_>,
         tries: &mut Tries,
     ) -> Result<Sent, Closing> {
-        let (metrics, form) = (self.endpoint_log.metrics(), &self.options.batching.form);
+        let metrics = self.endpoint_log.metrics();
+        let form = &self.options.batching.form;
         let mut ready: Option<(usize, Request)> = None;
         // True if the endpoint has refused this request in the newer form, and its answer did not
         // show that it knows the form.
@@ -336,8 +337,8 @@ impl Delivery {
             match self.post(&request, batch).await? {
                 Outcome::Taken { written, rejected } => {
                     if tries.failures() > 0 && tries.repeat == Repeat::UpToLimit {
-                        let (endpoint, failures) =
-                            (self.options.endpoint.name.as_str(), tries.failures());
+                        let endpoint = self.options.endpoint.name.as_str();
+                        let failures = tries.failures();
                         tracing::info!(endpoint, failures, "endpoint takes data again");
                     }
                     if suspects_newer {
@@ -402,11 +403,9 @@ impl Delivery {
             .await
             .ok_or(Closing)?;
         self.endpoint_log.noted().await;
-        let (metrics, began, backend) = (
-            self.endpoint_log.metrics(),
-            Instant::now(),
-            self.backend(piece.lane),
-        );
+        let metrics = self.endpoint_log.metrics();
+        let began = Instant::now();
+        let backend = self.backend(piece.lane);
         let post = self.client.post(
             request.body.clone(),
             request.newer.as_ref(),
@@ -475,7 +474,8 @@ impl Delivery {
     /// request for another tenant tests the latter. For the endpoint's own tenant, and if the obstacle may end by
     /// itself, this is true only while the tenant's records are about to stop the others.
     async fn refuses_tenant_alone(&self, batch: &[Pending], obstacle: Obstacle) -> bool {
-        let (tenant, now) = (&batch[0].piece.tenant, Instant::now());
+        let tenant = &batch[0].piece.tenant;
+        let now = Instant::now();
         let since = self.tenants.refuses(tenant, now);
         if now.duration_since(since) < self.options.tenant_patience {
             return false;
@@ -496,7 +496,8 @@ impl Delivery {
 
     /// True if later records will soon be refused or not be sent, because the log cannot free or acknowledge them.
     fn is_in_the_way(&self, batch: &[Pending]) -> bool {
-        let (state, end) = (self.endpoint_log.state(), self.endpoint_log.written_end());
+        let state = self.endpoint_log.state();
+        let end = self.endpoint_log.written_end();
         let behind = batch
             .iter()
             .find_map(|pending| pending.position)
@@ -519,7 +520,8 @@ impl Delivery {
 
     /// Counts and acknowledges the records of a request that the endpoint has stored, wholly or in part.
     fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<Rejected>) {
-        let (metrics, items) = (self.endpoint_log.metrics(), items(batch));
+        let metrics = self.endpoint_log.metrics();
+        let items = items(batch);
         let (refused, uncertain) = match (written, &rejected) {
             (Some(written), _) => (items.saturating_sub(written), 0),
             (None, Some(rejected)) => rejected.count.among(items),

@@ -190,14 +190,14 @@ impl Lane {
             return Taken::Until(None);
         };
         let deadline = oldest.since + batching.deadline;
-        let (mut count, mut items, mut bytes) = (0, 0, 0);
-        for pending in queue.iter() {
+        let mut items = 0;
+        let mut bytes = 0;
+        for (count, pending) in queue.iter().enumerate() {
             items += pending.piece.items as usize;
             bytes += (batching.form.weigh)(&pending.piece.body);
             if count > 0 && (items > batching.max_items || bytes > batching.max_bytes) {
                 return Taken::Batch(queue.drain(..count).collect());
             }
-            count += 1;
         }
         let full = items >= batching.max_items || bytes >= batching.max_bytes;
         if std::mem::take(is_due) || full || hurry || Instant::now() >= deadline {

@@ -64,7 +64,8 @@ pub(crate) fn taken(response: &[u8]) -> Outcome {
 
 fn judge_reply(reply: &Reply) -> Outcome {
     let Some(code) = reply.code() else {
-        let (head, body) = (reply.head(), reply.body());
+        let head = reply.head();
+        let body = reply.body();
         // An intermediary such as a proxy has answered. It has not looked at the data, only at its
         // size.
         let why = format!("status {} and none of gRPC: {}", head.status, shown(body));

@@ -48,7 +48,8 @@ pub(crate) struct Reader {
 impl Reader {
     /// Creates a reader that adds the tasks of the lanes to `tasks`.
     pub(crate) fn new(log: Arc<Sender>, tasks: Arc<Mutex<JoinSet<()>>>) -> Self {
-        let (room, swept) = (Room::shared(&log), Instant::now());
+        let room = Room::shared(&log);
+        let swept = Instant::now();
         Reader {
             log,
             tasks,
@@ -69,7 +70,8 @@ impl Reader {
         while !gate.is_ready() {
             tokio::time::sleep(HELD_INTERVAL).await;
         }
-        let (mut next, mut checked): (Position, _) = (0, Instant::now());
+        let mut next: Position = 0;
+        let mut checked = Instant::now();
         loop {
             if checked.elapsed() >= HELD_INTERVAL {
                 checked = Instant::now();
@@ -156,7 +158,8 @@ impl Reader {
     /// Reads the held records that may be sent now. They do not wait for requests to fill up, because other members may
     /// be waiting for them in turn.
     async fn read_released(&mut self) {
-        let (endpoint_log, released) = (self.log.endpoint_log.clone(), self.log.gate.release());
+        let endpoint_log = self.log.endpoint_log.clone();
+        let released = self.log.gate.release();
         let mut positions = released.as_slice();
         while let Some(first) = positions.first() {
             for item in endpoint_log.read(*first).await {

@@ -73,7 +73,8 @@ impl Sender {
     }
 
     fn of(delivery: Delivery) -> Self {
-        let (endpoint_log, options) = (delivery.endpoint_log.clone(), delivery.options.clone());
+        let endpoint_log = delivery.endpoint_log.clone();
+        let options = delivery.options.clone();
         Sender {
             endpoint_log,
             is_adopted: false,
@@ -134,7 +135,8 @@ impl Sender {
 
     /// Starts to send.
     pub(crate) fn start(self: &Arc<Self>) -> Sending {
-        let (mut reading, lanes) = (JoinSet::new(), Arc::default());
+        let mut reading = JoinSet::new();
+        let lanes = Arc::default();
         reading.spawn(alloy_system::essential(
             Reader::new(self.clone(), Arc::clone(&lanes)).run(),
         ));

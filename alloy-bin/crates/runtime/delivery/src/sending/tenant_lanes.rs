@@ -150,7 +150,9 @@ impl TenantLanes {
         }
         let lane = lane.get_or_insert_with(|| {
             let lane = Arc::new(Lane::default());
-            let (log, own, ended) = (self.log.clone(), lane.clone(), self.ended.clone());
+            let log = self.log.clone();
+            let own = lane.clone();
+            let ended = self.ended.clone();
             let mut tasks = self.tasks.lock().expect("no code panics while holding it");
             while tasks.try_join_next().is_some() {}
             tasks.spawn(alloy_system::essential(async move {

@@ -139,7 +139,8 @@ impl Form {
         if !pieces.iter().any(is_large) {
             return Cow::Borrowed(pieces);
         }
-        let (mut fitting, mut rest) = (Vec::new(), Vec::from_iter(pieces.iter().rev().cloned()));
+        let mut fitting = Vec::new();
+        let mut rest = Vec::from_iter(pieces.iter().rev().cloned());
         while let Some(piece) = rest.pop() {
             let Some([left, right]) = is_large(&piece)
                 .then(|| (self.split)(&piece.body))

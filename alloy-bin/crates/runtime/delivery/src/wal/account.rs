@@ -49,7 +49,8 @@ pub(crate) struct WalAccount {
 impl WalAccount {
     /// Creates the account of a log of the current component.
     pub(crate) fn new(endpoint: &str) -> Self {
-        let (account, endpoint) = (Account::current(), endpoint.to_owned());
+        let account = Account::current();
+        let endpoint = endpoint.to_owned();
         WalAccount {
             account,
             endpoint,

@@ -285,7 +285,8 @@ impl State {
             }
             return;
         }
-        let (items, log_bytes) = (piece.items, self.log_bytes);
+        let items = piece.items;
+        let log_bytes = self.log_bytes;
         let base = Base {
             position,
             copy: None,

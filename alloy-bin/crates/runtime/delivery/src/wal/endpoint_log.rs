@@ -189,7 +189,8 @@ impl EndpointLog {
         };
         let flusher = Flusher::new(name, limits.sync_interval);
         let thread = std::thread::Builder::new().name("log".to_owned());
-        let (thread_wal, thread_flusher) = (wal.clone(), flusher.clone());
+        let thread_wal = wal.clone();
+        let thread_flusher = flusher.clone();
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
         let account = Account::current();
@@ -323,7 +324,8 @@ impl EndpointLog {
     pub(crate) async fn note(&self) {
         let mut note = self.note.lock().await;
         finished(&mut note).await;
-        let (wal, flusher) = (self.wal.clone(), self.flusher.clone());
+        let wal = self.wal.clone();
+        let flusher = self.flusher.clone();
         *note = Some(tokio::task::spawn_blocking(move || {
             if let Err(error) = wal.note_cursors() {
                 // The only cost is a request that is sent again after a kill. Problems of the disk are

@@ -112,7 +112,8 @@ impl Flusher {
     pub(crate) fn run(&self, log: &Log) {
         let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
         let mut context = Context::from_waker(&waker);
-        let (mut synced, mut tidied) = (Instant::now(), Instant::now());
+        let mut synced = Instant::now();
+        let mut tidied = Instant::now();
         let mut failing: Option<Instant> = None;
         loop {
             let stop = self.stop.load(Ordering::Acquire);

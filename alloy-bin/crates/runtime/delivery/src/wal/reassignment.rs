@@ -50,13 +50,12 @@ pub(crate) fn reassign(
             by_url: folder(&endpoint.name_by_url()),
         })
         .collect();
-    let (mut left, mut new) = (Vec::new(), names.clone());
+    let mut left = Vec::new();
+    let mut new = names.clone();
     for entry in fs::read_dir(&wal).with_context(of)? {
         let entry = entry.with_context(of)?;
-        let (path, name) = (
-            entry.path(),
-            entry.file_name().to_string_lossy().into_owned(),
-        );
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
         if !path.is_dir() {
             continue;
         }

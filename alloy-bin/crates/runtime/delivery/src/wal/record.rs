@@ -290,9 +290,11 @@ fn encode_origin(origin: &Origin) -> Vec<u8> {
 }
 
 fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
-    let (key, period) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+    let key = bytes.try_get_u64_le().ok()?;
+    let period = bytes.try_get_u64_le().ok()?;
     let sequence = bytes.try_get_u64_le().ok()?;
-    let (base_ns, batch_bytes) = (bytes.try_get_i64_le().ok()?, bytes.try_get_u8().ok()?);
+    let base_ns = bytes.try_get_i64_le().ok()?;
+    let batch_bytes = bytes.try_get_u8().ok()?;
     let batch_bytes = usize::from(batch_bytes);
     let component = std::str::from_utf8(bytes.get(batch_bytes..)?).ok()?.into();
     // The bytes are copied: a slice would keep the whole segment of the log in memory.

@@ -20,7 +20,8 @@ pub fn read_bodies(
     with_points: WithPoints,
     mut visit: impl FnMut(&[u8]),
 ) -> anyhow::Result<u64> {
-    let (mut bases, mut bases_bytes) = (BTreeMap::<Position, Bytes>::new(), 0);
+    let mut bases = BTreeMap::<Position, Bytes>::new();
+    let mut bases_bytes = 0;
     let mut unreadable = 0;
     let mut read = |item: Item| {
         let record = match item {

@@ -66,7 +66,8 @@ impl Unowned {
 
 impl fmt::Display for Unowned {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (records, path) = (self.waiting.records, self.path.display());
+        let records = self.waiting.records;
+        let path = self.path.display();
         write!(
             formatter,
             "{records} records wait in a WAL that no endpoint has: "

@@ -247,7 +247,8 @@ impl Lineage {
     }
 
     fn decode(mut bytes: Bytes) -> Option<Self> {
-        let (key, source) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let key = bytes.try_get_u64_le().ok()?;
+        let source = bytes.try_get_u64_le().ok()?;
         let delivered_ns = bytes.try_get_i64_le().ok()?;
         let count = bytes.try_get_u8().ok()?;
         let former_keys = (0..count)

@@ -226,7 +226,8 @@ impl Lookups {
     }
 
     fn begin_round(&mut self, now: Instant, member: &Member<'_>, others: &[NodeName]) {
-        let (mut keys, mut questions) = (BTreeMap::new(), Vec::new());
+        let mut keys = BTreeMap::new();
+        let mut questions = Vec::new();
         while keys.len() < ROUND_KEYS_MAX
             && let Some((due, key)) = self.due.first().copied().filter(|(due, _)| *due <= now)
         {
@@ -285,7 +286,8 @@ impl Lookups {
             return;
         };
         for (source, key) in keys {
-            let (mut records, mut has_to_wait) = (Vec::new(), false);
+            let mut records = Vec::new();
+            let mut has_to_wait = false;
             for finding in findings.remove(&key).unwrap_or_default() {
                 match finding {
                     Finding::AskAgain => has_to_wait = true,
@@ -317,7 +319,8 @@ impl Lookups {
 
     /// Returns what this member knows about the sources.
     fn answer(&self, member: &Member<'_>, questions: &[Question]) -> Vec<(u64, Finding)> {
-        let (mut findings, mut bytes) = (Vec::new(), 0);
+        let mut findings = Vec::new();
+        let mut bytes = 0;
         for Question {
             key,
             source,

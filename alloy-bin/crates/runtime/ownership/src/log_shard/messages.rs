@@ -80,15 +80,17 @@ impl Message {
 
     /// Returns `None` for a message that is damaged or of an unknown kind.
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let (kind, round) = (bytes.try_get_u8().ok()?, bytes.try_get_u64_le().ok()?);
-        let (mut questions, mut findings) = (Vec::new(), Vec::new());
+        let kind = bytes.try_get_u8().ok()?;
+        let round = bytes.try_get_u64_le().ok()?;
+        let mut questions = Vec::new();
+        let mut findings = Vec::new();
         while !bytes.is_empty() {
             let key = bytes.try_get_u64_le().ok()?;
             if kind == 0 {
-                let (source, has_position) =
-                    (bytes.try_get_u64_le().ok()?, bytes.try_get_u8().ok()? == 1);
-                let (delivered_ns, announced_ns) =
-                    (bytes.try_get_i64_le().ok()?, bytes.try_get_i64_le().ok()?);
+                let source = bytes.try_get_u64_le().ok()?;
+                let has_position = bytes.try_get_u8().ok()? == 1;
+                let delivered_ns = bytes.try_get_i64_le().ok()?;
+                let announced_ns = bytes.try_get_i64_le().ok()?;
                 let progress = has_position.then_some(Progress {
                     delivered_ns,
                     announced_ns,

@@ -160,8 +160,9 @@ impl EndpointLog {
             }
             Ok(complete) => complete,
         };
-        let (with_points, payload, difference) =
-            (*with_points, record.payload.clone(), piece.body.clone());
+        let with_points = *with_points;
+        let payload = record.payload.clone();
+        let difference = piece.body.clone();
         let made = tokio::task::spawn_blocking(move || {
             if !has_difference(&payload) {
                 let (body, points) = body_and_points(&complete?, &payload)?;
