@@ -19,7 +19,7 @@ import subprocess
 import tarfile
 import textwrap
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from lib.tools import only_one, restart_with
 
@@ -51,27 +51,94 @@ WITHOUT_DEFAULT = re.compile(
     r"configReloader\.(image|customArgs|resources|securityContext)"
     r"|agent|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+"
 )
-# Values that must be refused, and words that say why. CLAIM, DEPLOYMENT and SCALED stand for what follows here.
-WORDS = {
-    "CLAIM": '{"metadata":{"name":"a"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}',
-    "SCALED": "DEPLOYMENT controller.autoscaling.horizontal.enabled=true",
-    "DEPLOYMENT": "controller.type=deployment",
-}
-REFUSED = """
-controller.type=sts -> controller ;; alloy.clustering.enabled=maybe -> clustering ;; alloy.listenPort=123456 -> listenPort
-alloy.storage.maxSize=lots -> maxSize ;; controller.podDisruptionBudget.enabled=true -> a DaemonSet ;; alloy.extraEnv=[{"name":"A","value":true}] -> extraEnv
-alloy.controller={"type":"statefulset","volumeClaimTemplates":[CLAIM]} -> Write it beside `alloy:` and not below it
-DEPLOYMENT controller.replicas=2 controller.podDisruptionBudget.minAvailable=1 controller.podDisruptionBudget.maxUnavailable=1 -> takes one of them
-SCALED controller.autoscaling.horizontal.externalHPA=true -> set one of them ;; SCALED alloy.resources={"requests":null} -> set alloy.resources.requests.memory
-SCALED controller.autoscaling.horizontal.minReplicas=9 -> minReplicas is above maxReplicas
-alloy.configMap.files={"config.alloy":"a"} -> put its text into alloy.configMap.content ;; alloy.configMap.folder=true -> needs alloy.configMap.files or
-alloy.clustering.keysSecret.name=x -> needs alloy.clustering.enabled=true ;; DEPLOYMENT alloy.storage.hostPath=/x -> two pods on a node would use one folder
-podMonitor.enabled=true alloy.enableHttpServerPort=false service.enabled=false -> podMonitor needs alloy.enableHttpServerPort
-alloy.securityContext={"runAsUser":0,"runAsNonRoot":true} -> contradicts runAsNonRoot ;; image.tag=1-minimal alloy.configMap.content=import.git"a" -> `-minimal`
-alloy.configMap={"content":"{{.Release.Name}}{{.Entry}}"} -> or set alloy.configMap.tpl
-alloy.mounts.extra=[{"name":"a","mountPath":"/a"}] -> the volume a, which does not exist
-alloy.mounts.extra=[{"name":"a","mountPath":"/var/lib/alloy","readOnly":true}] -> the volume a is read-only
-"""
+
+
+class Refused(NamedTuple):
+    """Values that the chart must refuse."""
+
+    # Each setting is an argument of `--set`, or of `--set-json` if its value is a list or an object.
+    settings: list[str]
+    # Helm's error must contain these words.
+    message: str
+
+
+DEPLOYMENT = "controller.type=deployment"
+AUTOSCALING = "controller.autoscaling.horizontal.enabled=true"
+CLAIM = '{"metadata":{"name":"a"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}'
+REFUSED = [
+    Refused(settings=["controller.type=sts"], message="controller"),
+    Refused(settings=["alloy.clustering.enabled=maybe"], message="clustering"),
+    Refused(settings=["alloy.listenPort=123456"], message="listenPort"),
+    Refused(settings=["alloy.storage.maxSize=lots"], message="maxSize"),
+    Refused(settings=["controller.podDisruptionBudget.enabled=true"], message="a DaemonSet"),
+    Refused(settings=['alloy.extraEnv=[{"name":"A","value":true}]'], message="extraEnv"),
+    Refused(
+        settings=['alloy.controller={"type":"statefulset","volumeClaimTemplates":[' + CLAIM + "]}"],
+        message="Write it beside `alloy:` and not below it",
+    ),
+    Refused(
+        settings=[
+            DEPLOYMENT,
+            "controller.replicas=2",
+            "controller.podDisruptionBudget.minAvailable=1",
+            "controller.podDisruptionBudget.maxUnavailable=1",
+        ],
+        message="takes one of them",
+    ),
+    Refused(
+        settings=[DEPLOYMENT, AUTOSCALING, "controller.autoscaling.horizontal.externalHPA=true"],
+        message="set one of them",
+    ),
+    Refused(
+        settings=[DEPLOYMENT, AUTOSCALING, 'alloy.resources={"requests":null}'],
+        message="set alloy.resources.requests.memory",
+    ),
+    Refused(
+        settings=[DEPLOYMENT, AUTOSCALING, "controller.autoscaling.horizontal.minReplicas=9"],
+        message="minReplicas is above maxReplicas",
+    ),
+    Refused(
+        settings=['alloy.configMap.files={"config.alloy":"a"}'],
+        message="put its text into alloy.configMap.content",
+    ),
+    Refused(settings=["alloy.configMap.folder=true"], message="needs alloy.configMap.files or"),
+    Refused(
+        settings=["alloy.clustering.keysSecret.name=x"],
+        message="needs alloy.clustering.enabled=true",
+    ),
+    Refused(
+        settings=[DEPLOYMENT, "alloy.storage.hostPath=/x"],
+        message="two pods on a node would use one folder",
+    ),
+    Refused(
+        settings=[
+            "podMonitor.enabled=true",
+            "alloy.enableHttpServerPort=false",
+            "service.enabled=false",
+        ],
+        message="podMonitor needs alloy.enableHttpServerPort",
+    ),
+    Refused(
+        settings=['alloy.securityContext={"runAsUser":0,"runAsNonRoot":true}'],
+        message="contradicts runAsNonRoot",
+    ),
+    Refused(
+        settings=["image.tag=1-minimal", 'alloy.configMap.content=import.git"a"'],
+        message="`-minimal`",
+    ),
+    Refused(
+        settings=['alloy.configMap={"content":"{{.Release.Name}}{{.Entry}}"}'],
+        message="or set alloy.configMap.tpl",
+    ),
+    Refused(
+        settings=['alloy.mounts.extra=[{"name":"a","mountPath":"/a"}]'],
+        message="the volume a, which does not exist",
+    ),
+    Refused(
+        settings=['alloy.mounts.extra=[{"name":"a","mountPath":"/var/lib/alloy","readOnly":true}]'],
+        message="the volume a is read-only",
+    ),
+]
 RESULTS: list[bool] = []
 
 
@@ -128,7 +195,6 @@ def test() -> None:
         path.name.removesuffix("-values.yaml"): path
         for path in sorted((CHART / "ci").glob("*-values.yaml"))
     }
-    refused = [row.split(" -> ") for row in REFUSED.strip().replace("\n", " ;; ").split(" ;; ")]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         releases = dict(zip(paths, pool.map(render, paths.values())))
         for name, older in zip(paths, pool.map(lambda path: render(path, "helm3"), paths.values())):
@@ -136,19 +202,14 @@ def test() -> None:
         for name, wrong in zip(paths, pool.map(wrong_for_agent, releases.values())):
             expect(f"{name}: the agent takes its arguments and configuration", not wrong, wrong)
         for helm_name in HELMS:
-            for (settings, words), said in zip(
-                refused,
-                pool.map(
-                    functools.partial(refusal, helm_name), [settings for settings, _ in refused]
-                ),
-            ):
-                expect(f"{settings} is refused by {helm_name}", words in said, said)
-            for path, done in zip(
-                paths.values(), pool.map(functools.partial(lint, helm_name), paths.values())
-            ):
-                expect(
-                    f"{helm_name} lint {path.name}", done.returncode == 0, done.stdout + done.stderr
-                )
+            errors = pool.map(functools.partial(refusal, helm_name), REFUSED)
+            for case, error in zip(REFUSED, errors):
+                settings = " ".join(case.settings)
+                expect(f"{settings} is refused by {helm_name}", case.message in error, error)
+            lints = pool.map(functools.partial(lint, helm_name), paths.values())
+            for path, done in zip(paths.values(), lints):
+                output = done.stdout + done.stderr
+                expect(f"{helm_name} lint {path.name}", done.returncode == 0, output)
     for name, release in releases.items():
         judge(name, release)
     compare_with_golden(releases)
@@ -238,15 +299,13 @@ def write_values(values: Json) -> pathlib.Path:
     return path
 
 
-def refusal(name: str, settings: str) -> str:
+def refusal(name: str, case: Refused) -> str:
     """Returns why Helm does not take these values."""
-    for word, meaning in WORDS.items():
-        settings = settings.replace(word, meaning)
-    flags = [
-        part
-        for setting in settings.split()
-        for part in ("--set-json" if setting.partition("=")[2][:1] in "[{" else "--set", setting)
-    ]
+    flags = []
+    for setting in case.settings:
+        value = setting.partition("=")[2]
+        is_json = value.startswith(("[", "{"))
+        flags += ["--set-json" if is_json else "--set", setting]
     done = helm(name, "template", "r", CHART, *flags)
     return done.stderr if done.returncode else "it was not refused"
 
