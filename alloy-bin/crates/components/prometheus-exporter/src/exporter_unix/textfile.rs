@@ -87,10 +87,10 @@ fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
     let mut has_timestamps = false;
     parse_text(&body, TextFormat::Prometheus, &mut |item| match item {
         Item::Metadata(name, Statement::Type(kind)) => {
-            drop(kinds.insert(name.to_owned(), type_name(kind)))
+            kinds.insert(name.to_owned(), type_name(kind));
         }
         Item::Metadata(name, Statement::Help(help)) => {
-            drop(helps.insert(name.to_owned(), help.into_owned()))
+            helps.insert(name.to_owned(), help.into_owned());
         }
         Item::Metadata(..) => {}
         Item::Series(series) => {
