@@ -285,7 +285,7 @@ mod tests {
                 ("__scheme__", "https"),
                 ("__param_a", ""),
             ],
-            { "https://[::1]:1/metrics?a=1%202&b=%26&b=second" },
+            "https://[::1]:1/metrics?a=1%202&b=%26&b=second",
         );
         check(
             &[
