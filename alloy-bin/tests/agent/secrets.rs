@@ -71,7 +71,7 @@ fn secret_paths<'a>(body: &'a AskedBody, above: &[&'a str], paths: &mut BTreeSet
         let path = [above, &[asked.name.as_str()]].concat();
         match &asked.what {
             What::Attribute { type_name, .. } if type_name.contains("secret") => {
-                drop(paths.insert(path))
+                paths.insert(path);
             }
             What::Block(inner) => secret_paths(inner, &path, paths),
             _ => {}
