@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::stages::Pipeline;
+use alloy_component::log_source::internal::Question;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow,
     LogsReceiver, Unfinished, export, report,
@@ -186,10 +187,11 @@ impl Consumer<LogBatch> for Receiver {
         let next = now.next.unfinished(&outcome.batch).and_then(|next| {
             // The resulting lines may be in another order than the original ones.
             let from = outcome.from.get(next.from..)?.iter().min()?;
-            Some(Unfinished {
-                from: outcome.whole(*from),
-                ..next
-            })
+            let from = match Question::current() {
+                Question::LastLine => *from,
+                _ => outcome.whole(*from),
+            };
+            Some(Unfinished { from, ..next })
         });
         Unfinished::both(own, next)
     }

@@ -13,7 +13,10 @@ use super::{Fingerprint, Intent, Position, Preceding};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     line_bytes_max: usize,
+    /// The usual size of a block.
     block_bytes: usize,
+    /// The size to which a block grows while it has no finished line.
+    block_bytes_max: usize,
     line_end_wait: Option<Duration>,
 }
 
@@ -26,10 +29,22 @@ impl Limits {
         // than one piece may be. So a batch that ends after a piece is cut in the same way again,
         // although the bytes after it are not read again.
         let line_bytes_max = line_bytes_max.max(8);
+        let block_bytes = block_bytes.max(line_bytes_max + 2);
         Limits {
             line_bytes_max,
-            block_bytes: block_bytes.max(line_bytes_max + 2),
+            block_bytes,
+            block_bytes_max: block_bytes,
             line_end_wait: None,
+        }
+    }
+
+    /// Allows lines of this length. Blocks keep their size, and grow only for such a line.
+    pub(super) fn with_long_lines(self, line_bytes_max: usize) -> Self {
+        let long = Limits::new(line_bytes_max, self.block_bytes);
+        Limits {
+            line_bytes_max: long.line_bytes_max,
+            block_bytes_max: long.block_bytes_max,
+            ..self
         }
     }
 
@@ -43,11 +58,6 @@ impl Limits {
 
     pub(super) fn line_end_wait(&self) -> Option<Duration> {
         self.line_end_wait
-    }
-
-    /// Returns the maximum number of bytes that are read at once.
-    pub(super) fn block_bytes(&self) -> usize {
-        self.block_bytes
     }
 
     /// Returns the maximum length of a line in bytes.
@@ -142,6 +152,8 @@ pub struct Follower {
     text: Text,
     position: Position,
     size: u64,
+    /// The size of the next block.
+    block_bytes: usize,
     /// Everything before this byte was read, and it has no complete line after the position.
     tried: u64,
     /// There are only NUL bytes from the position to this byte. The position passes them only when
@@ -170,6 +182,7 @@ impl Follower {
             text,
             position,
             size,
+            block_bytes: limits.block_bytes,
             tried,
             nuls_to,
             hole: None,
@@ -281,7 +294,7 @@ impl Follower {
         if let Some(intent) = self.position.intent {
             if from < intent.to
                 && intent.to <= self.size
-                && intent.to - from <= self.limits.block_bytes as u64
+                && intent.to - from <= self.limits.block_bytes_max as u64
             {
                 return Some(from..intent.to);
             }
@@ -289,14 +302,14 @@ impl Follower {
             // batch cannot be repeated exactly.
             self.position.intent = None;
         }
-        let to = self.size.min(from + self.limits.block_bytes as u64);
+        let to = self.size.min(from + self.block_bytes as u64);
         (to > self.tried.max(from)).then_some(from..to)
     }
 
     /// Returns the range of the last line if it has no line end, or else `None`.
     pub fn poll_rest(&self) -> Option<Range<u64>> {
         let from = self.nuls_to.max(self.position.offset);
-        (self.size > from).then_some(from..self.size.min(from + self.limits.block_bytes as u64))
+        (self.size > from).then_some(from..self.size.min(from + self.block_bytes as u64))
     }
 
     /// Takes the bytes that were read from the position on and returns the lines in them, or `None`
@@ -378,6 +391,9 @@ impl Follower {
             }
         }
         if lines.is_empty() {
+            if !self.has_room_behind(bytes) && self.hole.is_none() {
+                self.grow_block();
+            }
             // No bytes mean that the file shrank between the two calls: the next size will show it.
             self.tried = if bytes.is_empty() {
                 self.size
@@ -429,7 +445,19 @@ impl Follower {
     /// Returns true if the range that was read can grow with the file, because the block has room
     /// for more.
     pub fn has_room_behind(&self, bytes: &Bytes) -> bool {
-        bytes.len() < self.limits.block_bytes
+        bytes.len() < self.block_bytes
+    }
+
+    /// Returns the most bytes that the next read returns.
+    pub(super) fn block_bytes(&self) -> usize {
+        self.block_bytes
+    }
+
+    /// Doubles the size of the block until a batch is accepted. Returns false if it is at its limit.
+    pub(super) fn grow_block(&mut self) -> bool {
+        let before = self.block_bytes;
+        self.block_bytes = before.saturating_mul(2).min(self.limits.block_bytes_max);
+        self.block_bytes > before
     }
 
     /// Returns true if the next batch was offered before the agent or the file's owner changed, and
@@ -460,6 +488,7 @@ impl Follower {
         position.last_ns = chunk.base_ns.saturating_add(chunk.lines as i64 - 1);
         position.intent = None;
         self.ends_at_hole = false;
+        self.block_bytes = self.limits.block_bytes;
         self.before = std::mem::take(&mut self.before_next);
         if chunk.from == 0 || (position.fingerprint.bytes as usize) < Fingerprint::BYTES_MAX {
             let delivered = usize::try_from(chunk.to).unwrap_or(usize::MAX);

@@ -3,8 +3,8 @@
 //! file system reports changes.
 //!
 //! Limits: at most [`READERS_MAX`] files are read at once, each with one block in memory. So all blocks together are
-//! below `READERS_MAX x 256 KiB = 16 MiB`, however many files there are. While the receivers take the lines, `room.rs`
-//! has a lower limit.
+//! below `READERS_MAX x 256 KiB = 16 MiB`, however many files there are. A block grows only for a longer
+//! line, to at most 2 MiB. While the receivers take the lines, `room.rs` has a lower limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;

@@ -1,32 +1,44 @@
 //! Lines that stay in the file until later, because a receiver joins them with the lines that
 //! follow.
 
-use bytes::Bytes;
+use std::time::Duration;
+
 use tokio::time::Instant;
 
-use super::follower::{Chunk, Ending, Follower};
+use super::follower::Chunk;
 use alloy_component::Unfinished;
+use alloy_component::log_source::internal::Question;
 
 /// A function that returns the lines of a chunk that the receivers prefer to get later.
 pub type Ask<'a> = &'a dyn Fn(&Chunk) -> Option<Unfinished>;
 
-/// The number of lines at the end of a full block that may be unfinished: the default `max_lines` of `stage.multiline`.
-/// Asking about all lines would run the stages twice for a whole backlog.
+/// The number of lines at the end of a full block that the receivers see first. Asking about all lines would run the
+/// stages twice for a whole backlog.
 const LAST_LINES: usize = 128;
 
-/// Returns the last lines of a full block that are better read again with the next block. The first line is never among
-/// them, because the next block would then be the same one.
-pub(super) fn unfinished_in_full_block(chunk: &Chunk, ask: Ask<'_>) -> Option<Unfinished> {
-    let first = chunk.lines.len().saturating_sub(LAST_LINES);
-    let unfinished = ask(&Chunk {
-        lines: chunk.lines[first..].to_vec(),
-        ..*chunk
-    })?;
-    Some(Unfinished {
-        from: first + unfinished.from,
-        ..unfinished
-    })
-    .filter(|unfinished| unfinished.from > 0)
+/// The receivers of a source that can wait, and the current time.
+#[derive(Clone, Copy)]
+pub(super) struct Asking<'a> {
+    pub(super) ask: Ask<'a>,
+    pub(super) now: Instant,
+}
+
+/// Returns the number of lines of a full block that are finished. The others are read again with the next block.
+pub(super) fn finished_in_full_block(chunk: &Chunk, ask: Ask<'_>) -> usize {
+    let all = chunk.lines.len();
+    let first = all.saturating_sub(LAST_LINES);
+    if first > 0 {
+        let excerpt = Chunk {
+            lines: chunk.lines[first..].to_vec(),
+            ..*chunk
+        };
+        match Question::FirstLineOfExcerpt.scope(|| ask(&excerpt)) {
+            None => return all,
+            Some(unfinished) if unfinished.from > 0 => return first + unfinished.from,
+            Some(_) => {}
+        }
+    }
+    ask(chunk).map_or(all, |unfinished| unfinished.from)
 }
 
 /// Lines that stay in the file until later, because the next lines may continue them.
@@ -34,6 +46,8 @@ pub(super) fn unfinished_in_full_block(chunk: &Chunk, ask: Ask<'_>) -> Option<Un
 pub(super) struct PutOff {
     /// The offset of the first of these lines.
     from: u64,
+    /// The number of the line among them from which the wait counts.
+    last_line: usize,
     /// The time until which they wait.
     until: Instant,
 }
@@ -44,38 +58,23 @@ impl PutOff {
         now >= self.until
     }
 
-    /// Removes the lines from the chunk that are better delivered together with the next ones,
-    /// unless they have waited long enough.
-    pub(super) fn shorten(
-        put_off: &mut Option<PutOff>,
-        follower: &mut Follower,
-        chunk: Chunk,
-        bytes: &Bytes,
-        now: Instant,
-        unfinished: Unfinished,
-    ) -> Option<Chunk> {
-        let count = unfinished.from;
-        let (ending, now_ns) = (Ending::Open, chunk.base_ns);
-        let shorter = (count > 0)
-            .then(|| follower.handle_read_of(bytes, ending, now_ns, count))
-            .flatten();
-        let from = shorter.as_ref().map_or(chunk.from, |shorter| shorter.to);
-        match put_off {
-            Some(waiting) if waiting.from == from && waiting.has_waited(now) => {
-                *put_off = None;
-                return follower.handle_read_of(bytes, ending, now_ns, usize::MAX);
-            }
-            Some(waiting) if waiting.from == from => {}
-            _ => {
-                *put_off = Some(PutOff {
-                    from,
-                    until: now + unfinished.wait,
-                })
-            }
+    /// Returns the wait of a chunk whose first line is unfinished. It begins again with each line that continues an
+    /// unfinished one, but not with the lines of other streams.
+    pub(super) fn of(
+        chunk: &Chunk,
+        wait: Duration,
+        before: Option<PutOff>,
+        asking: Asking<'_>,
+    ) -> Self {
+        let last = Question::LastLine.scope(|| (asking.ask)(chunk));
+        let last_line = last.map_or(0, |last| last.from);
+        match before {
+            Some(before) if before.from == chunk.from && before.last_line >= last_line => before,
+            _ => PutOff {
+                from: chunk.from,
+                last_line,
+                until: asking.now + wait,
+            },
         }
-        if shorter.is_none() {
-            follower.handle_put_off(bytes);
-        }
-        shorter
     }
 }

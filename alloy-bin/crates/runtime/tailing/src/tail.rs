@@ -16,7 +16,7 @@ use super::disk::{self, Seen};
 use super::follower::{Chunk, Ending, Extent, Follower, Limits};
 use super::ledger::Claims;
 use super::packed::Format;
-use super::put_off::{Ask, PutOff};
+use super::put_off::{Ask, Asking, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
 use alloy_component::{Fault, Reason, discard, report};
@@ -140,8 +140,8 @@ struct Open {
     previous: Begin,
     /// The last lines, if they stay in the file until the next ones are written.
     put_off: Option<PutOff>,
-    /// If the file has text without a line end: its size, and the time at which that text counts as a line.
-    unended: Option<(u64, Instant)>,
+    /// The text at the end of the file, if it has no line end and its wait is limited.
+    unended: Option<Unended>,
     content: Content,
     follower: Follower,
     /// The first bytes, as many as a fingerprint covers. They are kept only while there is
@@ -151,7 +151,31 @@ struct Open {
     compared: Option<Seen>,
 }
 
+/// Text without a line end.
+#[derive(Debug, Clone, Copy)]
+struct Unended {
+    /// The size of the file.
+    size: u64,
+    /// The time at which the text counts as a line, unless the file grows.
+    until: Instant,
+}
+
 impl Open {
+    /// Begins the wait for the end of the last line, unless the same text waits already.
+    fn wait_for_line_end(&mut self, wait: Option<Duration>, now: Instant) {
+        let has_rest = self.follower.poll_rest().is_some();
+        let (Some(seen), Some(wait), true) = (self.compared, wait, has_rest) else {
+            self.unended = None;
+            return;
+        };
+        if self.unended.is_none_or(|unended| unended.size != seen.size) {
+            self.unended = Some(Unended {
+                size: seen.size,
+                until: now + wait,
+            });
+        }
+    }
+
     /// Returns the position from which a search finds all lines that are not delivered.
     fn position(&self) -> Position {
         self.previous_end().unwrap_or(self.follower.position())
@@ -299,7 +323,7 @@ impl Tail {
             .content
             .size(&open.content.look()?)
             .saturating_sub(open.follower.position().offset);
-        Ok(rest.min(self.reading.limits.block_bytes() as u64))
+        Ok(rest.min(open.follower.block_bytes() as u64))
     }
 
     fn open_if_none(&mut self, now: Instant) -> io::Result<()> {
@@ -326,13 +350,14 @@ impl Tail {
     }
 
     fn try_step(&mut self, now: Instant, now_ns: i64, ask: Option<Ask<'_>>) -> io::Result<Step> {
+        let asking = ask.map(|ask| Asking { ask, now });
         loop {
             self.open_if_none(now)?;
             if self.state.is_closed() {
                 return Ok(Step::Idle);
             }
             self.look_at_put_off(now, ask.is_some());
-            if let Some(chunk) = self.read(Ending::Open, now_ns, ask.map(|ask| (now, ask)))? {
+            if let Some(chunk) = self.read(Ending::Open, now_ns, asking)? {
                 self.quiet_since = now;
                 return Ok(Step::Batch(chunk));
             }
@@ -371,16 +396,7 @@ impl Tail {
         if let Some(open) = self.state.open_mut() {
             if matches!(open.content, Content::Plain(_)) {
                 open.head = Bytes::new();
-                let wait = self
-                    .reading
-                    .limits
-                    .line_end_wait()
-                    .filter(|_| open.follower.poll_rest().is_some());
-                open.unended = open.compared.zip(wait).map(|(seen, wait)| {
-                    open.unended
-                        .filter(|(size, _)| *size == seen.size)
-                        .unwrap_or((seen.size, now + wait))
-                });
+                open.wait_for_line_end(self.reading.limits.line_end_wait(), now);
             }
             self.read_up = open.compared.and_then(|seen| seen.digest());
         }

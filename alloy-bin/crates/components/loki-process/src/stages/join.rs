@@ -1,14 +1,18 @@
 //! Joins several lines into one: `stage.multiline`, and the parts of `stage.cri`. Only lines of the
 //! same batch are joined. If later lines may continue the last ones, the source offers those again,
-//! together with the later ones.
+//! together with the later ones. A block that has reached `max_lines` is complete, and its first line
+//! is carried to the next batch.
 
+use std::collections::HashSet;
 use std::collections::hash_map::{Entry, HashMap};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
+use super::carried::{Earlier, Updates};
 use super::cri::{self, Cri};
 use super::line::{Line, text};
+use alloy_component::log_source::internal::Question;
 use alloy_go_compat::regex::go_regex;
 
 /// The arguments of `stage.multiline`.
@@ -41,9 +45,19 @@ impl Multiline {
 /// The most streams of a batch in which `stage.multiline` joins lines. The lines of further streams pass as they are.
 const STREAMS_MAX: usize = 10_000;
 
-/// The unfinished blocks of one stage, by the address of their stream's labels.
-#[derive(Default)]
-pub(super) struct Blocks<'p>(HashMap<usize, Block<'p>>);
+/// The lines after `max_lines` have the time of their block's first line, unless they are this much later. Otherwise
+/// the time of a stream without further first lines would stand still.
+const HEAD_TIME_NS: i64 = 60_000_000_000;
+
+/// The unfinished blocks of one stage.
+pub(super) struct Blocks<'p> {
+    /// The blocks by the address of their stream's labels.
+    open: HashMap<usize, Block<'p>>,
+    /// The streams that had no block before this batch.
+    headless: HashSet<usize>,
+    earlier: Earlier<'p>,
+    question: Question,
+}
 
 pub(super) struct Block<'p> {
     /// The line whose time, labels and values the joined line gets.
@@ -54,25 +68,69 @@ pub(super) struct Block<'p> {
     parts: Vec<Bytes>,
     /// The length of all parts.
     bytes: usize,
+    /// True if the block may have begun before an excerpt, so that its length is not known.
+    is_cut_off: bool,
 }
 
 impl<'p> Blocks<'p> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(super) fn new(earlier: Earlier<'p>, question: Question) -> Self {
+        Blocks {
+            open: HashMap::new(),
+            headless: HashSet::new(),
+            earlier,
+            question,
+        }
     }
 
-    /// Returns the first entry of the earliest unfinished line.
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Returns the entry that answers the question, if a line is unfinished.
     pub(super) fn earliest(&self) -> Option<usize> {
-        self.0
+        self.open
             .values()
             .filter(|block| !block.parts.is_empty())
-            .map(|block| block.from)
+            .map(|block| match self.question {
+                Question::FirstLine | Question::FirstLineOfExcerpt => block.from,
+                Question::LastLine => block.to,
+            })
             .min()
+    }
+
+    /// Adds the first lines of the blocks that have just reached `max_lines` to the state for the next batch. Any other
+    /// block ends with the batch.
+    pub(super) fn carry(&self, updates: &mut Updates) {
+        for block in self.open.values() {
+            let head = block.parts.is_empty().then(|| block.head.detached());
+            updates
+                .heads
+                .push((self.earlier.place(&block.head.labels), head));
+        }
+    }
+
+    /// Opens the block that began before the batch, if there is one for the stream of this line.
+    fn resume(&mut self, line: &Line<'p>) {
+        let stream = line.labels.address();
+        if self.open.contains_key(&stream) || self.headless.contains(&stream) {
+            return;
+        }
+        if self.question == Question::FirstLineOfExcerpt {
+            let mut block = Block::new(line.clone());
+            (block.from, block.is_cut_off) = (0, true);
+            self.open.insert(stream, block);
+        } else if let Some(mut head) = self.earlier.head(&line.labels) {
+            // Equal labels have to be one allocation within a batch.
+            head.labels = line.labels.clone();
+            self.open.insert(stream, Block::new(head));
+        } else {
+            self.headless.insert(stream);
+        }
     }
 
     /// Finishes all blocks and returns their lines, oldest first.
     pub(super) fn finish(&mut self, separator: &str) -> Vec<Line<'p>> {
-        let mut blocks: Vec<Block<'p>> = std::mem::take(&mut self.0).into_values().collect();
+        let mut blocks: Vec<Block<'p>> = std::mem::take(&mut self.open).into_values().collect();
         blocks.sort_by_key(|block| block.from);
         blocks
             .into_iter()
@@ -87,21 +145,28 @@ impl<'p> Blocks<'p> {
         line: Line<'p>,
     ) -> [Option<Line<'p>>; 2] {
         let is_first = stage.firstline.is_match(&text(&line.text));
-        let has_room = self.0.len() < STREAMS_MAX;
+        let has_room = self.open.len() < STREAMS_MAX;
+        if !is_first && has_room {
+            self.resume(&line);
+        }
         let part = if stage.trim_newlines {
             trim(&line.text)
         } else {
             line.text.clone()
         };
-        let (block, earlier) = match self.0.entry(line.labels.address()) {
+        let (block, earlier) = match self.open.entry(line.labels.address()) {
             Entry::Vacant(place) if is_first && has_room => (place.insert(Block::new(line)), None),
             // There is no block to which the line could belong.
             Entry::Vacant(_) => return [Some(line), None],
             Entry::Occupied(place) => {
                 let block = place.into_mut();
                 let earlier = if is_first { block.take(LINE_END) } else { None };
-                if block.parts.is_empty() {
+                block.is_cut_off &= !is_first;
+                if block.parts.is_empty() && !block.is_cut_off {
                     block.from = line.from;
+                    if line.timestamp_ns.saturating_sub(block.head.timestamp_ns) > HEAD_TIME_NS {
+                        block.head.timestamp_ns = line.timestamp_ns;
+                    }
                 }
                 block.to = line.to;
                 if is_first {
@@ -111,7 +176,7 @@ impl<'p> Blocks<'p> {
             }
         };
         block.push(part);
-        let full = if block.parts.len() == stage.max_lines {
+        let full = if block.parts.len() == stage.max_lines && !block.is_cut_off {
             block.take(LINE_END)
         } else {
             None
@@ -129,19 +194,19 @@ impl<'p> Blocks<'p> {
     ) -> Vec<Line<'p>> {
         let stream = line.labels.address();
         if !is_partial {
-            if let Some(mut block) = self.0.remove(&stream) {
+            if let Some(mut block) = self.open.remove(&stream) {
                 block.push(line.text.clone());
                 line.text = cri::cut(join(&block.parts, ""), stage.max_bytes);
                 line.from = block.from;
             }
             return vec![line];
         }
-        let finished = if self.0.len() >= stage.max_partial_lines {
+        let finished = if self.open.len() >= stage.max_partial_lines {
             self.finish("")
         } else {
             Vec::new()
         };
-        match self.0.entry(stream) {
+        match self.open.entry(stream) {
             Entry::Occupied(place) => {
                 let block = place.into_mut();
                 block.to = line.to;
@@ -170,6 +235,7 @@ impl<'p> Block<'p> {
             head,
             parts: Vec::new(),
             bytes: 0,
+            is_cut_off: false,
         }
     }
 

@@ -52,6 +52,32 @@ pub(super) enum FieldValue<'a> {
     Label(&'a str),
 }
 
+impl Line<'_> {
+    /// Returns the time, labels and values of the line without its text. They keep no buffer of the batch alive.
+    pub(super) fn detached(&self) -> Line<'static> {
+        let pair = |(name, value): &(Cow<'_, str>, Option<Value>)| {
+            let value = match value {
+                Some(Value::Text(text)) => Some(Value::Text(Bytes::copy_from_slice(text))),
+                other => other.clone(),
+            };
+            (Cow::Owned(name.to_string()), value)
+        };
+        Line {
+            timestamp_ns: self.timestamp_ns,
+            may_move: self.may_move,
+            text: Bytes::new(),
+            labels: self.labels.clone(),
+            metadata: self.metadata.clone(),
+            extracted: Extracted {
+                pairs: self.extracted.pairs.iter().map(pair).collect(),
+                initial: self.extracted.initial.clone(),
+            },
+            from: 0,
+            to: 0,
+        }
+    }
+}
+
 impl<'p> Extracted<'p> {
     pub(super) fn new(initial: Labels) -> Self {
         Extracted {

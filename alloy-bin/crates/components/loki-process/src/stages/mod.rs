@@ -11,6 +11,7 @@
 //! | `geoip.rs` | an address -> its place and network |
 //! | `jmespath.rs` | the functions of JMESPath expressions |
 //! | `timestamp.rs` | extracted text -> the line's time |
+//! | `carried.rs` | the state of a stream between two batches |
 //! | `equal_times.rs` | separates lines with the same time |
 //! | `labels.rs` | extracted values -> labels, metadata, tenant |
 //! | `replace.rs`, `template.rs`, `pack.rs` | extracted values -> text |
@@ -21,16 +22,16 @@
 //! | `drop.rs`, `limit.rs`, `sampling.rs` | the lines that are dropped or delayed |
 //! | `join.rs` | several lines -> one |
 //!
-//! The result of a pipeline depends only on the batch, not on earlier batches. So a batch that is
-//! repeated after a crash has the same result. There are two exceptions. `limit` remembers its
-//! limits. `timestamp` remembers the times of lines; for this, sources pass in the lines before the
-//! first batch (`Pipeline::remember`). Lines are joined only within one batch. If the last lines
-//! may continue in the next batch, the pipeline reports them, and the source offers them again
-//! together with the next ones (docs/decisions/0010).
+//! The result for a stream does not depend on how its lines are cut into batches. Lines are joined
+//! within one batch: if the last lines may continue, the pipeline reports them, and the source offers
+//! them again together with the next ones (docs/decisions/0010). Times, and the first line of a very
+//! long block, are carried from batch to batch. After a restart, sources restore them by showing the
+//! lines before their first batch (`Pipeline::remember`). Only `limit` depends on when lines are read.
 //!
 //! Invariant: the stages use no runtime, no file and no clock: the batch contains the time at which
 //! it was accepted.
 
+mod carried;
 mod cri;
 mod decolorize;
 mod docker;

@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::carried::{self, Carried, Updates};
 use super::equal_times::{Changes, EqualTimes};
 use super::limit::Taken;
-use super::run::Run;
+use super::run::{Purpose, Run};
 use super::{
     Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric,
     Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Series,
     Template, TimeFormat, Timestamp,
 };
+use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::LogBatch;
 
 /// A configured stage.
@@ -129,6 +131,10 @@ pub struct Pipeline {
     joins: usize,
     /// The times that were given to lines.
     times: Arc<Mutex<EqualTimes>>,
+    /// The state of the streams after their last batches.
+    pub(super) carried: Arc<Mutex<Carried>>,
+    /// True if the result for a line depends on earlier lines.
+    remembers: bool,
     /// The series of `stage.metrics`.
     series: Arc<Mutex<Series>>,
 }
@@ -148,6 +154,8 @@ pub struct Outcome {
     pub wait: Duration,
     pub(super) taken: Vec<(usize, Taken)>,
     pub(super) times: Changes,
+    /// Restores the state of the streams before the batch.
+    pub(super) undo: Updates,
     /// The texts that should have been times.
     pub misread: Misread,
     /// The templates that had no result.
@@ -179,6 +187,7 @@ impl Misread {
 impl Pipeline {
     /// Compiles the stages.
     pub fn new(stages: Vec<Stage>) -> Self {
+        let remembers = stages.iter().any(depends_on_earlier_lines);
         let mut steps = Vec::new();
         push_all(&mut steps, stages);
         let mut reads: Vec<bool> = vec![false; steps.len()];
@@ -194,6 +203,8 @@ impl Pipeline {
             reads,
             joins,
             times: Arc::default(),
+            carried: Arc::default(),
+            remembers,
             series: Arc::default(),
         }
     }
@@ -202,6 +213,7 @@ impl Pipeline {
     /// series of metrics that still exist.
     pub fn go_on_from(&mut self, earlier: &Pipeline) {
         self.times = earlier.times.clone();
+        self.carried = earlier.carried.clone();
         self.series = earlier.series.clone();
         self.series().retain(&self.metrics());
     }
@@ -257,24 +269,20 @@ impl Pipeline {
 
     /// Processes a batch.
     pub fn process(&self, batch: &LogBatch) -> Outcome {
-        let mut run = Run::new(self, batch, self.steps.len());
+        let mut run = Run::new(self, batch, self.steps.len(), Purpose::Deliver);
         run.all(batch);
         run.outcome()
     }
 
-    /// Returns true if the times of lines depend on earlier lines.
+    /// Returns true if the result for a line depends on earlier lines.
     pub fn remembers(&self) -> bool {
-        let moves = |stage: &Timestamp| stage.on_duplicate == OnDuplicate::Fudge;
-        self.steps
-            .iter()
-            .any(|step| matches!(step, Step::Do(Stage::Timestamp(stage)) if moves(stage)))
+        self.remembers
     }
 
     /// Gives lines that were accepted earlier the same times again, so that the lines after them
     /// get the right ones. It is safe to repeat this.
     pub fn remember(&self, earlier: &LogBatch) -> LogBatch {
-        let mut run = Run::new(self, earlier, self.steps.len());
-        run.is_earlier = true;
+        let mut run = Run::new(self, earlier, self.steps.len(), Purpose::Remember);
         run.all(earlier);
         run.forget_times();
         run.outcome().batch
@@ -286,16 +294,20 @@ impl Pipeline {
         if !self.joins() {
             return None;
         }
-        let mut run = Run::new(self, batch, self.joins);
-        run.is_look = true;
+        let question = Question::current();
+        let mut run = Run::new(self, batch, self.joins, Purpose::Answer(question));
         run.all(batch);
         let (from, wait) = run.open?;
-        Some((whole(from, &run.joined), wait))
+        match question {
+            Question::LastLine => Some((from, wait)),
+            _ => Some((whole(from, &run.joined), wait)),
+        }
     }
 
     /// Puts back the tokens of a batch that was not accepted, and releases its times.
     pub fn give_back(&self, outcome: &Outcome) {
         self.times().give_back(&outcome.times);
+        carried::lock(&self.carried).apply(&outcome.undo);
         for (at, taken) in &outcome.taken {
             if let Step::Do(Stage::Limit(limit)) = &self.steps[*at] {
                 limit.give_back(taken);
@@ -318,6 +330,18 @@ impl Pipeline {
                     .into_iter()
                     .map(move |(value, lines)| (label, value, lines))
             })
+    }
+}
+
+/// Container runtimes write a time into every line, so their stages need no earlier lines.
+fn depends_on_earlier_lines(stage: &Stage) -> bool {
+    match stage {
+        Stage::Timestamp(stage) => {
+            stage.on_duplicate == OnDuplicate::Fudge || stage.on_failure == OnFailure::Fudge
+        }
+        Stage::Multiline(_) => true,
+        Stage::Match(Match::Keep(_, inner)) => inner.iter().any(depends_on_earlier_lines),
+        _ => false,
     }
 }
 

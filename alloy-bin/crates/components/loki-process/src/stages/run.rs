@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
+use super::carried::{self, Earlier, Updates};
 use super::equal_times::Changes;
 use super::join::{Blocks, LINE_END};
 use super::label_sets::LabelSets;
@@ -18,6 +19,7 @@ use super::{
     Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker,
     truncate,
 };
+use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_go_compat::time::TimeFormat;
 
@@ -40,17 +42,25 @@ enum Docker {
     None,
 }
 
+/// The reason for which a batch is processed. Only lines that are delivered count for limits and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Deliver,
+    /// The run only looks for unfinished lines.
+    Answer(Question),
+    /// The lines were accepted earlier.
+    Remember,
+}
+
 /// The processing of one batch.
 pub(super) struct Run<'p> {
     pipeline: &'p Pipeline,
     /// The first step that is left out.
     end: usize,
     now_ns: i64,
-    /// True if the run only looks for unfinished lines: then no limit is used and nothing is
-    /// counted.
-    pub(super) is_look: bool,
-    /// True if the lines were accepted earlier: then no limit counts them again.
-    pub(super) is_earlier: bool,
+    purpose: Purpose,
+    /// The state for the next batch.
+    updates: Updates,
     /// The first entry of the earliest unfinished line, and the time to wait for the rest.
     pub(super) open: Option<(usize, Duration)>,
     sets: LabelSets,
@@ -74,19 +84,38 @@ pub(super) struct Run<'p> {
 }
 
 impl<'p> Run<'p> {
-    pub(super) fn new(pipeline: &'p Pipeline, batch: &LogBatch, end: usize) -> Self {
-        let memory = pipeline.steps.iter().map(|step| match step {
-            Step::Do(Stage::Multiline(_)) => Memory::Blocks(Blocks::default()),
-            Step::Do(Stage::Timestamp(_)) => Memory::Clocks(Clocks::default()),
-            Step::Do(Stage::Cri(_)) => Memory::Cri(Blocks::default(), Clocks::default()),
-            _ => Memory::Nothing,
+    pub(super) fn new(
+        pipeline: &'p Pipeline,
+        batch: &LogBatch,
+        end: usize,
+        purpose: Purpose,
+    ) -> Self {
+        let question = match purpose {
+            Purpose::Answer(question) => question,
+            Purpose::Deliver | Purpose::Remember => Question::FirstLine,
+        };
+        let follows = purpose != Purpose::Remember && question != Question::FirstLineOfExcerpt;
+        let memory = pipeline.steps.iter().enumerate().map(|(at, step)| {
+            let earlier = Earlier {
+                carried: follows.then_some(&*pipeline.carried),
+                lane: batch.lane,
+                step: at,
+            };
+            match step {
+                Step::Do(Stage::Multiline(_)) => Memory::Blocks(Blocks::new(earlier, question)),
+                Step::Do(Stage::Timestamp(_)) => Memory::Clocks(Clocks::new(earlier)),
+                Step::Do(Stage::Cri(_)) => {
+                    Memory::Cri(Blocks::new(earlier, question), Clocks::new(earlier))
+                }
+                _ => Memory::Nothing,
+            }
         });
         Run {
             pipeline,
             end,
             now_ns: batch.taken_ns,
-            is_look: false,
-            is_earlier: false,
+            purpose,
+            updates: Updates::default(),
             open: None,
             sets: LabelSets::default(),
             room: BytesMut::new(),
@@ -133,12 +162,17 @@ impl<'p> Run<'p> {
     /// Ends a step at the end of the batch: the lines that it has kept continue.
     fn finish(&mut self, at: usize) {
         let (lines, wait) = match (&mut self.memory[at], &self.pipeline.steps[at]) {
-            (Memory::Clocks(clocks), _) => (clocks.rest(), None),
+            (Memory::Clocks(clocks), _) => {
+                clocks.carry(&mut self.updates);
+                (clocks.rest(), None)
+            }
             (Memory::Blocks(blocks), Step::Do(Stage::Multiline(stage))) => {
+                blocks.carry(&mut self.updates);
                 let open = blocks.earliest().map(|from| (from, stage.max_wait));
                 (blocks.finish(LINE_END), open)
             }
             (Memory::Cri(blocks, clocks), Step::Do(Stage::Cri(stage))) => {
+                clocks.carry(&mut self.updates);
                 let stamped: Vec<_> = clocks.rest();
                 let mut lines = Vec::new();
                 for line in stamped {
@@ -233,7 +267,7 @@ impl<'p> Run<'p> {
             Stage::Limit(stage) if !self.is_within(stage, &line, at) => return self.drop(LIMITED),
             Stage::Sampling(stage, reason) if !stage.keeps(&line) => return self.drop(reason),
             Stage::Metrics(metrics) => {
-                if !self.is_look && !self.is_earlier {
+                if self.purpose == Purpose::Deliver {
                     self.measured.measure(metrics, &line);
                 }
             }
@@ -366,7 +400,7 @@ impl<'p> Run<'p> {
             Some(name) => line.labels.get(name),
             None => Some(""),
         };
-        let Some(value) = value.filter(|_| !self.is_look && !self.is_earlier) else {
+        let Some(value) = value.filter(|_| self.purpose == Purpose::Deliver) else {
             return true;
         };
         match limit.take(value, self.now_ns) {
@@ -400,7 +434,7 @@ impl<'p> Run<'p> {
     }
 
     fn hand_on(&mut self, line: Line<'p>) {
-        if self.is_look {
+        if matches!(self.purpose, Purpose::Answer(_)) {
             return;
         }
         let streams = &mut self.streams;
@@ -468,6 +502,7 @@ impl<'p> Run<'p> {
 
     pub(super) fn outcome(mut self) -> Outcome {
         let times = self.move_apart();
+        let undo = carried::lock(&self.pipeline.carried).apply(&self.updates);
         let (streams, from): (Vec<_>, Vec<_>) = self.streams.into_iter().unzip();
         Outcome {
             batch: self.whole.with_streams(streams),
@@ -477,6 +512,7 @@ impl<'p> Run<'p> {
             wait: self.wait,
             taken: self.taken,
             times,
+            undo,
             misread: self.misread,
             failed: self.failed,
             measured: self.measured,

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use proptest::prelude::*;
-
 use super::*;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 
@@ -272,45 +270,4 @@ fn names_with_dots_are_taken_as_loki_names_them() {
     assert_eq!(made.streams[0].labels.get("service_version"), Some("1"));
 }
 
-/// Offers the lines like a file source: unfinished lines are left for the next batch, until there
-/// are no more lines.
-fn in_pieces(pipeline: &Pipeline, lines: &[&str], sizes: &[usize]) -> Vec<String> {
-    let (mut done, mut seen, mut texts) = (0, 0, Vec::new());
-    let mut sizes = sizes.iter().cycle();
-    while done < lines.len() {
-        seen = lines.len().min(seen + sizes.next().expect("it has no end"));
-        let offered = batch(&lines[done..seen]);
-        let open = pipeline.unfinished(&offered).filter(|_| seen < lines.len());
-        let count = open.map_or(seen - done, |(from, _)| from);
-        texts.extend(self::texts(pipeline, &batch(&lines[done..done + count])));
-        done += count;
-    }
-    texts
-}
-
-proptest! {
-    #[test]
-    fn however_lines_are_cut_into_batches_they_are_joined_alike(
-        kinds in prop::collection::vec(0usize..5, 0..40),
-        sizes in prop::collection::vec(1usize..9, 1..9),
-    ) {
-        let of = |texts: [&'static str; 5]| -> Vec<&'static str> { kinds.iter().map(|kind| texts[*kind]).collect() };
-        let cri_lines = of([
-            "2024-01-01T00:00:01Z stdout P a",
-            "2024-01-01T00:00:01Z stdout F b",
-            "2024-01-01T00:00:01Z stderr P c",
-            "2024-01-01T00:00:01Z stderr F d",
-            "2024-01-01T00:00:01Z stdout F e",
-        ]);
-        // The streams of a batch are in sequence, so only the content of each stream is the same.
-        let sorted = |mut texts: Vec<String>| { texts.sort(); texts };
-        let whole = texts(&cri(), &batch(&cri_lines));
-        prop_assert_eq!(sorted(in_pieces(&cri(), &cri_lines, &sizes)), sorted(whole));
-        // A block that was cut at its maximum length continues only in the same batch, so no block
-        // here is that long.
-        let long = Multiline::new("^S", 1000, Duration::from_secs(3), true).unwrap();
-        let long = Pipeline::new(vec![Stage::Multiline(long)]);
-        let block_lines = of(["S1", "S2", "a", "b", ""]);
-        prop_assert_eq!(in_pieces(&long, &block_lines, &sizes), texts(&long, &batch(&block_lines)));
-    }
-}
+mod cuts;

@@ -1,14 +1,16 @@
 //! `stage.timestamp`: sets the time of the line from an extracted text.
 //!
-//! If the text is not a time, the new time depends only on the lines of the same batch. With
-//! `fudge`, the line gets the time of the previous line in its stream plus one nanosecond. Lines
-//! before the first one with a time get the time of the next line minus one nanosecond.
+//! With `fudge`, a line without a time gets that of the previous line in its stream plus one
+//! nanosecond, also from an earlier batch. Lines before the very first time of a stream get the time
+//! of the next line minus one nanosecond, if that line is in their batch.
 
 use std::collections::HashMap;
 
 use alloy_go_compat::time::TimeFormat;
 
+use super::carried::{Earlier, Updates};
 use super::line::Line;
+use alloy_formats::telemetry::Labels;
 
 /// The stage's arguments.
 #[derive(Debug, Clone)]
@@ -44,9 +46,9 @@ pub enum OnFailure {
 }
 
 /// The last time of each stream in the batch, and the lines that wait for the first one.
-#[derive(Default)]
 pub(super) struct Clocks<'p> {
-    last: HashMap<usize, i64>,
+    earlier: Earlier<'p>,
+    last: HashMap<usize, (Labels, i64)>,
     waiting: HashMap<usize, Vec<Line<'p>>>,
     /// The streams with waiting lines, in the order in which they appeared.
     order: Vec<usize>,
@@ -71,6 +73,15 @@ impl Timestamp {
 }
 
 impl<'p> Clocks<'p> {
+    pub(super) fn new(earlier: Earlier<'p>) -> Self {
+        Clocks {
+            earlier,
+            last: HashMap::new(),
+            waiting: HashMap::new(),
+            order: Vec::new(),
+        }
+    }
+
     /// Sets the time of the line. Returns the lines that can continue, in their order.
     pub(super) fn set(
         &mut self,
@@ -83,7 +94,8 @@ impl<'p> Clocks<'p> {
             return (Vec::new(), Some(line));
         }
         let stream = line.labels.address();
-        let Some(time) = found.or_else(|| Some(self.last.get(&stream)?.saturating_add(1))) else {
+        let Some(time) = found.or_else(|| Some(self.previous(&line.labels)?.saturating_add(1)))
+        else {
             let waiting = self.waiting.entry(stream).or_default();
             if waiting.is_empty() {
                 self.order.push(stream);
@@ -99,8 +111,12 @@ impl<'p> Clocks<'p> {
     /// time.
     pub(super) fn note(&mut self, line: &Line<'_>) -> Vec<Line<'p>> {
         let (stream, time) = (line.labels.address(), line.timestamp_ns);
-        let is_first = self.last.insert(stream, time).is_none();
-        if !is_first || self.waiting.is_empty() {
+        if let Some((_, last)) = self.last.get_mut(&stream) {
+            *last = time;
+            return Vec::new();
+        }
+        self.last.insert(stream, (line.labels.clone(), time));
+        if self.waiting.is_empty() {
             return Vec::new();
         }
         let mut earlier = self.waiting.remove(&stream).unwrap_or_default();
@@ -109,6 +125,24 @@ impl<'p> Clocks<'p> {
             line.timestamp_ns = time.saturating_sub(index as i64 + 1);
         }
         earlier
+    }
+
+    /// Returns the time of the previous line of the stream.
+    fn previous(&self, labels: &Labels) -> Option<i64> {
+        match self.last.get(&labels.address()) {
+            Some((_, time)) => Some(*time),
+            None if self.waiting.contains_key(&labels.address()) => None,
+            None => self.earlier.time(labels),
+        }
+    }
+
+    /// Adds the last time of each stream to the state for the next batch.
+    pub(super) fn carry(&self, updates: &mut Updates) {
+        for (labels, time) in self.last.values() {
+            updates
+                .times
+                .push((self.earlier.place(labels), Some(*time)));
+        }
     }
 
     /// Returns the lines whose stream never had a time. They keep their own.

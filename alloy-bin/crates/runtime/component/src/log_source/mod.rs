@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `queue.rs` | lines between their reading and their delivery |
+//! | `question.rs` | what a source asks its receivers about unfinished lines |
 //! | `equal_times.rs` | separate timestamps for lines that have the same one |
 //! | `set_back.rs` | positions in a log whose clock was set back |
 //!
@@ -20,9 +21,16 @@
 //! `alloy-bin/tests/agent/log_sources.rs` tries each point on each source.
 
 mod equal_times;
+mod question;
 mod queue;
 mod set_back;
 
 pub use equal_times::EqualTimes;
 pub use queue::{LineQueue, Release};
 pub use set_back::is_set_back;
+
+/// Items for the other crates of the agent. They are no API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::question::Question;
+}

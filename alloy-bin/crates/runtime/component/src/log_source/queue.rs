@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::EqualTimes;
+use super::question::Question;
 use crate::Fanout;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_system::{Reason, UniqueTimes, discard};
@@ -63,6 +64,8 @@ struct Stream<P> {
     has_new_lines: bool,
     /// The time until which the first line waits for those that continue it.
     waits_until: Option<Instant>,
+    /// The number of the line from which that wait counts.
+    waits_after: u64,
 }
 
 impl<P: Clone> LineQueue<P> {
@@ -105,6 +108,7 @@ impl<P: Clone> LineQueue<P> {
                 starts,
                 has_new_lines: true,
                 waits_until: None,
+                waits_after: 0,
             });
         }
         self.new_lines += 1;
@@ -288,11 +292,17 @@ impl<P> Stream<P> {
             };
             let mut batch = empty.with_streams(vec![alone]);
             let unfinished = fanout.unfinished(&batch);
+            let last =
+                unfinished.and_then(|_| Question::LastLine.scope(|| fanout.unfinished(&batch)));
             self.entries = batch.streams.remove(0).entries;
             let Some(unfinished) = unfinished else {
                 return self.entries.len();
             };
-            if unfinished.from > 0 || self.waits_until.is_none() {
+            let last = last.and_then(|last| self.starts.get(last.from));
+            let last_number = last.map_or(self.waits_after, |(number, _)| *number);
+            let has_grown = last_number > self.waits_after;
+            if unfinished.from > 0 || has_grown || self.waits_until.is_none() {
+                self.waits_after = last_number;
                 self.waits_until = Some(now + unfinished.wait);
                 return unfinished.from.min(self.entries.len());
             }

@@ -8,6 +8,10 @@ use alloy_component::{LogsReceiver, SharedTarget};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_ownership::Sharing;
 
+/// The longest line that passes the stages whole. A stage may extract a short message from it, and `loki.write` splits
+/// what is still too long for Loki.
+const LINE_BYTES_MAX: usize = 2 << 20;
+
 /// The arguments of the block.
 #[derive(Clone)]
 pub struct Arguments {
@@ -147,7 +151,7 @@ impl Decode for Arguments {
             file_match: body.block("file_match").and_then(|IfEnabled(block)| block),
             file_watch: body.block("file_watch").unwrap_or_default(),
             sharing: body.block("clustering").unwrap_or_default(),
-            limits: Limits::default(),
+            limits: Limits::default().with_long_lines(LINE_BYTES_MAX),
             new_files: NewFiles::default(),
         }
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{Begin, Open, State, Tail};
@@ -10,7 +11,7 @@ use crate::Preceding;
 use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
-use crate::put_off::{Ask, PutOff, unfinished_in_full_block};
+use crate::put_off::{Asking, PutOff, finished_in_full_block};
 
 /// The number of bytes before the position that are read. The lines of one second are rarely
 /// longer.
@@ -21,16 +22,18 @@ impl Tail {
         &mut self,
         ending: Ending,
         now_ns: i64,
-        ask: Option<(Instant, Ask<'_>)>,
+        asking: Option<Asking<'_>>,
     ) -> io::Result<Option<Chunk>> {
         let Some(seen) = self.compare()? else {
             return Ok(None);
         };
-        let unended = self.state.open().and_then(|open| open.unended).zip(ask);
-        let has_waited =
-            unended.is_some_and(|((size, until), (now, _))| size == seen.size && now >= until);
-        let ending = if has_waited { Ending::Final } else { ending };
-        self.read_seen(seen, ending, now_ns, ask)
+        let ending = match (self.state.open(), asking) {
+            (Some(open), Some(asking)) if open.is_line_end_overdue(&seen, asking.now) => {
+                Ending::Final
+            }
+            _ => ending,
+        };
+        self.read_seen(seen, ending, now_ns, asking)
     }
 
     /// Reads the part of the file that `seen` covers. If the file was truncated and written again
@@ -40,7 +43,7 @@ impl Tail {
         seen: Seen,
         ending: Ending,
         now_ns: i64,
-        ask: Option<(Instant, Ask<'_>)>,
+        asking: Option<Asking<'_>>,
     ) -> io::Result<Option<Chunk>> {
         let Some(open) = self.state.open_mut() else {
             return Ok(None);
@@ -76,29 +79,16 @@ impl Tail {
                 continue;
             }
             let Some(chunk) = chunk else { return Ok(None) };
-            let has_room = open.follower.has_room_behind(&bytes);
-            let unfinished = ask.filter(|_| !is_repeated).and_then(|(now, ask)| {
-                Some((
-                    now,
-                    if has_room {
-                        ask(&chunk)?
-                    } else {
-                        unfinished_in_full_block(&chunk, ask)?
-                    },
-                ))
-            });
-            let Some((now, unfinished)) = unfinished else {
+            let Some(asking) = asking.filter(|_| !is_repeated) else {
                 open.put_off = None;
                 return Ok(Some(chunk));
             };
-            return Ok(PutOff::shorten(
-                &mut open.put_off,
-                &mut open.follower,
-                chunk,
-                &bytes,
-                now,
-                unfinished,
-            ));
+            if let Some(chunk) = open.finished_part(chunk, &bytes, asking) {
+                return Ok(Some(chunk));
+            }
+            if open.put_off.is_some() {
+                return Ok(None);
+            }
         }
     }
 
@@ -204,10 +194,8 @@ impl Tail {
         }
         let from = position.offset.saturating_sub(EARLIER_BYTES);
         let bytes = open.content.read(from..position.offset)?;
-        let (text, line_bytes_max) = (
-            self.reading.encoding.of_file(&open.head),
-            self.reading.limits.line_bytes_max(),
-        );
+        let text = self.reading.encoding.of_file(&open.head);
+        let line_bytes_max = self.reading.limits.line_bytes_max();
         let (mut at, mut lines) = (0, Vec::new());
         while let Some(found) = text.next_line(&bytes[at..], line_bytes_max, Ending::Final) {
             let begin = if from == 0 && at == 0 {
@@ -235,6 +223,59 @@ impl Tail {
 }
 
 impl Open {
+    /// Returns true if the text without a line end counts as a line, because it has not grown for long enough.
+    fn is_line_end_overdue(&self, seen: &Seen, now: Instant) -> bool {
+        match self.unended {
+            Some(unended) => unended.size == seen.size && now >= unended.until,
+            None => false,
+        }
+    }
+
+    /// Returns the lines of the chunk that need not wait for later ones. If there are none, the lines are put off, or
+    /// the next block is larger.
+    fn finished_part(&mut self, chunk: Chunk, bytes: &Bytes, asking: Asking<'_>) -> Option<Chunk> {
+        let before = self.put_off.take();
+        if !self.follower.has_room_behind(bytes) {
+            let count = finished_in_full_block(&chunk, asking.ask);
+            if count > 0 {
+                return self.first_lines(chunk, bytes, count);
+            }
+            if !self.follower.grow_block() {
+                return Some(chunk);
+            }
+            self.follower.handle_put_off(bytes);
+            self.follower.handle_waited();
+            return None;
+        }
+        let Some(unfinished) = (asking.ask)(&chunk) else {
+            return Some(chunk);
+        };
+        if unfinished.from > 0 {
+            return self.first_lines(chunk, bytes, unfinished.from);
+        }
+        let put_off = PutOff::of(&chunk, unfinished.wait, before, asking);
+        if put_off.has_waited(asking.now) {
+            return Some(chunk);
+        }
+        self.put_off = Some(put_off);
+        self.follower.handle_put_off(bytes);
+        None
+    }
+
+    /// Shortens the chunk, which was cut from these bytes, to `count` lines.
+    pub(super) fn first_lines(
+        &mut self,
+        chunk: Chunk,
+        bytes: &Bytes,
+        count: usize,
+    ) -> Option<Chunk> {
+        if count >= chunk.lines.len() {
+            return Some(chunk);
+        }
+        self.follower
+            .handle_read_of(bytes, Ending::Open, chunk.base_ns, count)
+    }
+
     /// Returns true if the file is still the one that was read so far.
     fn continues(&mut self) -> io::Result<bool> {
         let position = self.follower.position();

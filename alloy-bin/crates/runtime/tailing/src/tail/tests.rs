@@ -10,6 +10,7 @@ use super::*;
 use crate::ledger::Ledger;
 use crate::packed::pack;
 use alloy_component::Unfinished;
+use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::Labels;
 
 mod copies;
@@ -469,8 +470,12 @@ fn goes_on(chunk: &Chunk) -> Option<Unfinished> {
         .rev()
         .take_while(|line| line.ends_with(b"+"))
         .count();
+    let from = match Question::current() {
+        Question::LastLine => chunk.lines.len() - 1,
+        _ => chunk.lines.len() - open,
+    };
     (open > 0).then_some(Unfinished {
-        from: chunk.lines.len() - open,
+        from,
         wait: Duration::from_secs(3),
     })
 }
@@ -528,6 +533,33 @@ fn unfinished_lines_at_the_end_of_a_full_block_begin_the_next_one() {
     let mut world = World::with(&("1234567\n".repeat(7) + "123456+\nend\n"));
     assert_eq!(world.joined().len(), 7);
     assert_eq!(world.joined(), ["123456+", "end"]);
+}
+
+#[test]
+fn the_wait_counts_from_the_last_line_that_continues_the_others() {
+    let mut world = World::with("");
+    for _ in 0..5 {
+        world.append("app.log", "1+\n");
+        assert!(world.joined().is_empty());
+        world.now += Duration::from_secs(2);
+        assert!(world.joined().is_empty());
+    }
+    world.now += Duration::from_secs(1);
+    assert_eq!(world.joined(), ["1+"; 5]);
+}
+
+#[test]
+fn a_block_grows_for_a_long_line_and_for_many_unfinished_ones() {
+    let long = "x".repeat(1000);
+    let mut world = World::with(&format!("{long}\n{}end\n", "1+\n".repeat(300)));
+    world.limits = Limits::new(64, 64).with_long_lines(1000);
+    world.follow(Begin::Beginning);
+    assert_eq!(world.joined(), [long.as_str()]);
+    assert_eq!(world.joined().len(), 301);
+    world.append("app.log", &"1234567\n".repeat(9));
+    assert_eq!(world.joined().len(), 8, "the block is small again");
+    world.append("app.log", &format!("{long}y\n"));
+    assert_eq!(world.lines(), ["1234567", long.as_str(), "y"]);
 }
 
 #[test]

@@ -30,6 +30,10 @@ impl Consumer<LogBatch> for Joins {
         let from = entries
             .iter()
             .rposition(|entry| !entry.line.starts_with(b" "))?;
+        let from = match Question::current() {
+            Question::LastLine => entries.len() - 1,
+            _ => from,
+        };
         Some(Unfinished {
             from,
             wait: Duration::from_secs(3),
@@ -66,7 +70,8 @@ async fn lines_wait_for_those_that_continue_them() {
     assert_eq!(take(queue, Release::Finished), [""; 0]);
     assert_eq!(
         queue.deadline(),
-        Some(Instant::now() + Duration::from_secs(1))
+        Some(Instant::now() + Duration::from_secs(3)),
+        "the wait counts from the last line"
     );
     push(queue, "a", "three", 4);
     assert_eq!(take(queue, Release::Finished), ["two", " more"]);
