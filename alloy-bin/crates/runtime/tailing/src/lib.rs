@@ -11,6 +11,7 @@
 //! | `follower.rs` | the core without I/O: takes sizes and bytes, answers which range to read and returns lines |
 //! | `disk.rs` | the access to the disk: stat, open, read |
 //! | `packed.rs` | compressed files, read from front to back |
+//! | `not_text.rs` | files that give no lines: compressed ones, and those without line feeds |
 //! | `content.rs` | the bytes of plain and compressed files |
 //! | `locate.rs` | the files that a position may be in |
 //! | `rotated.rs` | files that were rotated from a path, also those next to the target of a link |
@@ -52,6 +53,7 @@ mod ledger;
 mod legacy;
 mod locate;
 mod metrics;
+mod not_text;
 mod packed;
 mod pool;
 mod position;

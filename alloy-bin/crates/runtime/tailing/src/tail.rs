@@ -395,8 +395,9 @@ impl Tail {
     fn idle(&mut self, now: Instant) -> Step {
         if let Some(open) = self.state.open_mut() {
             if matches!(open.content, Content::Plain(_)) {
+                let wait = self.reading.limits.line_end_wait();
+                open.wait_for_line_end(wait.filter(|_| !open.is_compressed()), now);
                 open.head = Bytes::new();
-                open.wait_for_line_end(self.reading.limits.line_end_wait(), now);
             }
             self.read_up = open.compared.and_then(|seen| seen.digest());
         }

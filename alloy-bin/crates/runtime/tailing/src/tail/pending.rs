@@ -8,8 +8,9 @@ use super::Begin;
 use crate::Position;
 use crate::content::Opened;
 use crate::disk::Seen;
+use alloy_component::Condition;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Parts {
     /// Files to read after the open one, oldest first, each with the place where reading begins.
     pub(super) waiting: VecDeque<(Opened, Begin)>,
@@ -20,6 +21,8 @@ pub(super) struct Parts {
     pub(super) repeats: VecDeque<Position>,
     /// True once the log reports that NUL bytes are left out.
     pub(super) are_nuls_said: bool,
+    /// This is raised while the bytes of the file give no lines.
+    pub(super) not_text: Option<Condition>,
 }
 
 static NONE: Parts = Parts {
@@ -27,6 +30,7 @@ static NONE: Parts = Parts {
     empty: None,
     repeats: VecDeque::new(),
     are_nuls_said: false,
+    not_text: None,
 };
 
 /// The parts. The box is allocated with the first change.
@@ -41,8 +45,10 @@ impl Pending {
             empty,
             repeats,
             are_nuls_said,
+            not_text,
         } = &**self;
-        if waiting.is_empty() && repeats.is_empty() && empty.is_none() && !are_nuls_said {
+        let has_work = !waiting.is_empty() || !repeats.is_empty() || empty.is_some();
+        if !has_work && !are_nuls_said && not_text.is_none() {
             self.0 = None;
         }
     }
@@ -58,13 +64,6 @@ impl Deref for Pending {
 
 impl DerefMut for Pending {
     fn deref_mut(&mut self) -> &mut Parts {
-        self.0.get_or_insert_with(|| {
-            Box::new(Parts {
-                waiting: VecDeque::new(),
-                empty: None,
-                repeats: VecDeque::new(),
-                are_nuls_said: false,
-            })
-        })
+        self.0.get_or_insert_default()
     }
 }

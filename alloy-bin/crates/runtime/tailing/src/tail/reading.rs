@@ -7,11 +7,11 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{Begin, Open, State, Tail};
-use crate::Preceding;
 use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
 use crate::put_off::{Asking, PutOff, finished_in_full_block};
+use crate::{Preceding, not_text};
 
 /// The number of bytes before the position that are read. The lines of one second are rarely
 /// longer.
@@ -27,6 +27,10 @@ impl Tail {
         let Some(seen) = self.compare()? else {
             return Ok(None);
         };
+        self.report_not_text();
+        if self.state.open().is_some_and(Open::is_compressed) {
+            return Ok(None);
+        }
         let ending = match (self.state.open(), asking) {
             (Some(open), Some(asking)) if open.is_line_end_overdue(&seen, asking.now) => {
                 Ending::Final
@@ -34,6 +38,22 @@ impl Tail {
             _ => ending,
         };
         self.read_seen(seen, ending, now_ns, asking)
+    }
+
+    /// Lists a problem while the bytes of the open file give no lines.
+    fn report_not_text(&mut self) {
+        match self
+            .state
+            .open()
+            .and_then(|open| not_text::fault(&open.head))
+        {
+            Some(fault) => {
+                let condition = self.pending.not_text.get_or_insert_default();
+                condition.raise(fault, self.claims.path.display());
+            }
+            None if self.pending.not_text.is_some() => self.pending.not_text = None,
+            None => {}
+        }
     }
 
     /// Reads the part of the file that `seen` covers. If the file was truncated and written again
@@ -223,6 +243,11 @@ impl Tail {
 }
 
 impl Open {
+    /// Returns true if the content is compressed, although the file was not opened as such.
+    pub(super) fn is_compressed(&self) -> bool {
+        not_text::is_compressed(&self.head)
+    }
+
     /// Returns true if the text without a line end counts as a line, because it has not grown for long enough.
     fn is_line_end_overdue(&self, seen: &Seen, now: Instant) -> bool {
         match self.unended {

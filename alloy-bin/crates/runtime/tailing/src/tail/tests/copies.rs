@@ -306,3 +306,31 @@ fn a_file_that_had_no_line_yet_is_found_when_it_is_rotated_with_its_first_ones()
     rotate(&world);
     assert_eq!(world.lines(), ["1", "2"], "the next had looked");
 }
+
+#[test]
+fn compressed_bytes_are_never_lines() {
+    let text: String = (0..3000)
+        .map(|number| format!("{}\n", number * 7919))
+        .collect();
+    for name in ["old.gz", "old.bz2", "old.zst"] {
+        let mut world = World::with(&text);
+        world.compress("app.log", name);
+        world.rename(name, "app.log");
+        assert_eq!(world.lines(), [""; 0], "{name}");
+        assert!(world.tail().pending.not_text.is_some());
+        world.rename("app.log", "app.log.1");
+        world.append("app.log", "text\n");
+        assert_eq!(world.lines(), ["text"], "{name}");
+        assert!(world.tail().pending.not_text.is_none());
+    }
+}
+
+#[test]
+fn lines_that_end_with_a_carriage_return_are_a_problem_until_a_line_feed_comes() {
+    let mut world = World::with("one\rtwo\r");
+    assert_eq!(world.lines(), [""; 0]);
+    assert!(world.tail().pending.not_text.is_some());
+    world.append("app.log", "\n");
+    assert_eq!(world.lines(), ["one\rtwo"]);
+    assert!(world.tail().pending.not_text.is_none());
+}
