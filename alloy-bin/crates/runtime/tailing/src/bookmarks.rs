@@ -1,10 +1,10 @@
 //! The positions of one component in one file, `bookmarks.json`. The file has a version and a
-//! checksum and is replaced atomically.
+//! checksum and is replaced atomically. Most saves only append what has changed (`changes.rs`).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::hash::Hasher;
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,10 @@ use twox_hash::XxHash64;
 
 use super::journal::path_hash;
 use super::{Fingerprint, Identity, Intent, Noted, Position};
+use alloy_component::files::text_to_path;
 use alloy_system::storage;
+
+mod changes;
 
 /// The name of the file in the component's folder.
 const FILE: &str = "bookmarks.json";
@@ -23,8 +26,8 @@ const FILE: &str = "bookmarks.json";
 /// The format version that is written and read.
 const VERSION: u32 = 1;
 
-/// Positions of files that nobody follows here are kept for this time: a file may come back, or
-/// only its labels have changed.
+/// The position of a file that nobody follows here is kept for this time even if the file is gone,
+/// because it may come back.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The maximum number of positions from the journal that are kept although nobody follows their
@@ -58,6 +61,19 @@ pub struct Bookmarks {
     /// True if the component also saves the states of shared files, which then take priority.
     is_shared: bool,
     is_changed: bool,
+    /// The keys that were set or removed since the last snapshot.
+    changed: BTreeSet<u64>,
+    /// The whole save to which changes can be appended. `None` means that the next save is a whole one.
+    base: Option<Base>,
+}
+
+/// The last whole save of this process.
+#[derive(Debug)]
+struct Base {
+    /// A random name, which the changes repeat.
+    generation: String,
+    /// The number of bookmarks and removed keys that were appended since.
+    appended: usize,
 }
 
 /// The reason why existing bookmarks could not be loaded. The file is kept as
@@ -86,7 +102,7 @@ impl Bookmarks {
     pub fn load(folder: &Path) -> Result<Self, LoadError> {
         let path = folder.join(FILE);
         let result = match fs::read(&path) {
-            Ok(text) => parse(&text),
+            Ok(text) => parse(&text).and_then(|saved| saved.with_changes(folder)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Bookmarks {
                     is_new: true,
@@ -100,7 +116,9 @@ impl Bookmarks {
             // save replaces it.
             let _ = fs::rename(&path, folder.join(format!("{FILE}.damaged")));
         }
-        let (files, is_shared) = result?;
+        let Saved {
+            files, is_shared, ..
+        } = result?;
         Ok(Bookmarks {
             files,
             is_shared,
@@ -128,6 +146,7 @@ impl Bookmarks {
     pub(crate) fn set_shared(&mut self, is_shared: bool) {
         self.is_changed |= self.is_shared != is_shared && !self.files.is_empty();
         self.is_shared = is_shared;
+        self.base = None;
     }
 
     /// Adds the positions that the previous process wrote to the journal after its last save.
@@ -186,10 +205,13 @@ impl Bookmarks {
     /// position is saved only after that data is durable.
     pub fn set(&mut self, key: u64, bookmark: Bookmark) {
         self.recovered.remove(&key);
-        self.is_changed |= self
+        if self
             .files
             .get(&key)
-            .is_none_or(|old| old.position != bookmark.position);
+            .is_none_or(|old| old.position != bookmark.position)
+        {
+            self.mark_changed(key);
+        }
         match self.files.get_mut(&key).and_then(Arc::get_mut) {
             Some(old) => *old = bookmark,
             None => drop(self.files.insert(key, Arc::new(bookmark))),
@@ -199,7 +221,30 @@ impl Bookmarks {
     /// Removes the position of a target that another one has replaced.
     pub fn forget(&mut self, key: u64) {
         self.recovered.remove(&key);
-        self.is_changed |= self.files.remove(&key).is_some();
+        if self.files.remove(&key).is_some() {
+            self.mark_changed(key);
+        }
+    }
+
+    /// Removes the positions that [`Snapshot::obsolete`] has found, unless their files were followed since.
+    pub(crate) fn forget_obsolete(&mut self, keys: &[u64], now_s: u64) {
+        for key in keys {
+            if self
+                .files
+                .get(key)
+                .is_some_and(|bookmark| bookmark.is_old(now_s))
+            {
+                self.forget(*key);
+            }
+        }
+    }
+
+    fn mark_changed(&mut self, key: u64) {
+        self.is_changed = true;
+        // A whole save needs no list.
+        if self.base.is_some() {
+            self.changed.insert(key);
+        }
     }
 
     /// Returns the positions to save, if anything has changed since the last call. Positions that
@@ -214,25 +259,88 @@ impl Bookmarks {
         followed: impl IntoIterator<Item = u64>,
         now_s: u64,
     ) -> Option<Snapshot> {
-        if !std::mem::take(&mut self.is_changed) {
+        if !self.is_changed {
             return None;
         }
+        self.mark_followed(followed, now_s);
+        self.files.retain(|_, bookmark| !bookmark.is_old(now_s));
+        Some(self.whole())
+    }
+
+    /// Returns what has to be saved, if anything has changed since the last call. No position is dropped.
+    ///
+    /// The snapshot has only the changes, until these add up to as many as there are bookmarks. So on average a change
+    /// is written twice, and the file of changes is never larger than the whole one.
+    pub(crate) fn poll_changes(
+        &mut self,
+        followed: impl IntoIterator<Item = u64>,
+        now_s: u64,
+    ) -> Option<Snapshot> {
+        if !self.is_changed {
+            return None;
+        }
+        let has_room = |base: &&mut Base| base.appended + self.changed.len() < self.files.len();
+        let Some(base) = self.base.as_mut().filter(has_room) else {
+            self.mark_followed(followed, now_s);
+            return Some(self.whole());
+        };
+        base.appended += self.changed.len();
+        self.is_changed = false;
+        let (mut files, mut removed) = (Files::new(), Vec::new());
+        for key in std::mem::take(&mut self.changed) {
+            match self.files.get(&key) {
+                Some(bookmark) => drop(files.insert(key, Arc::clone(bookmark))),
+                None => removed.push(key),
+            }
+        }
+        Some(Snapshot {
+            files,
+            generation: base.generation.clone(),
+            scope: Scope::Changes { removed },
+        })
+    }
+
+    /// Makes the next snapshot a whole one, so that `bookmarks.json` alone has all positions.
+    pub(crate) fn consolidate(&mut self) {
+        self.is_changed |= self.base.take().is_some_and(|base| base.appended > 0);
+    }
+
+    fn mark_followed(&mut self, followed: impl IntoIterator<Item = u64>, now_s: u64) {
         for key in followed {
             if let Some(bookmark) = self.files.get_mut(&key) {
                 Arc::make_mut(bookmark).followed_s = now_s;
             }
         }
-        self.files
-            .retain(|_, bookmark| bookmark.followed_s + KEPT.as_secs() > now_s);
-        Some(Snapshot {
+    }
+
+    fn whole(&mut self) -> Snapshot {
+        let generation = hex(RandomState::new().hash_one(()));
+        self.is_changed = false;
+        self.changed.clear();
+        self.base = Some(Base {
+            generation: generation.clone(),
+            appended: 0,
+        });
+        Snapshot {
             files: self.files.clone(),
-            is_shared: self.is_shared,
-        })
+            generation,
+            scope: Scope::Whole {
+                is_shared: self.is_shared,
+            },
+        }
     }
 
     /// Handles a snapshot that could not be saved: the next snapshot contains its positions too.
     pub fn handle_failed_save(&mut self) {
         self.is_changed = true;
+        self.base = None;
+    }
+}
+
+impl Bookmark {
+    /// Returns true if nobody has followed the file for the time [`KEPT`].
+    fn is_old(&self, now_s: u64) -> bool {
+        self.followed_s.saturating_add(KEPT.as_secs()) <= now_s
     }
 }
 
@@ -251,21 +359,88 @@ fn newer(saved: Option<&Bookmark>, noted: Option<&Noted>) -> Option<Position> {
 #[derive(Debug)]
 pub struct Snapshot {
     files: Files,
+    generation: String,
+    scope: Scope,
+}
+
+/// The part of the bookmarks that a snapshot has.
+#[derive(Debug)]
+enum Scope {
+    Whole { is_shared: bool },
+    Changes { removed: Vec<u64> },
+}
+
+/// The content of `bookmarks.json`.
+struct Saved {
+    files: Files,
+    /// True if the states of shared files were saved, too.
     is_shared: bool,
+    /// `None` if the agent that wrote the file appends no changes.
+    generation: Option<String>,
+}
+
+impl Saved {
+    fn with_changes(mut self, folder: &Path) -> Result<Self, LoadError> {
+        if let Some(generation) = &self.generation {
+            changes::apply(folder, generation, &mut self.files)?;
+        }
+        Ok(self)
+    }
 }
 
 impl Snapshot {
-    /// Replaces the file. After a crash at any point there is either the old file or the new one.
-    /// Blocks.
+    /// Saves the positions. After a crash at any point there are either the old ones or the new
+    /// ones. Blocks.
     ///
     /// # Errors
     /// Fails if the system reports an error; the old file is then unchanged.
     pub fn save(&self, folder: &Path) -> io::Result<()> {
+        let is_shared = match &self.scope {
+            Scope::Whole { is_shared } => *is_shared,
+            Scope::Changes { removed } => {
+                return changes::append(folder, &self.generation, &self.files, removed);
+            }
+        };
+        let files = Entries(&self.files);
+        let document = Document {
+            version: VERSION,
+            checksum: checksum(&files),
+            generation: Some(self.generation.clone()),
+            shared: is_shared,
+            files,
+        };
         storage::replace(&folder.join(FILE), |file| {
             let mut file = BufWriter::new(file);
-            write(&mut file, self)?;
+            serde_json::to_writer_pretty(&mut file, &document)?;
             file.flush()
-        })
+        })?;
+        changes::remove(folder)
+    }
+
+    /// Returns the keys that nobody has followed for a week, and whose file is gone or was followed under other labels
+    /// all that time. Blocks.
+    pub(crate) fn obsolete(&self, now_s: u64) -> Vec<u64> {
+        let old: Vec<_> = self
+            .files
+            .iter()
+            .filter(|(_, bookmark)| bookmark.is_old(now_s))
+            .collect();
+        if old.is_empty() {
+            return Vec::new();
+        }
+        let mut last_followed_s: BTreeMap<&str, u64> = BTreeMap::new();
+        for bookmark in self.files.values() {
+            let last_s = last_followed_s.entry(&bookmark.path).or_default();
+            *last_s = bookmark.followed_s.max(*last_s);
+        }
+        let is_obsolete = |bookmark: &Bookmark| {
+            let is_replaced = bookmark.is_old(last_followed_s[&*bookmark.path]);
+            is_replaced || matches!(fs::exists(text_to_path(&bookmark.path)), Ok(false))
+        };
+        old.into_iter()
+            .filter(|(_, bookmark)| is_obsolete(bookmark))
+            .map(|(key, _)| *key)
+            .collect()
     }
 }
 
@@ -273,6 +448,8 @@ impl Snapshot {
 struct Document<F> {
     version: u32,
     checksum: String,
+    #[serde(default)]
+    generation: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     shared: bool,
     files: F,
@@ -309,19 +486,7 @@ struct Entry<'a> {
     followed_s: u64,
 }
 
-fn write(to: impl Write, snapshot: &Snapshot) -> io::Result<()> {
-    let files = Entries(&snapshot.files);
-    let document = Document {
-        version: VERSION,
-        checksum: checksum(&files),
-        shared: snapshot.is_shared,
-        files,
-    };
-    Ok(serde_json::to_writer_pretty(to, &document)?)
-}
-
-/// Returns the bookmarks, and whether they were saved together with the states of shared files.
-fn parse(text: &[u8]) -> Result<(Files, bool), LoadError> {
+fn parse(text: &[u8]) -> Result<Saved, LoadError> {
     #[derive(Deserialize)]
     struct Head {
         version: u32,
@@ -340,7 +505,11 @@ fn parse(text: &[u8]) -> Result<(Files, bool), LoadError> {
         .files
         .into_iter()
         .map(|entry| entry.bookmark().ok_or_else(unsound));
-    Ok((files.collect::<Result<_, _>>()?, document.shared))
+    Ok(Saved {
+        files: files.collect::<Result<_, _>>()?,
+        is_shared: document.shared,
+        generation: document.generation,
+    })
 }
 
 /// Computes the checksum of the files as they are written without white space, so that tools may

@@ -192,7 +192,7 @@ struct Driver {
     are_bookmarks_lost: bool,
     journal: Option<Arc<Journal>>,
     pool: Pool,
-    save: Option<JoinHandle<io::Result<()>>>,
+    save: Option<JoinHandle<io::Result<Vec<u64>>>>,
     /// The reason why the last save failed.
     save_error: Option<String>,
     /// Files that the pool has left since the last save: their last position is only in the

@@ -23,7 +23,7 @@
 //! | `pool.rs` | many tails: looks at files when they are due, a limited number of readers |
 //! | `reader.rs` | the turn of one file: read, deliver, wait while there is no room |
 //! | `room.rs` | the memory for blocks that are not accepted yet, shared by all readers |
-//! | `bookmarks.rs` | the positions of one component, saved atomically: used after a power loss |
+//! | `bookmarks.rs` | the positions of one component, saved whole or as changes: used after a power loss |
 //! | `journal.rs` | the positions since the last save: used if only the process has died |
 //! | `recovery.rs` | loads both as the previous process left them |
 //! | `legacy.rs` | the positions of other programs |

@@ -52,7 +52,7 @@ fn bookmarks_of_earlier_agents_are_read() {
         "path": "/tmp/logs-7y1pvi92/logs/app.log", "device": 65024, "inode": 9995769,
         "fingerprint": "3fbf2de93f7d8e6c", "fingerprint_bytes": 1024, "offset": 3801,
         "last_ns": 1797614382249453088, "followed_s": 1797614382}]}"#;
-    let (files, _) = parse(text.as_bytes()).expect("it is what was written");
+    let Saved { files, .. } = parse(text.as_bytes()).expect("it is what was written");
     let position = files[&0xe96d_d40f_e00d_87a6].position;
     assert_eq!(
         (
@@ -136,7 +136,7 @@ fn any_damage_is_an_error_and_never_a_wrong_position() {
     for at in 0..text.len() {
         let mut flipped = text.clone();
         flipped[at] ^= 1;
-        if let Ok((files, _)) = parse(&flipped) {
+        if let Ok(Saved { files, .. }) = parse(&flipped) {
             assert_eq!(files, good, "flipped at {at}");
         }
     }
@@ -202,4 +202,135 @@ fn the_position_of_a_quiet_file_is_kept_while_it_is_followed() {
         bookmarks.iter().map(|(key, _)| key).collect::<Vec<_>>(),
         [1, 3]
     );
+}
+
+/// Saves as a component does. Returns the number of bookmarks that were written.
+fn save_changes(bookmarks: &mut Bookmarks, folder: &Path) -> usize {
+    let snapshot = bookmarks.poll_changes([], 5).expect("changed");
+    snapshot.save(folder).unwrap();
+    snapshot.files.len()
+}
+
+fn many(count: u64, folder: &Path) -> Bookmarks {
+    let mut bookmarks = Bookmarks::default();
+    for key in 0..count {
+        bookmarks.set(key, bookmark(&format!("/{key}"), 0, 5));
+    }
+    save_changes(&mut bookmarks, folder);
+    bookmarks
+}
+
+#[test]
+fn saving_costs_what_has_changed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bookmarks = many(20, folder.path());
+    let mut written = 0;
+    for offset in 1..=45 {
+        bookmarks.set(7, bookmark("/7", offset, 5));
+        if offset == 3 {
+            bookmarks.forget(8);
+        }
+        written += save_changes(&mut bookmarks, folder.path());
+        assert_eq!(
+            Bookmarks::load(folder.path()).unwrap().files,
+            bookmarks.files
+        );
+    }
+    assert!((46..=2 * 45).contains(&written), "{written}");
+    bookmarks.consolidate();
+    save_changes(&mut bookmarks, folder.path());
+    assert!(!folder.path().join(changes::FILE).exists());
+    assert_eq!(
+        Bookmarks::load(folder.path()).unwrap().files,
+        bookmarks.files
+    );
+}
+
+#[test]
+fn damaged_changes_leave_the_positions_of_an_earlier_save() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bookmarks = many(5, folder.path());
+    let mut saves = vec![bookmarks.files.clone()];
+    for offset in [2, 4] {
+        bookmarks.set(1, bookmark("/1", offset, 5));
+        save_changes(&mut bookmarks, folder.path());
+        saves.push(bookmarks.files.clone());
+    }
+    let path = folder.path().join(changes::FILE);
+    let good = fs::read(&path).unwrap();
+    for at in 0..good.len() {
+        let mut flipped = good.clone();
+        flipped[at] ^= 1;
+        for damaged in [&flipped, &good[..at]] {
+            fs::write(&path, damaged).unwrap();
+            let loaded = Bookmarks::load(folder.path()).unwrap().files;
+            assert!(saves[at * 2 / good.len()..].contains(&loaded), "at {at}");
+        }
+    }
+}
+
+#[test]
+fn changes_count_only_for_the_file_that_they_follow() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bookmarks = many(5, folder.path());
+    bookmarks.set(1, bookmark("/1", 2, 5));
+    save_changes(&mut bookmarks, folder.path());
+    let path = folder.path().join(changes::FILE);
+    let outdated = fs::read(&path).unwrap();
+    bookmarks.set(1, bookmark("/1", 4, 5));
+    bookmarks.handle_failed_save();
+    assert_eq!(save_changes(&mut bookmarks, folder.path()), 5);
+    // The agent was killed before it removed the changes.
+    fs::write(&path, outdated).unwrap();
+    assert_eq!(
+        Bookmarks::load(folder.path()).unwrap().files,
+        bookmarks.files
+    );
+}
+
+#[test]
+fn the_bookmarks_of_a_release_without_changes_are_taken_over() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bookmarks = many(5, folder.path());
+    let released = bookmarks.files.clone();
+    bookmarks.set(1, bookmark("/1", 2, 5));
+    save_changes(&mut bookmarks, folder.path());
+    // After a rollback, that release has written the file without a generation.
+    let path = folder.path().join(FILE);
+    let text = fs::read_to_string(&path).unwrap();
+    let lines = text.lines().filter(|line| !line.contains("generation"));
+    fs::write(&path, lines.collect::<String>()).unwrap();
+    let mut bookmarks = Bookmarks::load(folder.path()).unwrap();
+    assert_eq!(bookmarks.files, released);
+    for offset in [6, 8] {
+        bookmarks.set(2, bookmark("/2", offset, 5));
+        save_changes(&mut bookmarks, folder.path());
+        assert_eq!(
+            Bookmarks::load(folder.path()).unwrap().files,
+            bookmarks.files
+        );
+    }
+}
+
+#[test]
+fn a_position_lasts_as_long_as_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let now_s = 100 * KEPT.as_secs();
+    let mut bookmarks = Bookmarks::default();
+    let files = [
+        ("quiet", 0),
+        ("gone", 0),
+        ("just gone", now_s - 1),
+        ("relabelled", 0),
+        ("relabelled", now_s),
+    ];
+    for (key, (name, followed_s)) in (0..).zip(files) {
+        bookmarks.set(key, bookmark(&path(name), 10, followed_s));
+    }
+    fs::write(path("quiet"), "").unwrap();
+    fs::write(path("relabelled"), "").unwrap();
+    let obsolete = bookmarks.poll_changes([], now_s).unwrap().obsolete(now_s);
+    bookmarks.forget_obsolete(&obsolete, now_s);
+    assert!(bookmarks.files.keys().eq(&[0, 2, 4]));
 }

@@ -20,7 +20,7 @@ impl Driver {
         }
         if let Some(snapshot) = self
             .bookmarks
-            .poll_save_following(self.followed.keys().copied(), now_s())
+            .poll_changes(self.followed.keys().copied(), now_s())
         {
             self.saving.append(&mut self.left);
             let (fanout, folder) = (self.fanout.clone(), self.base.storage.clone());
@@ -28,15 +28,18 @@ impl Driver {
                 // IMPORTANT: after a power loss, the saved positions must not be ahead of the
                 // receivers' logs.
                 fanout.durable().await;
-                finished(alloy_system::spawn_blocking(move || snapshot.save(&folder)).await)
+                let save = move || snapshot.save(&folder).map(|()| snapshot.obsolete(now_s()));
+                finished(alloy_system::spawn_blocking(save).await)
             }));
         }
     }
 
-    pub(super) fn handle_saved(&mut self, result: io::Result<()>) {
+    /// Handles the result of a save: the keys whose positions are no longer needed.
+    pub(super) fn handle_saved(&mut self, result: io::Result<Vec<u64>>) {
         self.save = None;
         match result {
-            Ok(()) => {
+            Ok(obsolete) => {
+                self.bookmarks.forget_obsolete(&obsolete, now_s());
                 self.save_error = None;
                 let (followed, left) = (&self.followed, &self.left);
                 let is_saved = |key: &u64| !followed.contains_key(key) && !left.contains(key);
@@ -82,6 +85,7 @@ impl Driver {
                 let result = join(&mut self.save).await;
                 self.handle_saved(result);
             }
+            self.bookmarks.consolidate();
             self.start_save();
             if self.save.is_some() {
                 let result = join(&mut self.save).await;
