@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -29,10 +29,7 @@ pub(super) enum Content {
 impl Content {
     /// Returns the identity, the size and the modification time of the file.
     pub(super) fn look(&self) -> io::Result<Seen> {
-        match self {
-            Content::Plain(file) => disk::look_open(file),
-            Content::Packed(packed) => disk::look_open(packed.file()),
-        }
+        disk::look_open(self.file())
     }
 
     /// Returns the size of the content of a file with these properties. For a compressed file the
@@ -64,11 +61,21 @@ impl Content {
 
     /// Returns true if the file still has a name.
     pub(super) fn has_name(&self) -> bool {
-        let file = match self {
+        self.file()
+            .metadata()
+            .is_ok_and(|metadata| metadata.nlink() > 0)
+    }
+
+    /// Returns the time at which the file was created, if its file system knows it.
+    pub(super) fn created(&self) -> Option<SystemTime> {
+        self.file().metadata().ok()?.created().ok()
+    }
+
+    fn file(&self) -> &File {
+        match self {
             Content::Plain(file) => file,
             Content::Packed(packed) => packed.file(),
-        };
-        file.metadata().is_ok_and(|metadata| metadata.nlink() > 0)
+        }
     }
 
     /// Returns the offset of the last line if that line has no end yet, looking back at most

@@ -6,7 +6,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -270,15 +270,39 @@ impl Driver {
             driver.pool.set_keeper(keeper);
         }
         driver.take_over_positions();
-        let known = driver.bookmarks.iter().map(|(key, _)| key);
-        for key in known.chain(driver.bookmarks.recovered().map(|noted| noted.key)) {
-            if let Some(Named { source, path }) = driver.targets.get(&key)
-                && let Some(position) = driver.bookmarks.find(key, path)
+        driver.tell_earlier_run();
+        driver
+    }
+
+    /// Tells the pool which files the earlier run has read, and until when.
+    fn tell_earlier_run(&self) {
+        let known = self.bookmarks.iter().map(|(key, _)| key);
+        for key in known.chain(self.bookmarks.recovered().map(|noted| noted.key)) {
+            if let Some(Named { source, path }) = self.targets.get(&key)
+                && let Some(position) = self.bookmarks.find(key, path)
             {
-                driver.pool.remember(source, position);
+                self.pool.remember(source, position);
             }
         }
-        driver
+        for (key, bookmark) in self.bookmarks.iter() {
+            if !self.targets.contains_key(&key)
+                && let Some(position) = self.bookmarks.find(key, &bookmark.path)
+            {
+                self.pool.remember_former(bookmark.path.clone(), position);
+            }
+        }
+        // A file that was created while the agent was down is new, too.
+        let now = SystemTime::now();
+        let followed_s = self
+            .bookmarks
+            .iter()
+            .map(|(_, bookmark)| bookmark.followed_s)
+            .max();
+        let ended = followed_s.and_then(|followed_s| {
+            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(followed_s.saturating_add(1)))
+        });
+        self.pool
+            .set_new_since(ended.map_or(now, |ended| ended.min(now)));
     }
 
     async fn set_arguments(&mut self, arguments: Arc<Arguments>) {

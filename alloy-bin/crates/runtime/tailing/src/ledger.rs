@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::SystemTime;
 
 use super::Position;
+use alloy_component::files::text_to_path;
 use alloy_formats::telemetry::Labels;
 
 /// The maximum number of files that are remembered although nobody reads them any more. A rotated
@@ -18,6 +20,40 @@ const LEFT_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     files: Mutex<BTreeMap<Key, Entry>>,
+    /// The positions of an earlier run whose paths were no targets at the start, by inode.
+    former: Mutex<BTreeMap<u64, Former>>,
+    /// Files that were created after this time have no old lines to leave out.
+    new_since: OnceLock<SystemTime>,
+}
+
+/// A position of an earlier run. Its file may have another name now.
+#[derive(Debug, Clone)]
+pub(super) struct Former {
+    /// The path as text.
+    pub(super) path: Arc<str>,
+    pub(super) position: Position,
+}
+
+impl Ledger {
+    /// Sets the time after which created files are new. Only the first call counts.
+    pub(super) fn set_new_since(&self, time: SystemTime) {
+        self.new_since.get_or_init(|| time);
+    }
+
+    /// Remembers a position of an earlier run, unless a later one is known for its inode.
+    pub(super) fn add_former(&self, former: Former) {
+        let mut all = lock(&self.former);
+        let inode = former.position.identity.inode;
+        let is_later = |known: &Former| known.position.last_ns > former.position.last_ns;
+        if !all.get(&inode).is_some_and(is_later) {
+            all.insert(inode, former);
+        }
+    }
+}
+
+/// Entries are never left half changed, so a poisoned lock does no harm.
+fn lock<T>(entries: &Mutex<T>) -> MutexGuard<'_, T> {
+    entries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The stream and the inode.
@@ -90,6 +126,26 @@ impl Claims {
         claim
     }
 
+    /// Returns true if a file that was created at this time is new.
+    pub(super) fn is_new(&self, created: SystemTime) -> bool {
+        self.ledger
+            .new_since
+            .get()
+            .is_some_and(|since| created > *since)
+    }
+
+    /// Returns the position that an earlier run had in the file with this inode, under another path.
+    pub(super) fn former(&self, inode: u64) -> Option<Former> {
+        let mut all = lock(&self.ledger.former);
+        let former = all.get(&inode)?;
+        if text_to_path(&former.path) == *self.path {
+            // The path has become a target after all.
+            all.remove(&inode);
+            return None;
+        }
+        Some(former.clone())
+    }
+
     /// Remembers that the file was read up to this position under this path, unless a tail has
     /// already asked for the file.
     pub(super) fn remember(&self, position: Position) {
@@ -124,10 +180,6 @@ impl Claims {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
-        // Entries are never left half changed, so a poisoned lock does no harm.
-        self.ledger
-            .files
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ledger.files)
     }
 }

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
 use super::Position;
 use super::content::{Content, Opened};
 use super::disk;
 use super::packed::Format;
+use super::position::DISTINCT_BYTES;
 use super::rotated::{self, Listing, Rotated};
 use alloy_component::{Reason, discard};
 
@@ -20,9 +20,9 @@ const ROTATED_UNREADABLE: Reason = Reason::lost(
 );
 
 /// The minimum size of a fingerprint that proves without the inode that a path still holds the same
-/// file. Shorter heads may be the same in all files of a program, and reading a few bytes twice is
-/// better than skipping some.
-const FINGERPRINT_ALONE_BYTES: u32 = 256;
+/// file. Shorter heads may be the same in all files of a program, so they count only if there is no
+/// sign of a rotation.
+pub(super) const FINGERPRINT_ALONE_BYTES: u32 = 256;
 
 /// Up to this size, a file is read twice rather than skipped: it may have been replaced by one that
 /// begins with the same lines. A longer file with the same beginning was edited.
@@ -150,10 +150,23 @@ impl Search<'_> {
             // line was read.
             None => (
                 None,
-                read_after(position)
+                position
+                    .read_at()
                     .map_or_else(Vec::new, |time| rotated::written_after(time, rotated)),
             ),
         };
+        let is_replaced = has_its_content && !is_other && file.is_none() && newer.is_empty();
+        if is_replaced
+            && at_path
+                .as_ref()
+                .is_some_and(|opened| is_new_version(opened, position))
+        {
+            listing.confirm()?;
+            return Ok(Located {
+                file: at_path,
+                newer: VecDeque::new(),
+            });
+        }
         let mut newer = open_newer(newer, at_path.as_mut())?;
         listing.confirm()?;
         if let Some(opened) = &mut at_path
@@ -202,11 +215,11 @@ impl Search<'_> {
     }
 }
 
-/// Returns the time at which the last line before the position was read, or `None` if no line was
-/// read.
-fn read_after(position: &Position) -> Option<SystemTime> {
-    let ns = u64::try_from(position.last_ns).ok().filter(|ns| *ns > 0)?;
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(ns))
+/// Returns true if a short file that begins with all delivered bytes continues them, as after `rsync`. A program may
+/// write the same few words into each new file, and these count as new lines.
+fn is_new_version(opened: &Opened, position: &Position) -> bool {
+    let has_grown = position.offset > 0 && opened.seen.size > position.offset;
+    has_grown || position.fingerprint.bytes >= DISTINCT_BYTES
 }
 
 /// Returns the first of the files that the position may be in.

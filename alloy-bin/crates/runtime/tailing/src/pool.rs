@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::disk;
-use super::ledger::{Claims, Ledger};
+use super::ledger::{Claims, Former, Ledger};
 use super::reader::{Done, EarlierLabels, Outcome, Reader, Shared};
 use super::room::Room;
 use super::tail::{Begin, CLOSE_AFTER, Reading, Tail};
@@ -517,6 +517,17 @@ impl Pool {
     /// read again under that name.
     pub fn remember(&self, source: &Source, position: Position) {
         Claims::new(Arc::clone(&self.ledger), &source.labels, &source.path).remember(position);
+    }
+
+    /// Remembers a position of an earlier instance whose path is no source. If the file was renamed since, it continues
+    /// there under its new name.
+    pub(crate) fn remember_former(&self, path: Arc<str>, position: Position) {
+        self.ledger.add_former(Former { path, position });
+    }
+
+    /// Makes [`Begin::End`] mean the beginning for files that are created after this time.
+    pub(crate) fn set_new_since(&self, time: SystemTime) {
+        self.ledger.set_new_since(time);
     }
 
     /// Makes the readers ask the keeper before they read a batch and before they offer it.

@@ -1,5 +1,7 @@
 //! The position up to which a file is delivered. It is saved, replicated and handed over.
 
+use std::time::{Duration, SystemTime};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{Fingerprint, Identity, Preceding};
@@ -39,12 +41,18 @@ pub struct Intent {
 const VERSION: u8 = 1;
 
 /// The number of bytes from which the beginning of a log differs from that of the next one: they include a time.
-const DISTINCT_BYTES: u32 = 64;
+pub(super) const DISTINCT_BYTES: u32 = 64;
 
 impl Position {
     /// Returns true if nothing of the file was offered, and its known bytes may be the beginning of any other file.
     pub(super) fn is_ambiguous(&self) -> bool {
         self.offset == 0 && self.intent.is_none() && self.fingerprint.bytes < DISTINCT_BYTES
+    }
+
+    /// Returns the time at which the last line before the position was read, or `None` if no line was read.
+    pub(super) fn read_at(&self) -> Option<SystemTime> {
+        let ns = u64::try_from(self.last_ns).ok().filter(|ns| *ns > 0)?;
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(ns))
     }
 
     /// The length of an encoded position: version, device or hash of the preceding bytes, inode,

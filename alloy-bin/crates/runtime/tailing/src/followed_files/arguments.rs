@@ -45,7 +45,7 @@ pub struct Arguments {
 /// The place where reading begins in files that appear after the first start of the component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NewFiles {
-    /// `tail_from_end` is valid for them, too.
+    /// `tail_from_end` is valid for them, too, unless they were created after the start.
     #[default]
     LikeOthers,
     /// The first line.

@@ -10,8 +10,9 @@ use crate::content::Opened;
 use crate::disk;
 use crate::follower::{Follower, Growth};
 use crate::ledger::Claim;
-use crate::locate::Search;
+use crate::locate::{FINGERPRINT_ALONE_BYTES, Search};
 use crate::{Fingerprint, Position, rotated};
+use alloy_component::files::text_to_path;
 
 impl Tail {
     pub(super) fn open_next(&mut self) -> io::Result<()> {
@@ -134,64 +135,99 @@ impl Tail {
         }
     }
 
+    /// Returns the position at which reading begins, if no other tail has read the file.
+    fn first_position(&self, opened: &mut Opened, begin: Begin) -> io::Result<Position> {
+        let identity = opened.seen.identity;
+        let renamed = self.position_before_renaming(opened)?;
+        let is_new = || {
+            opened
+                .content
+                .created()
+                .is_some_and(|time| self.claims.is_new(time))
+        };
+        let offset = match (begin, renamed) {
+            (Begin::At(position), _) | (_, Some(position)) => {
+                return Ok(Position {
+                    identity,
+                    ..position
+                });
+            }
+            (Begin::Byte(offset), _) if offset <= opened.content.size(&opened.seen) => offset,
+            (Begin::End, _) if !is_new() => {
+                let text = self.reading.encoding.of_file(&opened.head);
+                let bytes_max = self.reading.limits.line_bytes_max();
+                opened
+                    .content
+                    .last_line_begin(&opened.seen, text, bytes_max)?
+            }
+            _ => 0,
+        };
+        let covered = offset.min(opened.head.len() as u64) as usize;
+        Ok(Position {
+            fingerprint: Fingerprint::of(&opened.head[..covered]),
+            offset,
+            ..Position::beginning(identity, 0)
+        })
+    }
+
+    /// Returns the position that an earlier run had in this file, under a name that it no longer has.
+    fn position_before_renaming(&self, opened: &mut Opened) -> io::Result<Option<Position>> {
+        let inode = opened.seen.identity.inode;
+        let Some(former) = self.claims.former(inode) else {
+            return Ok(None);
+        };
+        let position = former.position;
+        // A later file may have got the inode, and may begin with the same line.
+        let is_same = match opened.content.created() {
+            Some(created) => position.read_at().is_some_and(|read_at| created <= read_at),
+            None => position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES,
+        };
+        let is_renamed =
+            is_same && !leads_to(&text_to_path(&former.path), inode) && opened.holds(&position)?;
+        Ok(is_renamed.then_some(position))
+    }
+
+    /// Asks the ledger for a file. A file with two names is read under both. A rotated file belongs to the tail of its
+    /// new name, if that tail has claimed it.
+    pub(super) fn claim(&self, inode: u64) -> Claim {
+        let is_at_own_path = leads_to(&self.claims.path, inode);
+        self.claims
+            .claim(inode, |path| is_at_own_path && leads_to(path, inode))
+    }
+
     /// Opens a file for reading. Returns `None` if another tail reads it, or if it no longer has the position.
-    fn start(&mut self, opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
-        let Opened {
-            path,
-            mut content,
-            seen,
-            head,
-        } = opened;
-        if *path == *self.claims.path {
-            let chain = rotated::chain(&path);
+    pub(super) fn start(
+        &mut self,
+        mut opened: Opened,
+        begin: Begin,
+    ) -> io::Result<Option<Box<Open>>> {
+        if *opened.path == *self.claims.path {
+            let chain = rotated::chain(&opened.path);
             self.led_to = chain
                 .into_iter()
                 .skip(1)
                 .last()
                 .map(PathBuf::into_boxed_path);
         }
-        let reading = *self.reading;
-        let at = |offset: u64| {
-            let covered =
-                usize::try_from(offset).map_or(head.len(), |offset| head.len().min(offset));
-            let fingerprint = Fingerprint::of(&head[..covered]);
-            Position {
-                fingerprint,
-                offset,
-                ..Position::beginning(seen.identity, 0)
-            }
+        let own = self.first_position(&mut opened, begin)?;
+        let Opened {
+            mut content,
+            seen,
+            head,
+            ..
+        } = opened;
+        let is_further = |other: &Position| {
+            other.offset > own.offset
+                && other.offset <= content.size(&seen)
+                && other.fingerprint.matches(&head)
         };
-        let own = match begin {
-            Begin::At(position) => Position {
-                identity: seen.identity,
-                ..position
-            },
-            Begin::Byte(offset) if offset <= content.size(&seen) => at(offset),
-            Begin::Beginning | Begin::Byte(_) => at(0),
-            Begin::End => {
-                let text = reading.encoding.of_file(&head);
-                at(content.last_line_begin(&seen, text, reading.limits.line_bytes_max())?)
-            }
-        };
-        let inode = seen.identity.inode;
-        let is_at = |path: &Path| disk::look(path).is_ok_and(|other| other.identity.inode == inode);
-        // A file with two names is read under both. A rotated file belongs to the tail of its new
-        // name, if that tail has claimed it.
-        let is_at_own_path = is_at(&self.claims.path);
-        let shows_it = |path: &Path| is_at_own_path && is_at(path);
-        let mut position = match self.claims.claim(inode, shows_it) {
+        let mut position = match self.claim(seen.identity.inode) {
             Claim::Held => return Ok(None),
-            Claim::ReadTo(other)
-                if other.offset > own.offset
-                    && other.offset <= content.size(&seen)
-                    && other.fingerprint.matches(&head) =>
-            {
-                Position {
-                    identity: seen.identity,
-                    last_ns: own.last_ns.max(other.last_ns),
-                    ..other
-                }
-            }
+            Claim::ReadTo(other) if is_further(&other) => Position {
+                identity: seen.identity,
+                last_ns: own.last_ns.max(other.last_ns),
+                ..other
+            },
             Claim::ReadTo(_) | Claim::Granted => own,
         };
         let previous = self.state.begin();
@@ -200,7 +236,7 @@ impl Tail {
             // timestamp may be too old.
             position.last_ns = position.last_ns.max(last.last_ns);
         }
-        let mut follower = Follower::new(reading.limits, reading.encoding, position);
+        let mut follower = Follower::new(self.reading.limits, self.reading.encoding, position);
         // These are the first bytes from the time when the file was put into the queue. It may have
         // been truncated since.
         follower.handle_head(&head);
@@ -223,4 +259,8 @@ impl Tail {
             compared: Some(seen),
         })))
     }
+}
+
+fn leads_to(path: &Path, inode: u64) -> bool {
+    disk::look(path).is_ok_and(|seen| seen.identity.inode == inode)
 }

@@ -10,6 +10,7 @@ use super::{Begin, Open, State, Tail};
 use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
+use crate::position::DISTINCT_BYTES;
 use crate::put_off::{Asking, PutOff, finished_in_full_block};
 use crate::{Preceding, not_text};
 
@@ -176,7 +177,8 @@ impl Tail {
     }
 
     /// Leaves the open file if others have appeared between it and the file before it. A file that was empty or very
-    /// short may have been written, copied and truncated since the last look, even several times.
+    /// short may have been written, copied and truncated since the last look, even several times. It may also have
+    /// got its earlier lines back.
     fn return_to_skipped_files(&mut self) -> io::Result<bool> {
         let Some(open) = self.state.open() else {
             return Ok(false);
@@ -189,8 +191,13 @@ impl Tail {
             .newer
             .front()
             .is_none_or(|next| next.seen.identity == own.identity);
-        // If the file before it is gone, the next file may still be the same one.
-        if is_next || located.file.is_none() {
+        let Some(before) = located.file else {
+            // If the file before it is gone, the next file may still be the same one.
+            return Ok(false);
+        };
+        let is_rewritten =
+            before.seen.identity == own.identity && last.fingerprint.bytes >= DISTINCT_BYTES;
+        if is_next && !is_rewritten {
             return Ok(false);
         }
         self.claims.leave(own);

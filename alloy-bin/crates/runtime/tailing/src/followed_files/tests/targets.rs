@@ -148,3 +148,53 @@ async fn a_file_that_was_rotated_while_the_agent_was_down_is_not_read_again_unde
     lines.sort();
     assert_eq!(lines, ["1", "2", "3"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_file_that_was_renamed_while_the_agent_was_down_goes_on_under_its_new_name() {
+    let world = World::new(&["a.log"]);
+    world.append("a.log", "1\n");
+    let first = world.run();
+    world.receiver.wait_for(1).await;
+    first.stop().await;
+    world.append("a.log", "2\n");
+    world.rename("a.log", "b.log");
+    world.change(|arguments| arguments.targets = vec![target(&world.folder, "b.log").into()]);
+    let second = world.run();
+    world.receiver.wait_for(2).await;
+    second.stop().await;
+    world.assert_lines(1..=2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_files_from_before_the_start_are_read_from_their_end() {
+    let world = World::new(&["old.log", "new.log"]);
+    world.change(|arguments| arguments.tail_from_end = true);
+    world.append("old.log", "old\n");
+    world.append("found later.log", "old\n");
+    let running = world.run();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    // The clock of the file system moves in ticks.
+    let (started, new) = (SystemTime::now(), world.folder.path().join("new.log"));
+    while fs::File::create(&new)
+        .unwrap()
+        .metadata()
+        .unwrap()
+        .created()
+        .unwrap()
+        <= started
+    {
+        fs::remove_file(&new).unwrap();
+    }
+    world.append("new.log", "1\n");
+    world.receiver.wait_for(1).await;
+    world.change(|arguments| {
+        arguments
+            .targets
+            .push(target(&world.folder, "found later.log").into())
+    });
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    world.append("old.log", "2\n");
+    world.receiver.wait_for(2).await;
+    running.stop().await;
+    world.assert_lines(1..=2);
+}

@@ -334,3 +334,20 @@ fn lines_that_end_with_a_carriage_return_are_a_problem_until_a_line_feed_comes()
     assert_eq!(world.lines(), ["one\rtwo"]);
     assert!(world.tail().pending.not_text.is_none());
 }
+
+#[test]
+fn a_file_that_is_replaced_or_rewritten_is_known_by_its_content() {
+    let mut world = World::with("1\n");
+    let mut text = "1\n".to_owned();
+    assert_eq!(world.lines(), ["1"]);
+    for number in 2..40 {
+        text += &format!("{number}\n");
+        world.append(".temporary", &text);
+        world.rename(".temporary", "app.log");
+        assert_eq!(world.lines(), [number.to_string()]);
+    }
+    fs::write(world.path("app.log"), "").unwrap();
+    assert_eq!(world.lines(), [""; 0]);
+    world.append("app.log", &(text + "40\n"));
+    assert_eq!(world.lines(), ["40"]);
+}
