@@ -126,6 +126,17 @@ impl Claims {
         claim
     }
 
+    /// Returns true if the tail of another path reads the file with this inode and these first bytes, or has read some
+    /// of it.
+    pub(super) fn is_read_elsewhere(&self, inode: u64, head: &[u8]) -> bool {
+        let files = self.lock();
+        let Some(entry) = files.get(&(self.stream, inode)) else {
+            return false;
+        };
+        let has_read = |left_at: &Position| left_at.offset > 0 && left_at.fingerprint.matches(head);
+        entry.reader != self.path && entry.left_at.as_deref().is_none_or(has_read)
+    }
+
     /// Returns true if a file that was created at this time is new.
     pub(super) fn is_new(&self, created: SystemTime) -> bool {
         self.ledger

@@ -37,6 +37,42 @@ pub struct Intent {
     pub base_ns: i64,
 }
 
+/// The two ranges of a batch that ends in the file after that of its position.
+///
+/// They are packed into [`Intent::to`], so that positions keep their format. An agent that does not know this takes it
+/// for an offset beyond the file, and reads the lines with new times.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Span {
+    /// The offset at which the batch leaves the first file.
+    pub(super) to: u64,
+    /// The number of bytes that it takes from the beginning of the next file.
+    pub(super) next_bytes: u64,
+}
+
+impl Span {
+    /// No offset has the highest bit. Below it are 23 bits for `next_bytes` (8 MiB), and 40 for `to` (1 TiB).
+    const MARK: u64 = 1 << 63;
+    const TO_BITS: u32 = 40;
+
+    /// Returns the intent of the batch, or `None` if a number is too large.
+    pub(super) fn intent(self, base_ns: i64) -> Option<Intent> {
+        let fits = self.to < 1 << Self::TO_BITS && self.next_bytes < Self::MARK >> Self::TO_BITS;
+        fits.then_some(Intent {
+            to: Self::MARK | self.next_bytes << Self::TO_BITS | self.to,
+            base_ns,
+        })
+    }
+
+    /// Returns the ranges of the intent, or `None` if its batch lies in one file.
+    pub(super) fn of(intent: Intent) -> Option<Self> {
+        let packed = intent.to.checked_sub(Self::MARK)?;
+        Some(Span {
+            to: packed % (1 << Self::TO_BITS),
+            next_bytes: packed >> Self::TO_BITS,
+        })
+    }
+}
+
 /// The first byte of an encoded position.
 const VERSION: u8 = 1;
 

@@ -21,6 +21,7 @@ use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
 use alloy_component::{Fault, Reason, discard, report};
 use pending::Pending;
+use seam::Seam;
 
 const CUT: Fault = Fault::warning(
     "Lines cut",
@@ -328,6 +329,7 @@ impl Tail {
 
     fn open_if_none(&mut self, now: Instant) -> io::Result<()> {
         self.read_up = None;
+        self.abandon_seam();
         self.begin_repeat();
         if self.state.is_closed() {
             self.open_next()?;
@@ -356,7 +358,13 @@ impl Tail {
             if self.state.is_closed() {
                 return Ok(Step::Idle);
             }
-            self.look_at_put_off(now, ask.is_some());
+            if let Some(chunk) = self.repeat_seam()? {
+                return Ok(Step::Batch(chunk));
+            }
+            // The next file may continue the lines that are put off, so their wait ends only after a look at it.
+            if !(self.has_put_off() && ask.is_some() && self.is_superseded()?) {
+                self.look_at_put_off(now, ask.is_some());
+            }
             if let Some(chunk) = self.read(Ending::Open, now_ns, asking)? {
                 self.quiet_since = now;
                 return Ok(Step::Batch(chunk));
@@ -376,6 +384,14 @@ impl Tail {
                 return Ok(self.idle(now));
             }
             let is_torn = open.content.is_torn();
+            if let Some(asking) = asking.filter(|_| is_superseded && !is_torn && self.has_put_off())
+            {
+                match self.read_seam(asking, now_ns)? {
+                    Seam::Joined(chunk) => return Ok(Step::Batch(chunk)),
+                    Seam::Waits => return Ok(self.idle(now)),
+                    Seam::Apart => {}
+                }
+            }
             let last = if is_torn {
                 None
             } else {
@@ -389,6 +405,10 @@ impl Tail {
             }
             self.finish_file()?;
         }
+    }
+
+    fn has_put_off(&self) -> bool {
+        self.state.open().is_some_and(|open| open.put_off.is_some())
     }
 
     /// Ends a step without lines. Only the data for the next look is kept.
@@ -453,11 +473,15 @@ impl Tail {
         self.file_metrics
             .read_lines
             .fetch_add(chunk.lines as u64, Relaxed);
+        if self.pending.continuation.is_some() {
+            self.pass_seam(chunk);
+        }
     }
 }
 
 impl Drop for Tail {
     fn drop(&mut self) {
+        self.abandon_seam();
         match self.state.open() {
             Some(open) => self.claims.leave(open.follower.position()),
             None => self
@@ -473,5 +497,6 @@ mod opening;
 mod pending;
 mod reading;
 mod repeats;
+mod seam;
 #[cfg(test)]
 mod tests;

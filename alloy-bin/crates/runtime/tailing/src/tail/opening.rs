@@ -10,7 +10,7 @@ use crate::content::Opened;
 use crate::disk;
 use crate::follower::{Follower, Growth};
 use crate::ledger::Claim;
-use crate::locate::{FINGERPRINT_ALONE_BYTES, Search};
+use crate::locate::{FINGERPRINT_ALONE_BYTES, Located, Search};
 use crate::{Fingerprint, Position, rotated};
 use alloy_component::files::text_to_path;
 
@@ -19,7 +19,7 @@ impl Tail {
         if self.pending.waiting.is_empty() {
             match self.state.begin() {
                 Begin::At(position) => {
-                    let located = self.search(&position).locate()?;
+                    let located = self.locate(&position)?;
                     if let Some(file) = located.file {
                         if *file.path != *self.claims.path {
                             tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
@@ -70,7 +70,7 @@ impl Tail {
         }
         // The program may still write to the old file, or there may have been another file between
         // the two.
-        let newer = self.search(&position).locate()?.newer;
+        let newer = self.locate(&position)?.newer;
         self.pending.empty = Some(seen);
         let has_lines = newer.iter().any(|opened| opened.seen.size > 0);
         if has_lines {
@@ -85,22 +85,30 @@ impl Tail {
             return Ok(());
         };
         let position = open.position();
-        self.metrics.rotations.fetch_add(1, Relaxed);
-        tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
-        self.claims.leave(open.follower.position());
         let newer = if self.pending.waiting.is_empty() {
             // There may have been several rotations since the file was opened.
-            self.search(&position).locate()?.newer
+            self.locate(&position)?.newer
         } else {
             VecDeque::new()
         };
-        self.state = State::Closed(Begin::At(position));
+        self.leave_rotated(Begin::At(position));
         self.wait_for(newer, position.last_ns);
         Ok(())
     }
 
-    /// Returns a search for the file of that position.
-    pub(super) fn search<'a>(&'a self, position: &'a Position) -> Search<'a> {
+    /// Leaves the open file, which was rotated, for the next one.
+    pub(super) fn leave_rotated(&mut self, next: Begin) {
+        let State::Open(open) = std::mem::replace(&mut self.state, State::Closed(next)) else {
+            return;
+        };
+        let position = open.follower.position();
+        self.metrics.rotations.fetch_add(1, Relaxed);
+        tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
+        self.claims.leave(position);
+    }
+
+    /// Finds the file of that position, and those that follow it.
+    pub(super) fn locate(&self, position: &Position) -> io::Result<Located> {
         let open = self
             .state
             .open()
@@ -112,6 +120,7 @@ impl Tail {
             led_to: self.led_to.as_deref(),
             open: open.map(|open| &open.content),
         }
+        .locate()
     }
 
     pub(super) fn wait_for(&mut self, newer: VecDeque<Opened>, last_ns: i64) {

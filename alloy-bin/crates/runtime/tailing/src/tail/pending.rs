@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
 use super::Begin;
+use super::seam::Continuation;
 use crate::Position;
 use crate::content::Opened;
 use crate::disk::Seen;
@@ -14,6 +15,8 @@ use alloy_component::Condition;
 pub(super) struct Parts {
     /// Files to read after the open one, oldest first, each with the place where reading begins.
     pub(super) waiting: VecDeque<(Opened, Begin)>,
+    /// The part of the batch in progress that lies in the next file.
+    pub(super) continuation: Option<Continuation>,
     /// The empty file at the path, as it was at the last search for rotated files.
     pub(super) empty: Option<Seen>,
     /// Batches that another member may have sent already. They are repeated unchanged: each has a
@@ -27,6 +30,7 @@ pub(super) struct Parts {
 
 static NONE: Parts = Parts {
     waiting: VecDeque::new(),
+    continuation: None,
     empty: None,
     repeats: VecDeque::new(),
     are_nuls_said: false,
@@ -42,12 +46,14 @@ impl Pending {
     pub(super) fn shrink(&mut self) {
         let Parts {
             waiting,
+            continuation,
             empty,
             repeats,
             are_nuls_said,
             not_text,
         } = &**self;
-        let has_work = !waiting.is_empty() || !repeats.is_empty() || empty.is_some();
+        let has_work =
+            !waiting.is_empty() || !repeats.is_empty() || continuation.is_some() || empty.is_some();
         if !has_work && !are_nuls_said && not_text.is_none() {
             self.0 = None;
         }

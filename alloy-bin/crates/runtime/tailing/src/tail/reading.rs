@@ -186,7 +186,7 @@ impl Tail {
         let Some(last) = open.previous_end() else {
             return Ok(false);
         };
-        let (own, located) = (open.follower.position(), self.search(&last).locate()?);
+        let (own, located) = (open.follower.position(), self.locate(&last)?);
         let is_next = located
             .newer
             .front()
@@ -295,12 +295,7 @@ impl Open {
     }
 
     /// Shortens the chunk, which was cut from these bytes, to `count` lines.
-    pub(super) fn first_lines(
-        &mut self,
-        chunk: Chunk,
-        bytes: &Bytes,
-        count: usize,
-    ) -> Option<Chunk> {
+    fn first_lines(&mut self, chunk: Chunk, bytes: &Bytes, count: usize) -> Option<Chunk> {
         if count >= chunk.lines.len() {
             return Some(chunk);
         }

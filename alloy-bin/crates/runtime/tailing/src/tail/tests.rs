@@ -18,6 +18,7 @@ mod holes;
 mod interleavings;
 mod links;
 mod resting;
+mod seams;
 mod takeover;
 
 /// A folder with `app.log`, and the tail that follows it. The test moves its clock.
@@ -580,15 +581,14 @@ fn a_last_line_without_its_end_can_have_a_limited_wait() {
 }
 
 #[test]
-fn a_block_that_has_no_room_for_more_and_a_rotated_file_are_taken_as_they_are() {
+fn a_block_that_has_no_room_for_more_is_taken_as_it_is_and_a_rotated_file_goes_on() {
     let mut world = World::with(&"123456+\n".repeat(9));
     assert_eq!(world.joined().len(), 8, "64 bytes are read at once");
     assert!(world.joined().is_empty());
     world.rename("app.log", "app.log.1");
     world.append("app.log", "new\n");
     world.now += ROTATION_GRACE;
-    assert_eq!(world.joined(), ["123456+"]);
-    assert_eq!(world.joined(), ["new"]);
+    assert_eq!(world.joined(), ["123456+", "new"]);
 }
 
 #[test]

@@ -1,0 +1,134 @@
+//! Lines that belong together arrive in one batch, wherever reads end and rotations fall.
+
+use proptest::prelude::*;
+
+use super::*;
+
+#[test]
+fn a_character_is_joined_across_a_rotation() {
+    let mut world = World::with("");
+    fs::write(world.path("app.log"), b"t stdout P \xe2").unwrap();
+    world.append("app.log", "\n");
+    let parts = |chunk: &Chunk| {
+        let wait = Duration::from_secs(3);
+        crate::is_cri_part(chunk.lines.last()?).then_some(Unfinished { from: 0, wait })
+    };
+    let now = world.now;
+    assert!(matches!(
+        world.tail().step(now, 1, Some(&parts)),
+        Ok(Step::Idle)
+    ));
+    world.rename("app.log", "app.log.1");
+    fs::write(world.path("app.log"), b"t stdout F \x82\xac\n").unwrap();
+    let step = world.tail().step(now + ROTATION_GRACE, 1, Some(&parts));
+    let Ok(Step::Batch(chunk)) = step else {
+        panic!("{step:?}")
+    };
+    assert_eq!(chunk.lines, ["t stdout P €", "t stdout F "]);
+}
+
+#[test]
+fn the_lines_of_the_old_file_are_repeated_alone_if_the_new_one_is_gone() {
+    let mut world = World::with("1+\n");
+    assert!(world.joined().is_empty());
+    world.rename("app.log", "app.log.1");
+    world.append("app.log", "2\n");
+    let now = world.now + ROTATION_GRACE;
+    let step = world.tail().step(now, 7, Some(&goes_on));
+    assert!(matches!(step, Ok(Step::Batch(chunk)) if chunk.lines == ["1+", "2"]));
+    world.restart(|world| fs::remove_file(world.path("app.log")).unwrap());
+    let step = world.tail().step(now, 9, Some(&goes_on));
+    assert!(matches!(step, Ok(Step::Batch(chunk)) if chunk.lines == ["1+"] && chunk.base_ns == 7));
+}
+
+/// What happens after a line was written.
+#[derive(Debug, Clone, Copy)]
+enum Then {
+    Nothing,
+    Read,
+    /// The agent is killed before it knows that its batch was accepted.
+    ReadAndKill,
+    Rename,
+    Compress,
+}
+
+/// The batches that a receiver has taken, without those that were repeated exactly.
+#[derive(Default)]
+struct Taken {
+    batches: Vec<Chunk>,
+    clock_ns: i64,
+}
+
+impl Taken {
+    fn step(&mut self, world: &mut World) -> Option<Chunk> {
+        self.clock_ns += 1_000_000;
+        let now = world.now;
+        let step = world.tail().step(now, self.clock_ns, Some(&goes_on));
+        let Step::Batch(chunk) = step.unwrap() else {
+            return None;
+        };
+        if self.batches.last() != Some(&chunk) {
+            self.batches.push(chunk.clone());
+        }
+        Some(chunk)
+    }
+
+    fn read(&mut self, world: &mut World) {
+        while let Some(chunk) = self.step(world) {
+            world.tail().handle_accepted(&chunk);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    #[test]
+    fn no_batch_ends_inside_an_entry_whatever_is_read_rotated_or_killed(
+        script in prop::collection::vec(
+            (any::<bool>(), prop::sample::select(&[
+                Then::Nothing, Then::Nothing, Then::Read, Then::ReadAndKill, Then::Rename, Then::Compress,
+            ])),
+            1..30,
+        ),
+        block_bytes in 8usize..100,
+    ) {
+        let mut world = World::with("first\n");
+        world.limits = Limits::new(8, block_bytes).with_long_lines(1000);
+        world.follow(Begin::Beginning);
+        let (mut taken, mut written) = (Taken::default(), vec!["first".to_owned()]);
+        taken.read(&mut world);
+        // An entry may lie in two files, but not in three.
+        let mut may_rotate = true;
+        for (number, (continues, then)) in script.into_iter().enumerate() {
+            written.push(format!("line {number}{}", if continues { "+" } else { "" }));
+            world.append("app.log", &format!("{}\n", written[number + 1]));
+            may_rotate |= !continues;
+            let rotated = format!("app.log-202601{:02}", number + 1);
+            match then {
+                Then::Read => taken.read(&mut world),
+                Then::ReadAndKill => {
+                    taken.step(&mut world);
+                    world.now += ROTATION_GRACE;
+                    taken.step(&mut world);
+                    world.restart(|_| ());
+                }
+                Then::Rename if may_rotate => world.rename("app.log", &rotated),
+                Then::Compress if may_rotate => world.compress("app.log", &format!("{rotated}.zst")),
+                _ => {}
+            }
+            may_rotate &= !continues || world.path("app.log").exists();
+        }
+        written.push("last".to_owned());
+        world.append("app.log", "last\n");
+        for _ in 0..5 {
+            taken.read(&mut world);
+            world.now += ROTATION_GRACE;
+        }
+        let lines: Vec<_> = taken.batches.iter().flat_map(|batch| batch.lines.clone()).collect();
+        prop_assert_eq!(lines, written);
+        for batch in &taken.batches {
+            prop_assert!(goes_on(batch).is_none(), "{:?}", taken.batches);
+        }
+    }
+}
