@@ -175,12 +175,10 @@ impl Bookmarks {
     /// Returns the position of that target, or else the newest position of that path: if only the
     /// labels have changed, the file is still the same.
     pub fn find(&self, key: u64, path: &str) -> Option<Position> {
-        let hash = path_hash(path);
-        let saved = self.files.get(&key).filter(|own| *own.path == *path);
-        let noted = self.recovered.get(&key).filter(|own| own.path_hash == hash);
-        if saved.is_some() || noted.is_some() {
-            return newer(saved.map(|saved| &**saved), noted);
+        if let Some(own) = self.find_own(key, path) {
+            return Some(own);
         }
+        let hash = path_hash(path);
         let saved = self
             .files
             .values()
@@ -194,6 +192,16 @@ impl Bookmarks {
             saved.map(|saved| &**saved),
             noted.max_by_key(|noted| noted.position.last_ns),
         )
+    }
+
+    /// Returns the position of that key, if it has that path.
+    pub(crate) fn find_own(&self, key: u64, path: &str) -> Option<Position> {
+        let saved = self.files.get(&key).filter(|own| *own.path == *path);
+        let noted = self
+            .recovered
+            .get(&key)
+            .filter(|own| own.path_hash == path_hash(path));
+        newer(saved.map(|saved| &**saved), noted)
     }
 
     /// Iterates over all bookmarks with their keys.

@@ -14,6 +14,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::pool::Report;
 use crate::{
     Begin, Bookmark, Bookmarks, Boot, Event, Journal, LegacyPositions, Metrics, Pool, Position,
     Recovery,
@@ -24,6 +25,7 @@ use alloy_ownership::{Inherited, Keeper, Origin, Ownership, Sharing, Turn};
 use alloy_system::{finished, join, now_ns, now_s};
 
 mod arguments;
+mod lingering;
 mod relabelled;
 mod saving;
 mod targets;
@@ -154,7 +156,7 @@ async fn drive(
                 }
             }
             turn = turns.next() => driver.handle_turn(turn, &turns),
-            event = driver.pool.next() => driver.handle_event(event, &turns),
+            report = driver.pool.next_report() => driver.handle_report(report, &turns),
             Some(flushed) = driver.flushing.join_next() => driver.handle_flushed(flushed, &turns),
             readable = join(&mut driver.tries.task) => driver.handle_tried(readable, &turns),
             result = join(&mut driver.save) => driver.handle_saved(result),
@@ -373,6 +375,8 @@ impl Driver {
         let Some(begin) = self.begin(key, &path, first) else {
             return turns.stopped(key, None);
         };
+        let is_new = !self.followed.contains_key(&key);
+        let lingering = is_new.then(|| self.saved_lingering(key, &path, begin));
         if let (None, Begin::At(position)) = (self.followed.insert(key, path), begin) {
             // The position is saved although the file may have no new lines.
             self.note(key, position);
@@ -390,6 +394,8 @@ impl Driver {
             repeats,
             period.as_ref().map(|period| period.id),
         );
+        self.pool
+            .resume_lingering(key, lingering.unwrap_or_default());
         self.pool.set_earlier_labels(
             key,
             period
@@ -427,6 +433,17 @@ impl Driver {
         self.arguments.new_files == NewFiles::FromBeginning && is_later
     }
 
+    fn handle_report(&mut self, report: Report, turns: &impl Turns) {
+        match report {
+            Report::Event(event) => self.handle_event(event, turns),
+            Report::Lingering {
+                key,
+                slot,
+                position,
+            } => self.note_lingering(key, slot, position),
+        }
+    }
+
     fn handle_event(&mut self, event: Event, turns: &impl Turns) {
         match event {
             Event::Progress {
@@ -442,6 +459,9 @@ impl Driver {
                     self.note(key, position);
                 }
                 let path = self.followed.remove(&key);
+                if let Some(path) = &path {
+                    self.leave_lingering(key, path);
+                }
                 let waited = path.map(|path| self.relabelled.handle_stopped(key, &path, position));
                 self.left.insert(key);
                 let (fanout, sharing) = (self.fanout.clone(), self.arguments.sharing);
@@ -488,8 +508,8 @@ impl Driver {
         self.relabelled = Relabelled::default();
         self.pool.stop_all();
         while !self.pool.is_empty() {
-            let event = self.pool.next().await;
-            self.handle_event(event, &turns);
+            let report = self.pool.next_report().await;
+            self.handle_report(report, &turns);
         }
         while let Some(flushed) = self.flushing.join_next().await {
             let (key, position) = finished(flushed);

@@ -202,6 +202,11 @@ impl Follower {
         self.position.intent = Some(intent);
     }
 
+    /// Makes the timestamps of further lines later than this one.
+    pub(super) fn skip_times_to(&mut self, time_ns: i64) {
+        self.position.last_ns = self.position.last_ns.max(time_ns);
+    }
+
     /// Handles the current size of the file.
     pub fn handle_size(&mut self, size: u64) -> Growth {
         self.size = size;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::SystemTime;
 
@@ -15,6 +16,9 @@ use alloy_formats::telemetry::Labels;
 /// file is looked for soon or never.
 const LEFT_MAX: usize = 4096;
 
+/// The maximum number of rotated files that linger at once. Each has a descriptor, and is checked every second.
+const LINGERING_MAX: usize = 1024;
+
 /// The files of one component. Files of different streams are independent: two targets with the
 /// same path and different labels both get all lines.
 #[derive(Debug, Default)]
@@ -24,6 +28,18 @@ pub(super) struct Ledger {
     former: Mutex<BTreeMap<u64, Former>>,
     /// Files that were created after this time have no old lines to leave out.
     new_since: OnceLock<SystemTime>,
+    /// The number of rotated files that linger.
+    lingering: AtomicUsize,
+}
+
+/// The right of a rotated file to linger.
+#[derive(Debug)]
+pub(super) struct Seat(Arc<Ledger>);
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.0.lingering.fetch_sub(1, Relaxed);
+    }
 }
 
 /// A position of an earlier run. Its file may have another name now.
@@ -68,7 +84,7 @@ struct Entry {
 }
 
 /// The access of one tail to the ledger.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Claims {
     ledger: Arc<Ledger>,
     stream: u64,
@@ -106,24 +122,48 @@ impl Claims {
     /// Asks for a file. `is_still_there` returns true if a path still leads to the file: a file
     /// with two names is not a rotated one, and is read under both names.
     pub(super) fn claim(&self, inode: u64, is_still_there: impl Fn(&Path) -> bool) -> Claim {
-        let other = self
-            .lock()
-            .get(&(self.stream, inode))
-            .map(|entry| (entry.reader.clone(), entry.left_at.clone()));
-        let claim = match other {
-            Some((reader, _)) if reader == self.path => Claim::Granted,
-            // The lock is not held during this call, because it looks at the disk.
-            Some((reader, _)) if is_still_there(&reader) => return Claim::Granted,
-            Some((_, None)) => return Claim::Held,
-            Some((_, Some(position))) => Claim::ReadTo(*position),
+        let key = (self.stream, inode);
+        let reader = self.lock().get(&key).map(|entry| entry.reader.clone());
+        // The lock is not held during this call, because it looks at the disk.
+        if reader.is_some_and(|reader| reader != self.path && is_still_there(&reader)) {
+            return Claim::Granted;
+        }
+        let mut files = self.lock();
+        let other = files.get(&key).filter(|entry| entry.reader != self.path);
+        let claim = match other.map(|entry| entry.left_at.as_deref()) {
+            Some(None) => return Claim::Held,
+            Some(Some(position)) => Claim::ReadTo(*position),
             None => Claim::Granted,
         };
-        let entry = Entry {
+        files.insert(key, self.reading());
+        claim
+    }
+
+    /// Asks for a file that this path has left. Returns false if the tail of another path has had it since.
+    pub(super) fn claim_again(&self, inode: u64) -> bool {
+        let mut files = self.lock();
+        let entry = files
+            .entry((self.stream, inode))
+            .or_insert_with(|| self.reading());
+        let is_own = entry.reader == self.path;
+        if is_own {
+            entry.left_at = None;
+        }
+        is_own
+    }
+
+    /// Returns a seat, unless too many files linger.
+    pub(super) fn take_seat(&self) -> Option<Seat> {
+        let taken = self.ledger.lingering.fetch_add(1, Relaxed);
+        let seat = Seat(Arc::clone(&self.ledger));
+        (taken < LINGERING_MAX).then_some(seat)
+    }
+
+    fn reading(&self) -> Entry {
+        Entry {
             reader: self.path.clone(),
             left_at: None,
-        };
-        self.lock().insert((self.stream, inode), entry);
-        claim
+        }
     }
 
     /// Returns true if the tail of another path reads the file with this inode and these first bytes, or has read some

@@ -19,6 +19,7 @@
 //! | `ledger.rs` | which tail reads which file, so that a rotated file is not read twice |
 //! | `put_off.rs` | lines that stay in the file until the next ones are written |
 //! | `tail.rs` | one path across all its rotations: connects the follower with the disk |
+//! | `tail/seam.rs`, `tail/lingering.rs` | lines that a rotation divides, and lines that are written to a rotated file |
 //! | `watches.rs` | notifications of the kernel when an idle file changes |
 //! | `pool.rs` | many tails: looks at files when they are due, a limited number of readers |
 //! | `reader.rs` | the turn of one file: read, deliver, wait while there is no room |

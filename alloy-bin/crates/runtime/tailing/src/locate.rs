@@ -46,6 +46,19 @@ pub(super) struct Located {
     pub(super) file: Option<Opened>,
     /// The files that were rotated after it, oldest first, then the file at the path.
     pub(super) newer: VecDeque<Opened>,
+    /// The files that were rotated after it while they were empty.
+    pub(super) empty: Vec<Rotated>,
+}
+
+impl Located {
+    /// The position continues in the file at the path.
+    fn at_path(file: Option<Opened>) -> Self {
+        Located {
+            file,
+            newer: VecDeque::new(),
+            empty: Vec::new(),
+        }
+    }
 }
 
 /// The parameters of a search.
@@ -101,10 +114,7 @@ impl Search<'_> {
         };
         let inode_at_path = at_path.as_ref().map(|opened| opened.seen.identity.inode);
         if has_its_content && inode_at_path == Some(position.identity.inode) {
-            return Ok(Located {
-                file: at_path,
-                newer: VecDeque::new(),
-            });
+            return Ok(Located::at_path(at_path));
         }
         let mut places = rotated::chain(path);
         places.extend(self.led_to.map(PathBuf::from));
@@ -121,10 +131,7 @@ impl Search<'_> {
         let is_edited =
             has_its_content && position.preceding.is_some() && position.offset > READ_AGAIN_BYTES;
         if is_edited && found.as_ref().is_some_and(|(file, _)| file.name.is_none()) {
-            return Ok(Located {
-                file: at_path,
-                newer: VecDeque::new(),
-            });
+            return Ok(Located::at_path(at_path));
         }
         // IMPORTANT: the name is checked after the listing, because a compressor may remove it at any moment.
         let is_other =
@@ -132,10 +139,7 @@ impl Search<'_> {
         if found.is_none() && !is_other && position.fingerprint.bytes > 0 {
             if has_its_content && position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES {
                 listing.confirm()?;
-                return Ok(Located {
-                    file: at_path,
-                    newer: VecDeque::new(),
-                });
+                return Ok(Located::at_path(at_path));
             }
             // The file may be a copy, or a compressed copy. If several files begin like it, the
             // newest one is used.
@@ -162,11 +166,10 @@ impl Search<'_> {
                 .is_some_and(|opened| is_new_version(opened, position))
         {
             listing.confirm()?;
-            return Ok(Located {
-                file: at_path,
-                newer: VecDeque::new(),
-            });
+            return Ok(Located::at_path(at_path));
         }
+        // An empty file may be a copy that has just begun. If the program still fills it, a later search finds it.
+        let (empty, newer) = newer.into_iter().partition(|file| file.is_empty);
         let mut newer = open_newer(newer, at_path.as_mut())?;
         listing.confirm()?;
         if let Some(opened) = &mut at_path
@@ -182,7 +185,7 @@ impl Search<'_> {
                 "no such file, and none that was rotated from it",
             ));
         }
-        Ok(Located { file, newer })
+        Ok(Located { file, newer, empty })
     }
 
     /// Looks for the file in the folders below. If it is found in one, the other files there were
@@ -244,8 +247,7 @@ fn open_newer(
     mut at_path: Option<&mut Opened>,
 ) -> io::Result<VecDeque<Opened>> {
     let mut newer = VecDeque::new();
-    // An empty file may be a copy that has just begun. If the program still fills it, a later search finds it.
-    for file in files.into_iter().filter(|file| !file.is_empty) {
+    for file in files {
         if newer.len() == LINE_MAX {
             break;
         }

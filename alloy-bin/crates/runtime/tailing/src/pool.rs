@@ -22,7 +22,7 @@ use super::disk;
 use super::ledger::{Claims, Former, Ledger};
 use super::reader::{Done, EarlierLabels, Outcome, Reader, Shared};
 use super::room::Room;
-use super::tail::{Begin, CLOSE_AFTER, Reading, Tail};
+use super::tail::{Begin, CLOSE_AFTER, Reading, SavedLingering, Slot, Tail};
 use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
 use alloy_component::{Condition, Fanout, Fault};
@@ -102,6 +102,17 @@ pub enum Event {
     },
 }
 
+/// An event, or one that only this crate needs.
+pub(crate) enum Report {
+    Event(Event),
+    /// A rotated file of the key lingers at this position. `None` means that it is no longer read.
+    Lingering {
+        key: u64,
+        slot: Slot,
+        position: Option<Position>,
+    },
+}
+
 /// Follows many files and delivers their lines.
 pub struct Pool {
     shared: Arc<Shared>,
@@ -121,7 +132,7 @@ pub struct Pool {
     readers: JoinSet<Option<Done>>,
     sweep: Option<JoinHandle<Looks>>,
     sweep_at: Instant,
-    events: mpsc::Receiver<Event>,
+    events: mpsc::Receiver<Report>,
     stopped: VecDeque<Event>,
 }
 
@@ -305,19 +316,28 @@ impl Pool {
     /// Works until there is an event to return. Cancelling it is safe.
     pub async fn next(&mut self) -> Event {
         loop {
+            if let Report::Event(event) = self.next_report().await {
+                return event;
+            }
+        }
+    }
+
+    /// Works until there is something to report. Cancelling it is safe.
+    pub(crate) async fn next_report(&mut self) -> Report {
+        loop {
             self.start_readers();
             // Events of a file come before the event that it has stopped.
             if self.events.is_empty()
                 && let Some(event) = self.stopped.pop_front()
             {
-                return event;
+                return Report::Event(event);
             }
             let is_sweeping = self.sweep.is_some();
             let next_sweep = self.due.first().map(|(due, _)| self.sweep_at.max(*due));
             tokio::select! {
                 biased;
                 // The pool itself holds a sender, so `recv` never returns `None`.
-                Some(event) = self.events.recv() => return event,
+                Some(report) = self.events.recv() => return report,
                 Some(done) = self.readers.join_next() => self.handle_done(finished(done)),
                 seen = join(&mut self.sweep), if is_sweeping => self.handle_sweep(seen),
                 changed = changed(&mut self.watches) => self.handle_changed(changed),
@@ -528,6 +548,13 @@ impl Pool {
     /// Makes [`Begin::End`] mean the beginning for files that are created after this time.
     pub(crate) fn set_new_since(&self, time: SystemTime) {
         self.ledger.set_new_since(time);
+    }
+
+    /// Continues to read the rotated files of a key that was just started.
+    pub(crate) fn resume_lingering(&mut self, key: u64, saved: SavedLingering) {
+        if let Some(tail) = self.files.get_mut(&key).and_then(|file| file.tail.as_mut()) {
+            tail.resume_lingering(saved);
+        }
     }
 
     /// Makes the readers ask the keeper before they read a batch and before they offer it.

@@ -12,11 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::follower::{Chunk, Extent};
 use super::journal::path_hash;
-use super::pool::{Event, PoolOptions};
+use super::pool::{Event, PoolOptions, Report};
 use super::put_off::Ask;
 use super::room::{self, Room, Taken};
-use super::tail::{Step, Tail};
-use super::{Journal, Metrics, Noted};
+use super::tail::{Slot, Step, Tail};
+use super::{Journal, Metrics, Noted, Position};
 use alloy_component::Fanout;
 use alloy_component::files::path_to_text;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
@@ -42,7 +42,7 @@ pub(super) struct Shared {
     /// True if the log already reports that the journal cannot be written. With a full disk, every
     /// batch would report it.
     pub(super) is_journal_failure_said: Arc<AtomicBool>,
-    pub(super) events: mpsc::Sender<Event>,
+    pub(super) events: mpsc::Sender<Report>,
     /// The memory for blocks that are not accepted yet.
     pub(super) room: Room,
     /// `None` unless the members of a cluster share the files.
@@ -88,12 +88,39 @@ pub(super) enum Outcome {
 impl Outcome {
     /// This member may not read the file now. The pool looks at it again soon, as after new lines.
     const PAUSED: Outcome = Outcome::CaughtUp { has_read: true };
+
+    /// Combines the outcomes of two files of one path.
+    fn and(self, other: Outcome) -> Outcome {
+        match (self, other) {
+            (Outcome::More, _) | (_, Outcome::More) => Outcome::More,
+            (Outcome::Failed(error), _) | (_, Outcome::Failed(error)) => Outcome::Failed(error),
+            (Outcome::CaughtUp { has_read }, Outcome::CaughtUp { has_read: other }) => {
+                Outcome::CaughtUp {
+                    has_read: has_read || other,
+                }
+            }
+        }
+    }
 }
 
 impl Reader {
     pub(super) async fn read(self, tail: Tail) -> Option<Done> {
         let (key, was_finishing) = (self.key, self.is_finishing);
-        let (tail, outcome) = self.turn(tail).await?;
+        let (mut tail, mut outcome) = self.turn(tail).await?;
+        self.tell_lingering(&mut tail).await;
+        for slot in Slot::all() {
+            // After an error it is not known which file is at the path.
+            if matches!(outcome, Outcome::Failed(_)) {
+                break;
+            }
+            let Some(lent) = tail.lend(slot) else {
+                continue;
+            };
+            let (lent, of_lent) = self.turn(lent).await?;
+            tail.take_back(slot, lent);
+            outcome = outcome.and(of_lent);
+        }
+        self.tell_lingering(&mut tail).await;
         Some(Done {
             key,
             tail,
@@ -114,7 +141,7 @@ impl Reader {
             let (returned, step, taken) = self.step(tail).await?;
             tail = returned;
             if !matches!(step, Ok(Step::Batch(_))) && tail.poll_beginning() {
-                self.tell(&tail).await;
+                self.tell(&mut tail).await;
             }
             let chunk = match step {
                 Ok(Step::Batch(chunk)) => chunk,
@@ -122,7 +149,7 @@ impl Reader {
                 Err(error) => return Some((tail, Outcome::Failed(error))),
             };
             has_read = true;
-            self.tell(&tail).await;
+            self.tell(&mut tail).await;
             if !self.may_read() {
                 return Some((tail, Outcome::PAUSED));
             }
@@ -131,7 +158,7 @@ impl Reader {
                 return Some((tail, Outcome::More));
             }
             tail.handle_accepted(extent);
-            self.tell(&tail).await;
+            self.tell(&mut tail).await;
         }
         if has_read {
             tail = self.end(tail).await?;
@@ -235,19 +262,43 @@ impl Reader {
         self.shared.room.run(task).await
     }
 
-    async fn tell(&self, tail: &Tail) {
-        if let Some(position) = tail.position() {
-            // The pool may already be gone, and then nobody needs the progress.
-            let _ = self
-                .shared
-                .events
-                .send(Event::Progress {
-                    key: self.key,
-                    position,
-                    sequence: tail.sequence(),
-                })
-                .await;
+    /// Reports the position.
+    async fn tell(&self, tail: &mut Tail) {
+        // IMPORTANT: the position in a rotated file is reported before the one that has left it.
+        self.tell_lingering(tail).await;
+        let Some(position) = tail.position() else {
+            return;
+        };
+        let key = self.key;
+        let report = match tail.slot() {
+            Some(slot) => Report::Lingering {
+                key,
+                slot,
+                position: Some(position),
+            },
+            None => Report::Event(Event::Progress {
+                key,
+                position,
+                sequence: tail.sequence(),
+            }),
+        };
+        self.send(report).await;
+    }
+
+    async fn tell_lingering(&self, tail: &mut Tail) {
+        while let Some((slot, position)) = tail.poll_lingering() {
+            self.send(Report::Lingering {
+                key: self.key,
+                slot,
+                position,
+            })
+            .await;
         }
+    }
+
+    async fn send(&self, report: Report) {
+        // The pool may already be gone, and then nobody needs the progress.
+        let _ = self.shared.events.send(report).await;
     }
 
     /// Offers the chunk until the receivers accept it. Gives up only if the reader has to stop
@@ -294,7 +345,9 @@ impl Reader {
 
     /// Returns the origin of the batch, if other members may have to read it again.
     fn origin(&self, tail: &Tail, chunk: &Chunk) -> Option<Origin> {
-        let (period, position) = (self.period?, tail.offered()?);
+        // Other members do not know the lingering files of this one.
+        let period = self.period.filter(|_| tail.slot().is_none())?;
+        let position = tail.offered()?;
         Some(Origin {
             component: Arc::clone(&self.shared.id),
             key: self.key,
@@ -329,10 +382,23 @@ impl Shared {
     /// Writes the position of the file to the journal. An error here does not stop the delivery:
     /// without the entry, some lines would only be sent again after a crash.
     fn note(&self, key: u64, tail: &Tail) {
-        let (Some(journal), Some(position)) = (&self.journal, tail.position()) else {
+        let Some(position) = tail.position().filter(|_| self.journal.is_some()) else {
             return;
         };
-        let path_hash = path_hash(&path_to_text(tail.path()));
+        let path = path_to_text(tail.path());
+        if let Some(slot) = tail.slot() {
+            return self.note_at(slot.key(key), &Slot::path(&path), position);
+        }
+        // IMPORTANT: the position in a rotated file is written before the one that has left it.
+        for (slot, position) in tail.lingering_positions() {
+            self.note_at(slot.key(key), &Slot::path(&path), position);
+        }
+        self.note_at(key, &path, position);
+    }
+
+    fn note_at(&self, key: u64, path: &str, position: Position) {
+        let Some(journal) = &self.journal else { return };
+        let path_hash = path_hash(path);
         if let Err(error) = journal.note(Noted {
             key,
             path_hash,

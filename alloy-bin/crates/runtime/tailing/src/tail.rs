@@ -20,6 +20,7 @@ use super::put_off::{Ask, Asking, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
 use alloy_component::{Fault, Reason, discard, report};
+pub(crate) use lingering::{SavedLingering, Slot};
 use pending::Pending;
 use seam::Seam;
 
@@ -34,9 +35,9 @@ const TRUNCATED: Reason = Reason::lost(
     "Check the program that compresses the file, and its disk.",
 );
 
-/// The time after which a rotated file without new data counts as finished, once the new file has
-/// its first bytes. Programs continue to write to a rotated file until they receive a signal to
-/// open the new one.
+/// The time for which a rotated file has to be quiet before the new file is read. Programs continue
+/// to write to a rotated file until they receive a signal to open the new one, and this keeps their
+/// lines in order. Later lines are read beside the new file (`lingering.rs`).
 pub(super) const ROTATION_GRACE: Duration = Duration::from_secs(1);
 
 /// The time after which a quiet file is closed. An open file uses a descriptor, and a deleted one
@@ -255,7 +256,8 @@ impl Tail {
     /// Returns true if the file at the path was read to its end and has no new data.
     pub(super) fn is_caught_up(&self, seen: &Seen) -> bool {
         let is_read_up = self.read_up.is_some() && self.read_up == seen.digest();
-        !self.is_waiting() && is_read_up
+        let has_lingering = self.lingering_positions().next().is_some();
+        is_read_up && !self.is_waiting() && !has_lingering
     }
 
     /// Returns true if lines are put off or wait for their end, or if further files wait to be read.
@@ -290,6 +292,7 @@ impl Tail {
         if let Some(position) = self.position() {
             self.state = State::Closed(Begin::At(position));
         }
+        self.shrink_lingering();
         self.pending.shrink();
     }
 
@@ -332,8 +335,12 @@ impl Tail {
         self.abandon_seam();
         self.begin_repeat();
         if self.state.is_closed() {
-            self.open_next()?;
-            self.skip_gone_repeats()?;
+            if self.slot().is_some() {
+                self.find_lingering()?;
+            } else {
+                self.open_next()?;
+                self.skip_gone_repeats()?;
+            }
             self.quiet_since = now;
         }
         Ok(())
@@ -353,6 +360,10 @@ impl Tail {
 
     fn try_step(&mut self, now: Instant, now_ns: i64, ask: Option<Ask<'_>>) -> io::Result<Step> {
         let asking = ask.map(|ask| Asking { ask, now });
+        if self.slot().is_some() {
+            self.open_if_none(now)?;
+            return self.step_lingering(now, now_ns, asking);
+        }
         loop {
             self.open_if_none(now)?;
             if self.state.is_closed() {
@@ -445,7 +456,8 @@ impl Tail {
     /// # Errors
     /// See [`Tail::step`].
     pub fn last_step(&mut self, now_ns: i64) -> io::Result<Step> {
-        if self.state.is_closed() || disk::look(&self.claims.path).is_ok() {
+        if self.state.is_closed() || self.slot().is_some() || disk::look(&self.claims.path).is_ok()
+        {
             return Ok(Step::Idle);
         }
         Ok(self
@@ -481,6 +493,9 @@ impl Tail {
 
 impl Drop for Tail {
     fn drop(&mut self) {
+        if self.slot().is_some() {
+            return self.release_claim();
+        }
         self.abandon_seam();
         match self.state.open() {
             Some(open) => self.claims.leave(open.follower.position()),
@@ -493,6 +508,7 @@ impl Drop for Tail {
     }
 }
 
+mod lingering;
 mod opening;
 mod pending;
 mod reading;

@@ -21,6 +21,7 @@ use table::Table;
 
 mod arguments;
 mod crashes;
+mod lingering;
 mod relabelled;
 mod table;
 mod targets;

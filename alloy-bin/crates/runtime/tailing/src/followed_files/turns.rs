@@ -7,6 +7,7 @@ use std::future::Future;
 use bytes::Bytes;
 
 use super::targets::Named;
+use crate::tail::Slot;
 use crate::{Bookmarks, Position};
 use alloy_ownership::{BegunPeriod, Keeper, LogShard, OwnPositions, Turn};
 
@@ -89,7 +90,10 @@ fn own_positions(bookmarks: &Bookmarks) -> OwnPositions {
     for noted in bookmarks.recovered() {
         own.add(noted.key, &noted.position.encode(), noted.position.last_ns);
     }
-    for (key, bookmark) in bookmarks.iter() {
+    for (key, bookmark) in bookmarks
+        .iter()
+        .filter(|(_, bookmark)| !Slot::has_path(&bookmark.path))
+    {
         let position = bookmarks
             .find(key, &bookmark.path)
             .unwrap_or(bookmark.position);

@@ -5,7 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Begin, Open, State, Tail};
+use super::pending::EmptyFiles;
+use super::{Begin, Open, Reading, State, Tail};
 use crate::content::Opened;
 use crate::disk;
 use crate::follower::{Follower, Growth};
@@ -19,15 +20,15 @@ impl Tail {
         if self.pending.waiting.is_empty() {
             match self.state.begin() {
                 Begin::At(position) => {
-                    let located = self.locate(&position)?;
-                    if let Some(file) = located.file {
+                    let mut located = self.locate(&position)?;
+                    if let Some(file) = located.file.take() {
                         if *file.path != *self.claims.path {
                             tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
                                 "reading the rest of a rotated file");
                         }
                         self.pending.waiting.push_back((file, Begin::At(position)));
                     }
-                    self.wait_for(located.newer, position.last_ns);
+                    self.wait_for(located, position.last_ns);
                 }
                 begin => {
                     let opened = Opened::open(&self.claims.path, self.reading.format)?;
@@ -63,18 +64,31 @@ impl Tail {
         let Ok(seen) = disk::look(&self.claims.path) else {
             return Ok(false);
         };
+        if seen.identity == position.identity {
+            return Ok(false);
+        }
+        if seen.size > 0 {
+            return Ok(true);
+        }
+        let is_known = self
+            .pending
+            .empty
+            .as_ref()
+            .is_some_and(|empty| empty.are_unchanged(&seen));
         // A search could take an older file for an open one that is empty or very short.
-        let is_search_useless = self.pending.empty == Some(seen) || open.previous_end().is_some();
-        if seen.identity == position.identity || seen.size > 0 || is_search_useless {
-            return Ok(seen.identity != position.identity && seen.size > 0);
+        if is_known || open.previous_end().is_some() {
+            return Ok(false);
         }
         // The program may still write to the old file, or there may have been another file between
         // the two.
-        let newer = self.locate(&position)?.newer;
-        self.pending.empty = Some(seen);
-        let has_lines = newer.iter().any(|opened| opened.seen.size > 0);
+        let located = self.locate(&position)?;
+        self.pending.empty = Some(EmptyFiles {
+            at_path: seen,
+            rotated: located.empty.iter().map(|file| file.path.clone()).collect(),
+        });
+        let has_lines = located.newer.iter().any(|opened| opened.seen.size > 0);
         if has_lines {
-            self.wait_for(newer, position.last_ns);
+            self.wait_for(located, position.last_ns);
         }
         Ok(has_lines)
     }
@@ -85,26 +99,38 @@ impl Tail {
             return Ok(());
         };
         let position = open.position();
-        let newer = if self.pending.waiting.is_empty() {
-            // There may have been several rotations since the file was opened.
-            self.locate(&position)?.newer
+        if !self.pending.waiting.is_empty() {
+            self.leave_rotated(Begin::At(position));
+            return Ok(());
+        }
+        // There may have been several rotations since the file was opened.
+        let located = self.locate(&position)?;
+        if located.newer.is_empty() {
+            // A new version has replaced the file, and continues it.
+            self.leave_open(Begin::At(position));
         } else {
-            VecDeque::new()
-        };
-        self.leave_rotated(Begin::At(position));
-        self.wait_for(newer, position.last_ns);
+            self.leave_rotated(Begin::At(position));
+        }
+        self.wait_for(located, position.last_ns);
         Ok(())
     }
 
-    /// Leaves the open file, which was rotated, for the next one.
+    /// Leaves the open file for the next one, and lets it linger.
     pub(super) fn leave_rotated(&mut self, next: Begin) {
+        if let Some(open) = self.leave_open(next) {
+            self.linger(open);
+        }
+    }
+
+    fn leave_open(&mut self, next: Begin) -> Option<Box<Open>> {
         let State::Open(open) = std::mem::replace(&mut self.state, State::Closed(next)) else {
-            return;
+            return None;
         };
         let position = open.follower.position();
         self.metrics.rotations.fetch_add(1, Relaxed);
         tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
         self.claims.leave(position);
+        Some(open)
     }
 
     /// Finds the file of that position, and those that follow it.
@@ -113,18 +139,29 @@ impl Tail {
             .state
             .open()
             .filter(|open| open.follower.position() == *position);
-        Search {
+        let search = Search {
             path: &self.claims.path,
             format: self.reading.format,
             position,
             led_to: self.led_to.as_deref(),
             open: open.map(|open| &open.content),
+        };
+        let mut located = search.locate()?;
+        // A late line makes an old file look new.
+        for mut opened in std::mem::take(&mut located.newer) {
+            if *opened.path == *self.claims.path || !self.has_left(&mut opened)? {
+                located.newer.push_back(opened);
+            }
         }
-        .locate()
+        Ok(located)
     }
 
-    pub(super) fn wait_for(&mut self, newer: VecDeque<Opened>, last_ns: i64) {
-        for opened in newer {
+    /// Puts the newer files into the queue.
+    fn wait_for(&mut self, located: Located, last_ns: i64) {
+        if located.newer.iter().any(|opened| opened.seen.size > 0) {
+            self.linger_empty(located.empty);
+        }
+        for opened in located.newer {
             let beginning = Position::beginning(opened.seen.identity, last_ns);
             self.pending
                 .waiting
@@ -205,11 +242,7 @@ impl Tail {
     }
 
     /// Opens a file for reading. Returns `None` if another tail reads it, or if it no longer has the position.
-    pub(super) fn start(
-        &mut self,
-        mut opened: Opened,
-        begin: Begin,
-    ) -> io::Result<Option<Box<Open>>> {
+    fn start(&mut self, mut opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
         if *opened.path == *self.claims.path {
             let chain = rotated::chain(&opened.path);
             self.led_to = chain
@@ -220,15 +253,15 @@ impl Tail {
         }
         let own = self.first_position(&mut opened, begin)?;
         let Opened {
-            mut content,
+            content,
             seen,
             head,
             ..
-        } = opened;
+        } = &opened;
         let is_further = |other: &Position| {
             other.offset > own.offset
-                && other.offset <= content.size(&seen)
-                && other.fingerprint.matches(&head)
+                && other.offset <= content.size(seen)
+                && other.fingerprint.matches(head)
         };
         let mut position = match self.claim(seen.identity.inode) {
             Claim::Held => return Ok(None),
@@ -245,28 +278,37 @@ impl Tail {
             // timestamp may be too old.
             position.last_ns = position.last_ns.max(last.last_ns);
         }
-        let mut follower = Follower::new(self.reading.limits, self.reading.encoding, position);
+        let mut open = Open::new(opened, position, &self.reading, previous);
+        if open.compare_preceding()? == Growth::Truncated && position.offset == own.offset {
+            // The file was truncated since the search. The next search finds its copy.
+            self.claims.leave(own);
+            self.pending.waiting.clear();
+            return Ok(None);
+        }
+        Ok(Some(open))
+    }
+}
+
+impl Open {
+    pub(super) fn new(
+        opened: Opened,
+        position: Position,
+        reading: &Reading,
+        previous: Begin,
+    ) -> Box<Self> {
+        let mut follower = Follower::new(reading.limits, reading.encoding, position);
         // These are the first bytes from the time when the file was put into the queue. It may have
         // been truncated since.
-        follower.handle_head(&head);
-        if follower.has_preceding() {
-            let growth = follower.handle_preceding(&content.read_before(position.offset)?);
-            if growth == Growth::Truncated && position.offset == own.offset {
-                // The file was truncated since the search. The next search finds its copy.
-                self.claims.leave(own);
-                self.pending.waiting.clear();
-                return Ok(None);
-            }
-        }
-        Ok(Some(Box::new(Open {
+        follower.handle_head(&opened.head);
+        Box::new(Open {
             previous,
             put_off: None,
             unended: None,
-            content,
+            content: opened.content,
             follower,
-            head,
-            compared: Some(seen),
-        })))
+            head: opened.head,
+            compared: Some(opened.seen),
+        })
     }
 }
 

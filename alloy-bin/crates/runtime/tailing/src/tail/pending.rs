@@ -3,12 +3,14 @@
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 
 use super::Begin;
+use super::lingering::{Lingerer, Lingering};
 use super::seam::Continuation;
 use crate::Position;
 use crate::content::Opened;
-use crate::disk::Seen;
+use crate::disk::{self, Seen};
 use alloy_component::Condition;
 
 #[derive(Debug, Default)]
@@ -17,8 +19,12 @@ pub(super) struct Parts {
     pub(super) waiting: VecDeque<(Opened, Begin)>,
     /// The part of the batch in progress that lies in the next file.
     pub(super) continuation: Option<Continuation>,
-    /// The empty file at the path, as it was at the last search for rotated files.
-    pub(super) empty: Option<Seen>,
+    /// The result of the last search, while the file at the path is empty.
+    pub(super) empty: Option<EmptyFiles>,
+    /// The rotated files that are still read.
+    pub(super) lingering: Option<Box<Lingering>>,
+    /// This is set if the tail reads such a file instead of following its path.
+    pub(super) lingerer: Option<Lingerer>,
     /// Batches that another member may have sent already. They are repeated unchanged: each has a
     /// position and an intent.
     pub(super) repeats: VecDeque<Position>,
@@ -28,10 +34,27 @@ pub(super) struct Parts {
     pub(super) not_text: Option<Condition>,
 }
 
+/// The files that follow the open one, none of which has a line.
+#[derive(Debug)]
+pub(super) struct EmptyFiles {
+    pub(super) at_path: Seen,
+    pub(super) rotated: Vec<PathBuf>,
+}
+
+impl EmptyFiles {
+    /// Returns true if another search would find the same.
+    pub(super) fn are_unchanged(&self, at_path: &Seen) -> bool {
+        let is_empty = |path: &PathBuf| disk::look(path).is_ok_and(|seen| seen.size == 0);
+        self.at_path == *at_path && self.rotated.iter().all(is_empty)
+    }
+}
+
 static NONE: Parts = Parts {
     waiting: VecDeque::new(),
     continuation: None,
     empty: None,
+    lingering: None,
+    lingerer: None,
     repeats: VecDeque::new(),
     are_nuls_said: false,
     not_text: None,
@@ -48,13 +71,16 @@ impl Pending {
             waiting,
             continuation,
             empty,
+            lingering,
+            lingerer,
             repeats,
             are_nuls_said,
             not_text,
         } = &**self;
         let has_work =
             !waiting.is_empty() || !repeats.is_empty() || continuation.is_some() || empty.is_some();
-        if !has_work && !are_nuls_said && not_text.is_none() {
+        let lingers = lingering.is_some() || lingerer.is_some();
+        if !has_work && !lingers && !are_nuls_said && not_text.is_none() {
             self.0 = None;
         }
     }

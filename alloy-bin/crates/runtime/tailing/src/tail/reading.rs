@@ -132,7 +132,9 @@ impl Tail {
         };
         let (before, position) = (open.follower.position(), open.position());
         let seen = open.content.look()?;
-        self.file_metrics.file_bytes.store(seen.size, Relaxed);
+        if self.pending.lingerer.is_none() {
+            self.file_metrics.file_bytes.store(seen.size, Relaxed);
+        }
         let is_changed = open.compared.is_some_and(|compared| compared != seen);
         if is_changed {
             open.content.handle_change()?;
@@ -313,15 +315,19 @@ impl Open {
             || position.preceding == Preceding::of(&self.content.read_before(position.offset)?))
     }
 
+    /// Compares the bytes before the position with those that were delivered.
+    pub(super) fn compare_preceding(&mut self) -> io::Result<Growth> {
+        if !self.follower.has_preceding() {
+            return Ok(Growth::Continues);
+        }
+        let bytes = self.content.read_before(self.follower.position().offset)?;
+        Ok(self.follower.handle_preceding(&bytes))
+    }
+
     /// Handles a change of a file whose first bytes are the same as before.
     fn handle_change(&mut self, seen: &Seen) -> io::Result<Growth> {
         let offset = self.follower.position().offset;
-        if self.follower.has_preceding()
-            && self
-                .follower
-                .handle_preceding(&self.content.read_before(offset)?)
-                == Growth::Truncated
-        {
+        if self.compare_preceding()? == Growth::Truncated {
             return Ok(Growth::Truncated);
         }
         let is_as_long = self

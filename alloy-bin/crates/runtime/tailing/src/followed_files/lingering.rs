@@ -1,0 +1,59 @@
+//! The saved positions of rotated files that are still read. They stay with this member, also in a cluster.
+
+use super::Driver;
+use crate::tail::{SavedLingering, Slot};
+use crate::{Begin, Bookmark, Position};
+use alloy_system::now_s;
+
+impl Driver {
+    /// Returns the rotated files that an earlier run has not finished, for a target that begins at `begin`.
+    pub(super) fn saved_lingering(&mut self, key: u64, path: &str, begin: Begin) -> SavedLingering {
+        let Begin::At(begin) = begin else {
+            return SavedLingering::default();
+        };
+        let own = self.bookmarks.find_own(key, path);
+        let (path, mut files) = (Slot::path(path), Vec::new());
+        for slot in Slot::all() {
+            let Some(position) = self.bookmarks.find_own(slot.key(key), &path) else {
+                continue;
+            };
+            // The run has ended before the target's position had left the file, so its tail reads on there.
+            let is_still_there = |main: &Position| {
+                main.identity.inode == position.identity.inode && main.offset >= position.offset
+            };
+            if is_still_there(&begin) || own.as_ref().is_some_and(is_still_there) {
+                self.note_lingering(key, slot, None);
+            } else {
+                files.push((slot, position));
+            }
+        }
+        let is_set_back = own.is_some_and(|own| begin.last_ns < own.last_ns);
+        SavedLingering { files, is_set_back }
+    }
+
+    /// Sets or removes the bookmark of a rotated file.
+    pub(super) fn note_lingering(&mut self, key: u64, slot: Slot, position: Option<Position>) {
+        let own_key = slot.key(key);
+        let (Some(position), Some(path)) = (position, self.followed.get(&key)) else {
+            self.bookmarks.forget(own_key);
+            self.left.insert(own_key);
+            return;
+        };
+        let bookmark = Bookmark {
+            path: Slot::path(path).into(),
+            position,
+            followed_s: now_s(),
+        };
+        self.bookmarks.set(own_key, bookmark);
+        self.left.remove(&own_key);
+        self.saving.remove(&own_key);
+    }
+
+    /// Frees the places in the journal of a target that has stopped, after the next save.
+    pub(super) fn leave_lingering(&mut self, key: u64, path: &str) {
+        let path = Slot::path(path);
+        let keys = Slot::all().map(|slot| slot.key(key));
+        self.left
+            .extend(keys.filter(|key| self.bookmarks.find_own(*key, &path).is_some()));
+    }
+}

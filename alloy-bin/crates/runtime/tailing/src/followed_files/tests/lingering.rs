@@ -1,0 +1,156 @@
+//! Tests of programs that go on writing to a rotated file.
+
+use proptest::prelude::*;
+
+use super::*;
+
+impl World {
+    /// Reads `1` from a file that is then rotated, and `2` from the new one.
+    async fn rotated(files: &[&str]) -> (World, Running) {
+        let world = World::new(files);
+        world.append("app.log", "1\n");
+        let running = world.run();
+        world.receiver.wait_for(1).await;
+        world.rename("app.log", "app.log.1");
+        world.append("app.log", "2\n");
+        world.receiver.wait_for(2).await;
+        (world, running)
+    }
+
+    /// Writes the line with that number, and waits until it is the last one that has arrived.
+    async fn arrives(&self, name: &str, number: usize) {
+        let began = Instant::now();
+        self.append(name, &format!("{number}\n"));
+        self.receiver.wait_for(number).await;
+        assert!(began.elapsed() < Duration::from_secs(6), "line {number}");
+    }
+
+    /// Creates an empty file that is too old to be a copy in progress.
+    fn create_old(&self, name: &str) {
+        let file = fs::File::create(self.folder.path().join(name)).unwrap();
+        file.set_modified(SystemTime::now() - Duration::from_secs(10))
+            .unwrap();
+    }
+
+    async fn assert_no_more_than(&self, running: Running, last: usize) {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        running.stop().await;
+        let expected: Vec<_> = (1..=last).map(|number| number.to_string()).collect();
+        assert_eq!(self.receiver.lines(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotated_file_is_read_until_it_is_quiet_for_five_minutes() {
+    let (world, running) = World::rotated(&["app.log"]).await;
+    for number in [3, 5] {
+        tokio::time::sleep(Duration::from_secs(280)).await;
+        world.arrives("app.log.1", number).await;
+        world.arrives("app.log", number + 1).await;
+    }
+    tokio::time::sleep(Duration::from_secs(310)).await;
+    world.append("app.log.1", "too late\n");
+    // The older file was written last, but it is not read again.
+    world.rename("app.log.1", "app.log.2");
+    world.rename("app.log", "app.log.1");
+    world.arrives("app.log", 7).await;
+    world.assert_no_more_than(running, 7).await;
+    let saved = Bookmarks::load(&world.base.storage).unwrap();
+    assert_eq!(saved.iter().count(), 2, "only the last file lingers");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotated_file_that_becomes_a_target_is_read_once() {
+    let (world, running) = World::rotated(&["app.log"]).await;
+    world.arrives("app.log.1", 3).await;
+    world.change(|arguments| {
+        arguments
+            .targets
+            .push(target(&world.folder, "app.log.1").into())
+    });
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    world.arrives("app.log.1", 4).await;
+    running.kill().await;
+    let running = world.run();
+    world.arrives("app.log.1", 5).await;
+    world.assert_no_more_than(running, 5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn lines_of_a_file_that_was_rotated_empty_arrive_at_once() {
+    for has_new_line in [false, true] {
+        let world = World::new(&["app.log"]);
+        let running = world.run();
+        world.arrives("app.log", 1).await;
+        world.rename("app.log", "app.log-20260101");
+        world.create_old("app.log-20260102");
+        world.append("app.log", "");
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let name = if has_new_line {
+            "app.log"
+        } else {
+            "app.log-20260102"
+        };
+        world.arrives(name, 2).await;
+        world.arrives("app.log-20260102", 3).await;
+        world.arrives("app.log", 4).await;
+        world.assert_no_more_than(running, 4).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_lines_are_found_in_a_file_that_was_compressed_while_the_agent_was_down() {
+    let (world, running) = World::rotated(&["app.log"]).await;
+    running.stop().await;
+    crate::packed::pack(&world.folder.path().join("app.log.1.gz"), b"1\n3\n");
+    fs::remove_file(world.folder.path().join("app.log.1")).unwrap();
+    let running = world.run();
+    world.receiver.wait_for(3).await;
+    world.assert_no_more_than(running, 3).await;
+}
+
+/// Writes to the old or the new file in each round, and ends the agent in the way of that round.
+async fn check_ends(rounds: &[(bool, u8)]) {
+    let (world, mut running) = World::rotated(&["app.log"]).await;
+    for (number, (is_late, end)) in (3..).zip(rounds) {
+        let death = [Death::BeforeTaken, Death::AfterTaken]
+            .get(usize::from(*end))
+            .copied();
+        *world.receiver.dies.lock().unwrap() = death.map(|death| (0, death));
+        world.append(
+            if *is_late { "app.log.1" } else { "app.log" },
+            &format!("{number}\n"),
+        );
+        if death.is_some() {
+            world
+                .receiver
+                .wait(|receiver| receiver.is_dead.load(Relaxed))
+                .await;
+            world.receiver.is_dead.store(false, Relaxed);
+            running.kill().await;
+        } else {
+            running.stop().await;
+        }
+        running = world.run();
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+    running.stop().await;
+    // Loki keeps a line once that is repeated with its time.
+    let mut taken = world.receiver.taken.lock().unwrap().clone();
+    taken.dedup();
+    let lines: Vec<_> = taken.into_iter().map(|(_, _, line)| line).collect();
+    let expected: Vec<_> = (1..rounds.len() + 3)
+        .map(|number| number.to_string())
+        .collect();
+    assert_eq!(lines, expected);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+
+    #[test]
+    fn late_lines_arrive_once_through_kills_and_restarts(rounds in prop::collection::vec((any::<bool>(), 0u8..3), 1..6)) {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().start_paused(true).build().unwrap().block_on(check_ends(&rounds));
+    }
+}
