@@ -13,7 +13,7 @@ use alloy_component::{
     LogsReceiver, Unfinished, export, report,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
+use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
 use alloy_system::now_ns;
 
 const MISREAD: Fault = Fault::warning(
@@ -182,7 +182,11 @@ impl Consumer<LogBatch> for Receiver {
         if !now.next.joins() {
             return own;
         }
-        let outcome = now.pipeline.process(batch);
+        // What the next component joins is not known from a part of a line.
+        let outcome = match own.filter(|_| Question::current() != Question::LastLine) {
+            Some(own) => now.pipeline.process(&first_entries(batch, own.from)),
+            None => now.pipeline.process(batch),
+        };
         now.pipeline.give_back(&outcome);
         let next = now.next.unfinished(&outcome.batch).and_then(|next| {
             // The resulting lines may be in another order than the original ones.
@@ -213,6 +217,20 @@ impl Consumer<LogBatch> for Receiver {
     async fn flush(&self) {
         self.now.get().next.flush().await;
     }
+}
+
+/// Returns the first entries of the batch, counted across all streams.
+fn first_entries(batch: &LogBatch, mut count: usize) -> LogBatch {
+    let mut streams = Vec::new();
+    for stream in &batch.streams {
+        let entries = stream.entries[..count.min(stream.entries.len())].to_vec();
+        count -= entries.len();
+        streams.push(LogStream {
+            labels: stream.labels.clone(),
+            entries,
+        });
+    }
+    batch.with_streams(streams)
 }
 
 #[cfg(test)]

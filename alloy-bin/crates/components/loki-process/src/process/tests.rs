@@ -4,6 +4,8 @@ use super::*;
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};
 
+mod cuts;
+
 fn arguments(inside: &str) -> Result<Arguments, String> {
     let mut sources = Sources::default();
     let id = sources.add(

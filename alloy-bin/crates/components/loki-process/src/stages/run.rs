@@ -180,7 +180,11 @@ impl<'p> Run<'p> {
                     lines.extend(blocks.push_cri(stage, line, false));
                 }
                 let open = blocks.earliest().map(|from| (from, CRI_WAIT));
-                lines.extend(blocks.finish(""));
+                // Whether a line begins a block is not known from a part of it.
+                if !matches!(self.purpose, Purpose::Answer(question) if question != Question::LastLine)
+                {
+                    lines.extend(blocks.finish(""));
+                }
                 (lines, open)
             }
             _ => return,

@@ -48,6 +48,17 @@ fn each_question_has_its_answer() {
     assert_eq!(ask(Question::FirstLineOfExcerpt, &["a", "S", "c"]), Some(1));
 }
 
+#[test]
+fn a_part_of_a_line_ends_no_block() {
+    let stage = Multiline::new("^S$", 9, Duration::from_secs(3), true).unwrap();
+    let pipeline = Pipeline::new(vec![Stage::Cri(Cri::default()), Stage::Multiline(stage)]);
+    let input = batch(&[
+        "2024-01-01T00:00:01Z stdout F S",
+        "2024-01-01T00:00:01Z stdout P S",
+    ]);
+    assert_eq!(pipeline.unfinished(&input).map(|(from, _)| from), Some(0));
+}
+
 fn timestamp() -> Vec<Stage> {
     let stage = Timestamp {
         source: "t".to_owned(),
