@@ -42,7 +42,7 @@ pub struct Readers<P> {
     sources: &'static str,
     sharing: Sharing,
     fanout: Fanout<LogBatch>,
-    figures: Arc<ReaderMetrics>,
+    metrics: Arc<ReaderMetrics>,
     running: HashMap<u64, Running>,
     tasks: JoinSet<(u64, Option<P>)>,
     events: mpsc::Receiver<(u64, Event<P>)>,
@@ -118,7 +118,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         sources: &'static str,
         sharing: Sharing,
         fanout: Fanout<LogBatch>,
-        figures: Arc<ReaderMetrics>,
+        metrics: Arc<ReaderMetrics>,
     ) -> Self {
         let (saved, error) = Saved::load(&context.storage);
         if let Some(error) = error {
@@ -131,7 +131,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
             sources,
             sharing,
             fanout,
-            figures,
+            metrics,
             running: HashMap::new(),
             tasks: JoinSet::new(),
             events,
@@ -163,11 +163,11 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
     /// also gets the bytes of each source.
     pub fn report_refusals_to(&mut self, keeper: Keeper) {
         *self
-            .figures
+            .metrics
             .keeper
             .lock()
             .expect("no code panics while holding it") = Some(keeper.clone());
-        self.refusals = Some((keeper, self.figures.refused.load(Relaxed)));
+        self.refusals = Some((keeper, self.metrics.refused.load(Relaxed)));
     }
 
     /// Sets whose positions are kept although nothing reads these sources now.
@@ -188,14 +188,14 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
                 stop: stop.clone(),
             },
         );
-        self.figures
+        self.metrics
             .running
             .store(self.running.len() as u64, Relaxed);
         let reading = read(Reader {
             key,
             component: self.component.clone(),
             fanout: self.fanout.clone(),
-            figures: self.figures.clone(),
+            figures: self.metrics.clone(),
             events: self.sender.clone(),
             stop,
         });
@@ -258,14 +258,14 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         }
         if let Event::Ended(_) = event {
             self.running.remove(&key);
-            self.figures
+            self.metrics
                 .running
                 .store(self.running.len() as u64, Relaxed);
         }
     }
 
     fn report_refusals(&mut self) {
-        let refused = self.figures.refused.load(Relaxed);
+        let refused = self.metrics.refused.load(Relaxed);
         if let Some((keeper, reported)) = &mut self.refusals
             && std::mem::replace(reported, refused) != refused
         {

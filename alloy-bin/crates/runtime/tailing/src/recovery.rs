@@ -110,11 +110,11 @@ mod tests {
     #[test]
     fn the_journal_counts_only_in_its_boot() {
         let folder = tempfile::tempdir().unwrap();
-        let mut life = AgentRun::begin(&folder, Some("one"));
-        assert_eq!(life.offset(), None);
-        life.note(10);
-        life.save(&folder, 10);
-        life.note(20);
+        let mut run = AgentRun::begin(&folder, Some("one"));
+        assert_eq!(run.offset(), None);
+        run.note(10);
+        run.save(&folder, 10);
+        run.note(20);
         assert_eq!(
             AgentRun::begin(&folder, None).offset(),
             Some(10),
@@ -137,12 +137,12 @@ mod tests {
     #[test]
     fn a_journal_that_could_not_be_written_any_more_does_not_hide_what_was_saved() {
         let folder = tempfile::tempdir().unwrap();
-        let mut life = AgentRun::begin(&folder, Some("one"));
-        life.note(10);
-        life.save(&folder, 30);
-        let life = AgentRun::begin(&folder, Some("one"));
-        assert_eq!(life.offset(), Some(30));
-        assert_eq!(life.bookmarks.recovered().len(), 0);
+        let mut run = AgentRun::begin(&folder, Some("one"));
+        run.note(10);
+        run.save(&folder, 30);
+        let run = AgentRun::begin(&folder, Some("one"));
+        assert_eq!(run.offset(), Some(30));
+        assert_eq!(run.bookmarks.recovered().len(), 0);
     }
 
     #[test]
@@ -167,24 +167,24 @@ mod tests {
         fn whatever_is_noted_and_saved_in_any_order_is_found(steps in proptest::collection::vec(0u8..8, 1..40)) {
             let folder = tempfile::tempdir().unwrap();
             let (mut boot, mut noted, mut saved) = (0, 0, 0);
-            let mut life = AgentRun::begin(&folder, Some("0"));
+            let mut run = AgentRun::begin(&folder, Some("0"));
             for step in steps {
                 match step {
                     0..4 => {
                         noted += 1;
-                        life.note(noted);
+                        run.note(noted);
                     }
                     // A save takes time: its positions were recorded before it began, and more have
                     // been recorded since.
                     4 => {
                         saved = noted.saturating_sub(1).max(saved);
-                        life.save(&folder, saved);
+                        run.save(&folder, saved);
                     }
-                    5 | 6 => life = AgentRun::begin(&folder, Some(&boot.to_string())),
+                    5 | 6 => run = AgentRun::begin(&folder, Some(&boot.to_string())),
                     _ => {
                         boot += 1;
                         noted = saved;
-                        life = AgentRun::begin(&folder, Some(&boot.to_string()));
+                        run = AgentRun::begin(&folder, Some(&boot.to_string()));
                     }
                 }
                 let found = AgentRun::begin(&copy(&folder), Some(&boot.to_string())).offset();
