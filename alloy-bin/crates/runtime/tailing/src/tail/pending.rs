@@ -18,7 +18,7 @@ pub(super) struct Parts {
     /// Files to read after the open one, oldest first, each with the place where reading begins.
     pub(super) waiting: VecDeque<(Opened, Begin)>,
     /// The part of the batch in progress that lies in the next file.
-    pub(super) continuation: Option<Continuation>,
+    pub(super) continuation: Option<Box<Continuation>>,
     /// The result of the last search, while the file at the path is empty.
     pub(super) empty: Option<EmptyFiles>,
     /// The rotated files that are still read.

@@ -161,14 +161,14 @@ impl Tail {
 
     /// Moves on to the next file, behind its lines of the batch that was accepted.
     pub(super) fn pass_seam(&mut self, batch: Extent) {
-        let Some(Continuation {
+        let Some(next) = self.pending.continuation.take() else {
+            return;
+        };
+        let Continuation {
             opened,
             mut follower,
             part,
-        }) = self.pending.continuation.take()
-        else {
-            return;
-        };
+        } = *next;
         let lines = part.lines.len();
         let extent = Extent {
             from: 0,
@@ -284,7 +284,7 @@ impl Tail {
         open.follower.handle_intent(span.intent(base_ns)?);
         open.put_off = None;
         self.claim(next.opened.seen.identity.inode);
-        self.pending.continuation = Some(next);
+        self.pending.continuation = Some(Box::new(next));
         Some(chunk)
     }
 
