@@ -54,7 +54,7 @@ pub(super) const SOURCES: [Source; 7] = [
             ),
             (
                 "parts",
-                "A line of more than 256 KiB in the file is split before the stages.",
+                "A line of more than 2 MiB in the file is split before the stages.",
             ),
         ],
     },
