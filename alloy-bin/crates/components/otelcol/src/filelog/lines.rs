@@ -13,6 +13,7 @@ use super::evaluate::Template;
 use super::message::message;
 use super::pipeline::Pipeline;
 use crate::otlp::Output;
+use alloy_component::log_source::internal::Question;
 use alloy_component::{ConsumeError, Consumer, Unfinished};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal, write_metrics};
 use alloy_tailing::is_cri_part;
@@ -134,10 +135,14 @@ impl Settings {
                 }
             }
             if let Some((from, text)) = open {
+                let answer = match Question::current() {
+                    Question::LastLine => index + stream.entries.len() - 1,
+                    _ => from,
+                };
                 unfinished = Unfinished::both(
                     unfinished,
                     Some(Unfinished {
-                        from,
+                        from: answer,
                         wait: self.flush_period,
                     }),
                 );
