@@ -1,5 +1,7 @@
 //! The saved positions of rotated files that are still read. They stay with this member, also in a cluster.
 
+use std::sync::Arc;
+
 use super::Driver;
 use crate::tail::{SavedLingering, Slot};
 use crate::{Begin, Bookmark, Position};
@@ -47,6 +49,31 @@ impl Driver {
         self.bookmarks.set(own_key, bookmark);
         self.left.remove(&own_key);
         self.saving.remove(&own_key);
+    }
+
+    /// Removes the bookmarks of a target whose labels have changed, and gives its rotated files to the new target.
+    /// Otherwise they would be read again from there when the old labels come back.
+    pub(super) fn replace_target(&mut self, old: u64, new: u64) {
+        self.bookmarks.forget(old);
+        let Some(target) = self.targets.get(&new) else {
+            return;
+        };
+        let path: Arc<str> = Slot::path(&target.path).into();
+        for slot in Slot::all() {
+            let Some(position) = self.bookmarks.find_own(slot.key(old), &path) else {
+                continue;
+            };
+            self.note_lingering(old, slot, None);
+            let own = self.bookmarks.find_own(slot.key(new), &path);
+            if own.is_none_or(|own| own.last_ns < position.last_ns) {
+                let bookmark = Bookmark {
+                    path: path.clone(),
+                    position,
+                    followed_s: now_s(),
+                };
+                self.bookmarks.set(slot.key(new), bookmark);
+            }
+        }
     }
 
     /// Frees the places in the journal of a target that has stopped, after the next save.

@@ -47,6 +47,7 @@ impl Driver {
             return;
         }
         let known: BTreeSet<u64> = self.bookmarks.iter().map(|(key, _)| key).collect();
+        let mut replaced = Vec::new();
         for (key, target) in self.targets.iter().filter(|(key, _)| !known.contains(key)) {
             if let Some(keys) = former.remove(&target.path)
                 && let Some(position) = self.bookmarks.find(*key, &target.path)
@@ -60,10 +61,12 @@ impl Driver {
                         followed_s: now_s(),
                     },
                 );
-                // Otherwise the file would be read again from there when these labels come back.
-                keys.iter().for_each(|key| self.bookmarks.forget(*key));
-                self.left.extend(keys);
+                replaced.extend(keys.into_iter().map(|old| (old, *key)));
             }
+        }
+        for (old, new) in replaced {
+            self.replace_target(old, new);
+            self.left.insert(old);
         }
     }
 
@@ -105,11 +108,9 @@ impl Driver {
                     let (stopped, position) =
                         (std::mem::take(&mut file.stopped), file.position.take());
                     if position.is_some() {
-                        // Otherwise the file would be read again from there when these labels come back.
-                        stopped
-                            .iter()
-                            .filter(|old| **old != key)
-                            .for_each(|old| self.bookmarks.forget(*old));
+                        for old in stopped.into_iter().filter(|old| *old != key) {
+                            self.replace_target(old, key);
+                        }
                     }
                     return Some(Turn::Start {
                         key,

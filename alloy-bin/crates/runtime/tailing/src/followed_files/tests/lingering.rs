@@ -77,6 +77,24 @@ async fn a_rotated_file_that_becomes_a_target_is_read_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rotated_file_goes_on_under_new_labels() {
+    let (world, running) = World::rotated(&["app.log"]).await;
+    let relabel = |job: &str| {
+        let mut target = target(&world.folder, "app.log");
+        target.0.insert("job".to_owned(), job.to_owned());
+        world.change(|arguments| arguments.targets = vec![target.into()]);
+    };
+    relabel("other");
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    world.arrives("app.log.1", 3).await;
+    running.stop().await;
+    relabel("test");
+    let running = world.run();
+    world.arrives("app.log.1", 4).await;
+    world.assert_no_more_than(running, 4).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn lines_of_a_file_that_was_rotated_empty_arrive_at_once() {
     for has_new_line in [false, true] {
         let world = World::new(&["app.log"]);
