@@ -286,6 +286,7 @@ impl Driver {
                 self.pool.remember(source, position);
             }
         }
+        self.remember_lingering();
         for (key, bookmark) in self.bookmarks.iter() {
             if !self.targets.contains_key(&key)
                 && let Some(position) = self.bookmarks.find(key, &bookmark.path)

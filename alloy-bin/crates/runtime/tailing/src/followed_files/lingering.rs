@@ -33,6 +33,18 @@ impl Driver {
         SavedLingering { files, is_set_back }
     }
 
+    /// Tells the pool how far the rotated files were read, so that a target with their new name continues there.
+    pub(super) fn remember_lingering(&self) {
+        for (key, target) in &self.targets {
+            let path = Slot::path(&target.path);
+            for slot in Slot::all() {
+                if let Some(position) = self.bookmarks.find_own(slot.key(*key), &path) {
+                    self.pool.remember(&target.source, position);
+                }
+            }
+        }
+    }
+
     /// Sets or removes the bookmark of a rotated file.
     pub(super) fn note_lingering(&mut self, key: u64, slot: Slot, position: Option<Position>) {
         let own_key = slot.key(key);

@@ -77,6 +77,23 @@ async fn a_rotated_file_that_becomes_a_target_is_read_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_target_that_gets_a_rotated_file_after_a_restart_does_not_read_it_again() {
+    let world = World::new(&["app.log", "other.log"]);
+    world.append("app.log", "");
+    world.append("other.log", "1\n");
+    let running = world.run();
+    world.receiver.wait_for(1).await;
+    world.arrives("app.log", 2).await;
+    world.rename("app.log", "app.log.1");
+    world.arrives("app.log", 3).await;
+    running.stop().await;
+    world.rename("app.log.1", "other.log");
+    let running = world.run();
+    world.arrives("other.log", 4).await;
+    world.assert_no_more_than(running, 4).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rotated_file_goes_on_under_new_labels() {
     let (world, running) = World::rotated(&["app.log"]).await;
     let relabel = |job: &str| {
