@@ -372,50 +372,72 @@ impl Tail {
             if let Some(chunk) = self.repeat_seam()? {
                 return Ok(Step::Batch(chunk));
             }
-            // The next file may continue the lines that are put off, so their wait ends only after a look at it.
-            if !(self.has_put_off() && ask.is_some() && self.is_superseded()?) {
-                self.look_at_put_off(now, ask.is_some());
-            }
-            if let Some(chunk) = self.read(Ending::Open, now_ns, asking)? {
-                self.quiet_since = now;
+            if let Some(chunk) = self.read_finished_lines(now, now_ns, asking)? {
                 return Ok(Step::Batch(chunk));
             }
             self.say_trouble();
             let is_superseded = self.is_superseded()?;
             // The file was truncated or replaced, so the next one is opened.
-            let Some(open) = self.state.open_mut() else {
+            let Some(open) = self.state.open() else {
                 continue;
             };
-            let is_complete = open.content.is_complete();
             // A program that has opened two newer files no longer writes to this one.
-            let is_finished = is_complete
-                || self.pending.waiting.len() > 1
+            let is_abandoned = self.pending.waiting.len() > 1
                 || now.duration_since(self.quiet_since) >= ROTATION_GRACE;
-            if !(is_complete || is_superseded && is_finished) {
+            let has_ended = open.content.is_complete() || is_superseded && is_abandoned;
+            if !has_ended {
                 return Ok(self.idle(now));
             }
-            let is_torn = open.content.is_torn();
-            if let Some(asking) = asking.filter(|_| is_superseded && !is_torn && self.has_put_off())
-            {
-                match self.read_seam(asking, now_ns)? {
-                    Seam::Joined(chunk) => return Ok(Step::Batch(chunk)),
+            if !open.content.is_torn() {
+                match self.read_last_lines(now_ns, asking.filter(|_| is_superseded))? {
+                    Seam::Batch(chunk) => return Ok(Step::Batch(chunk)),
                     Seam::Waits => return Ok(self.idle(now)),
                     Seam::Apart => {}
                 }
-            }
-            let last = if is_torn {
-                None
-            } else {
-                self.read(Ending::Final, now_ns, None)?
-            };
-            if let Some(chunk) = last {
-                return Ok(Step::Batch(chunk));
             }
             if !is_superseded {
                 return Ok(self.idle(now));
             }
             self.finish_file()?;
         }
+    }
+
+    /// Reads the lines that no later line can continue, or that have waited long enough.
+    fn read_finished_lines(
+        &mut self,
+        now: Instant,
+        now_ns: i64,
+        asking: Option<Asking<'_>>,
+    ) -> io::Result<Option<Chunk>> {
+        // The next file may continue the lines that are put off, so their wait ends only after a look at it.
+        let waits_for_next_file = self.has_put_off() && asking.is_some() && self.is_superseded()?;
+        if !waits_for_next_file {
+            self.look_at_put_off(now, asking.is_some());
+        }
+        let chunk = self.read(Ending::Open, now_ns, asking)?;
+        if chunk.is_some() {
+            self.quiet_since = now;
+        }
+        Ok(chunk)
+    }
+
+    /// Reads the rest of a file that has ended. With `asking`, unfinished lines may go on in the next file.
+    fn read_last_lines(&mut self, now_ns: i64, asking: Option<Asking<'_>>) -> io::Result<Seam> {
+        if let Some(asking) = asking {
+            // The program may have written more lines just before the rotation.
+            if let Some(chunk) = self.read(Ending::Open, now_ns, Some(asking))? {
+                return Ok(Seam::Batch(chunk));
+            }
+            if self.has_put_off() {
+                match self.read_seam(asking, now_ns)? {
+                    Seam::Apart => {}
+                    seam => return Ok(seam),
+                }
+            }
+        }
+        Ok(self
+            .read(Ending::Final, now_ns, None)?
+            .map_or(Seam::Apart, Seam::Batch))
     }
 
     fn has_put_off(&self) -> bool {

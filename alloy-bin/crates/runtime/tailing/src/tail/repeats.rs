@@ -57,11 +57,12 @@ impl Tail {
         if self.pending.repeats.is_empty() || position.offset > 0 || position.intent.is_some() {
             return Ok(());
         }
-        let begins_this_file = |batch: &Position| {
+        let is_in_this_file = |batch: &Position| {
             let is_same = batch.identity.inode == position.identity.inode
                 && batch.fingerprint.matches(&open.head);
-            batch.offset == 0 && batch.intent.is_some() && is_same
+            is_same && batch.intent.is_some()
         };
+        let begins_this_file = |batch: &Position| batch.offset == 0 && is_in_this_file(batch);
         if let Some(at) = self.pending.repeats.iter().rposition(begins_this_file) {
             self.pending.repeats.drain(..at);
             if let Some(intent) = self
@@ -73,6 +74,13 @@ impl Tail {
                 open.follower.handle_intent(intent);
             }
             return Ok(());
+        }
+        // The first lines of this file may have been in the last batch of the file that is gone.
+        if let Some(at) = self.pending.repeats.iter().position(is_in_this_file) {
+            let batch = self.pending.repeats[at];
+            self.pending.repeats.drain(..=at);
+            self.continue_at(batch);
+            return self.open_next();
         }
         // Only so many batches are announced, and the previous owner may have read further.
         match std::mem::take(&mut self.pending.repeats)

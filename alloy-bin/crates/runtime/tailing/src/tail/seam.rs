@@ -16,7 +16,8 @@ use crate::{Intent, Position, is_cri_part, not_text};
 
 /// The result of an attempt to continue unfinished lines in the next file.
 pub(super) enum Seam {
-    Joined(Chunk),
+    /// These lines come next.
+    Batch(Chunk),
     /// The lines may still be continued.
     Waits,
     /// The lines end with their file.
@@ -59,12 +60,12 @@ impl Tail {
             return Ok(Seam::Apart);
         };
         let identity = next.opened.seen.identity;
-        // The first file of the queue may have been deleted since, and comes first nevertheless.
-        let is_in_line = self
-            .pending
-            .waiting
-            .front()
-            .is_none_or(|(first, _)| next.is(first));
+        // The first file of the queue may have been deleted since, and comes first nevertheless. If it is still at the
+        // path, it may have been copied and truncated.
+        let is_at_path =
+            |first: &Opened| *first.path == *self.claims.path && first.content.has_name();
+        let first = self.pending.waiting.front();
+        let is_in_line = first.is_none_or(|(first, _)| next.is(first) || is_at_path(first));
         if !is_in_line
             || self
                 .claims
@@ -110,7 +111,7 @@ impl Tail {
             next.shorten(count - rest.lines.len());
             return Ok(self
                 .offer(&rest, next, base_ns)
-                .map_or(Seam::Apart, Seam::Joined));
+                .map_or(Seam::Apart, Seam::Batch));
         }
     }
 

@@ -41,6 +41,66 @@ fn the_lines_of_the_old_file_are_repeated_alone_if_the_new_one_is_gone() {
     assert!(matches!(step, Ok(Step::Batch(chunk)) if chunk.lines == ["1+"] && chunk.base_ns == 7));
 }
 
+#[test]
+fn lines_go_on_in_the_copy_of_a_file_that_was_truncated_while_it_waited() {
+    let mut world = World::with("1+\n");
+    assert!(world.joined().is_empty());
+    world.restart(|world| {
+        world.rename("app.log", "app.log-20260101");
+        world.append("app.log", "2\n");
+    });
+    assert!(world.joined().is_empty());
+    fs::copy(world.path("app.log"), world.path("app.log-20260102")).unwrap();
+    fs::write(world.path("app.log"), "3\n").unwrap();
+    world.now += ROTATION_GRACE;
+    assert_eq!(world.joined(), ["1+", "2"]);
+    assert_eq!(world.lines(), ["3"]);
+}
+
+#[test]
+fn another_member_repeats_the_batches_around_a_rotation_exactly() {
+    /// Steps as a reader does. Returns each batch with its position.
+    fn batches(world: &mut World, now_ns: i64) -> Vec<(Position, Chunk)> {
+        let mut batches = Vec::new();
+        for _ in 0..2 {
+            world.now += ROTATION_GRACE;
+            let (now, tail) = (world.now, world.tail());
+            while tail.open(now).is_ok()
+                && let Step::Batch(chunk) = tail.step(now, now_ns, Some(&goes_on)).unwrap()
+            {
+                batches.push((tail.offered().unwrap(), chunk.clone()));
+                tail.handle_accepted(&chunk);
+            }
+        }
+        batches
+    }
+    let mut world = World::with("1\n2+\n");
+    let mut sent = batches(&mut world, 1000);
+    world.rename("app.log", "app.log.1");
+    world.append("app.log", "3\n");
+    sent.extend(batches(&mut world, 2000));
+    for (line, now_ns) in [("4\n", 3000), ("5\n", 4000)] {
+        world.append("app.log", line);
+        sent.extend(batches(&mut world, now_ns));
+    }
+    assert_eq!(sent[1].1.lines, ["2+", "3"]);
+    let take_over = |world: &mut World, first: usize| {
+        world.follow(Begin::At(sent[first].0));
+        world.tail().repeat(
+            sent[first + 1..]
+                .iter()
+                .map(|(position, _)| *position)
+                .collect(),
+        );
+        batches(world, 9000)
+    };
+    for first in 0..sent.len() {
+        assert_eq!(take_over(&mut world, first), sent[first..], "from {first}");
+    }
+    fs::remove_file(world.path("app.log.1")).unwrap();
+    assert_eq!(take_over(&mut world, 0), sent[2..]);
+}
+
 /// What happens after a line was written.
 #[derive(Debug, Clone, Copy)]
 enum Then {
