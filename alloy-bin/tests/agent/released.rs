@@ -6,6 +6,11 @@
 #[path = "../fixtures/api/20f842f.rs"]
 mod release_20f842f;
 
+/// The same for version 0.2.0, and for both libraries.
+#[rustfmt::skip]
+#[path = "../fixtures/api/0.2.0.rs"]
+mod release_0_2_0;
+
 /// The uses that 8605ee4 allowed and 20f842f did not. The changelog lists those that cannot be restored.
 mod release_8605ee4 {
     use std::time::Duration;
