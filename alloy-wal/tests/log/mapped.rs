@@ -1,15 +1,12 @@
 //! Tests of what is special about mapped segments. The other files run their tests on both storages.
 #![cfg(target_os = "linux")]
 
-#[path = "common/backend.rs"]
-mod backend;
-
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use crate::backend::Backend;
 use alloy_wal::conformance::{append, assert_genuine, read_all, small_options};
 use alloy_wal::{Item, Log, Options, Record, Start, Wal};
-use backend::Backend;
 
 /// Returns options with which all durable records are read from the files.
 fn options() -> Options {

@@ -1,14 +1,12 @@
 //! Tests that a caller can repeat `append_written` after any error, and that no record is doubled or lost.
 
-mod common;
-
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
+use crate::common::{Random, assert_records};
 use alloy_wal::conformance::{append, read_all, small_options};
 use alloy_wal::{Crash, Error, FaultyStorage, Item, Log, Operation, Options, Reader, Start, Wal};
-use common::{Random, assert_records};
 
 fn open(storage: &FaultyStorage, options: Options) -> Arc<Log> {
     Arc::new(Log::open_on(Arc::new(storage.clone()), options).expect("opens"))

@@ -1,7 +1,4 @@
 //! A log on a faulty disk, with seeded random calls, and the checks after each crash.
-#![allow(dead_code)] // Each test binary uses a part of it.
-
-pub(crate) mod backend;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +8,7 @@ use alloy_wal::{
     ConsumerId, Crash, FaultyStorage, Item, Log, Options, Position, Result, Start, Wal,
 };
 
-use self::backend::{Backend, Folder};
+use crate::backend::{Backend, Folder};
 
 /// A seeded random generator, good enough to choose calls.
 pub(crate) struct Random(pub u64);

@@ -1,15 +1,12 @@
 //! Tests that damage costs exactly the damaged records, and that the log reports their positions.
 
-#[path = "common/backend.rs"]
-mod backend;
-
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use crate::backend::{Backend, Folder};
 use alloy_wal::conformance::{append, assert_genuine, payload, read_all, small_options};
 use alloy_wal::{Gap, GapReason, Item, Log, Options, Position, Start, Wal};
-use backend::{Backend, Folder};
 
 fn segments(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = fs::read_dir(directory)

@@ -1,14 +1,12 @@
 //! Tests with a disk that is full, read-only or failing for a while. The log frees space without
 //! needing any, loses nothing, and continues by itself.
 
-mod common;
-
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use crate::common::{Random, Run, assert_records};
 use alloy_wal::conformance::{append, read_all, small_options};
 use alloy_wal::{Crash, Error, FaultyStorage, Item, Log, Operation, Options, Position, Wal};
-use common::{Random, Run, assert_records};
 
 fn used(storage: &FaultyStorage) -> u64 {
     storage.files().iter().map(|(_, bytes)| bytes).sum()

@@ -1,11 +1,9 @@
 //! Crash tests. Whenever the process or the machine stops, the promised records are there, no
 //! record is invented, and no cursor is ahead.
 
-mod common;
-
+use crate::backend::Backend;
+use crate::common::Run;
 use alloy_wal::Crash;
-use common::Run;
-use common::backend::Backend;
 
 const STEPS: u32 = 120;
 

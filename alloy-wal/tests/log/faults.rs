@@ -1,16 +1,14 @@
 //! Tests with a failing disk. The log survives a failure or reports that it has failed; it never
 //! makes a false promise.
 
-mod common;
-
 use std::io::ErrorKind;
 
 use std::sync::Arc;
 
+use crate::backend::Backend;
+use crate::common::{Run, assert_records};
 use alloy_wal::conformance::{append, payload, read_all, small_options};
 use alloy_wal::{Crash, Error, FaultyStorage, Item, Log, Operation, Options, Read, Wal};
-use common::backend::Backend;
-use common::{Run, assert_records};
 
 #[test]
 fn any_single_failed_call_is_survived() {

@@ -1,13 +1,10 @@
 //! Tests that every implementation in this crate keeps the contract.
 
-#[path = "common/backend.rs"]
-mod backend;
-
 use std::sync::Arc;
 
+use crate::backend::{Backend, Folder};
 use alloy_wal::conformance::{Subject, Survives, check};
 use alloy_wal::{Crash, FaultyStorage, Log, MemoryLog, Options, Result, Wal};
-use backend::{Backend, Folder};
 
 struct OnDisk(Backend, Folder);
 
