@@ -303,9 +303,6 @@ impl Log {
         state.lacks_space = false;
         state.has_torn_write = false;
         state.names += 1;
-        if state.segments.is_empty() {
-            state.watermarks.released = base;
-        }
         state.segments.push_back(segment.clone());
         state.active = Some(segment);
         Ok(())
@@ -330,7 +327,10 @@ impl Log {
         file_bytes: u64,
     ) -> SegmentHeader {
         let durable = state.watermarks.durable;
+        let mut newest_first = state.segments.iter().rev();
+        let previous = newest_first.find(|segment| segment.base() < base);
         SegmentHeader {
+            previous: previous.map(|segment| segment.header.summary()),
             version: state.version,
             log_id: self.log_id,
             number: state.next_number,
@@ -416,6 +416,7 @@ impl Log {
             state.dirty.retain(|segment| segment.extent().end > durable);
         }
         state.stats.syncs += 1;
+        state.close_old_files(&self.storage());
         state.shrink_recent(&self.options);
         let woken = state.wakers.take();
         drop(state);

@@ -24,6 +24,7 @@
 //! 40  durable u64          48  its segment u64      56  its offset u64   64  dropped below u64
 //! 72  consumers u32        76  for each: name (u8 length, bytes), acknowledged u64, dropped u64,
 //!                              ranges ahead (u32 count, then start u64, end u64 each)
+//! then, except in files of earlier versions: released u64, summary of the newest segment (64 bytes)
 //! ```
 
 mod notes;
@@ -32,7 +33,7 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::notes::remove_notes;
 use crate::consumer::{ConsumerState, Consumers};
-use crate::segment::NUMBER_LIMIT;
+use crate::segment::{NUMBER_LIMIT, Summary};
 use crate::storage::{Fill, SegmentFile, Storage};
 use crate::{Error, Position, Result};
 
@@ -73,6 +74,10 @@ pub(crate) struct Saved {
     pub(crate) hint: Hint,
     pub(crate) dropped_below: Position,
     pub(crate) consumers: Vec<ConsumerState>,
+    /// The beginning of the log.
+    pub(crate) released: Option<Position>,
+    /// The summary of the newest segment. It is stored only together with `released`.
+    pub(crate) newest: Option<Summary>,
 }
 
 impl Saved {
@@ -102,6 +107,12 @@ impl Saved {
             for (start, end) in &consumer.ahead {
                 bytes.extend_from_slice(&start.to_le_bytes());
                 bytes.extend_from_slice(&end.to_le_bytes());
+            }
+        }
+        if let Some(released) = self.released {
+            bytes.extend_from_slice(&released.to_le_bytes());
+            if let Some(newest) = self.newest {
+                bytes.extend_from_slice(&newest.0);
             }
         }
         let length = bytes.len() as u32;
@@ -202,12 +213,15 @@ impl Reader<'_> {
             }
             consumers.push(state);
         }
+        let released = self.number();
         Some(Saved {
             generation,
             log_id,
             hint,
             dropped_below,
             consumers,
+            released,
+            newest: released.and(Summary::read(self.0)),
         })
     }
 }
@@ -506,6 +520,8 @@ mod tests {
             hint,
             dropped_below: 4,
             consumers: vec![first, second],
+            released: Some(4),
+            newest: Some(Summary([1; 64])),
         }
     }
 

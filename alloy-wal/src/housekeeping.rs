@@ -110,6 +110,8 @@ impl Log {
             hint: state.hint,
             dropped_below: state.dropped_below,
             consumers: durable_part(&state.consumers, end),
+            released: Some(state.watermarks.released),
+            newest: state.segments.back().map(|last| last.header.summary()),
         }
     }
 
@@ -222,40 +224,36 @@ impl Log {
 
     /// Turns the file into a spare, or removes it. If that fails, the segment returns to the list
     /// of files to free.
-    fn free(&self, segment: Arc<Segment>) -> Result<()> {
+    fn free(&self, mut segment: Arc<Segment>) -> Result<()> {
         self.resumes.forget(segment.header.number);
-        let segment = match Arc::try_unwrap(segment) {
-            // No reader uses the segment any more. Its old frames need no erasing, because they are
-            // valid only with the old salt.
-            Ok(segment)
-                if segment.file_bytes() == self.options.segment_bytes
-                    && !segment.file.has_windows() =>
-            {
-                let Some(name) = self.begin_spare() else {
-                    return self.remove_segment(Arc::new(segment));
-                };
-                if self.storage().rename(&segment.name, &name).is_ok() {
-                    self.end_spare(Some(Spare {
-                        name,
-                        file: segment.file,
-                    }));
-                    return Ok(());
-                }
-                self.end_spare(None);
-                Arc::new(segment)
+        // If no reader uses the segment any more, its file can be reused. Its old frames need no
+        // erasing, because they are valid only with the old salt.
+        if let Some(unused) = Arc::get_mut(&mut segment)
+            && unused.file_bytes() == self.options.segment_bytes
+            && let Some(name) = self.begin_spare()
+        {
+            let storage = self.storage();
+            let file = unused.file.take_for_reuse(&storage, &unused.name);
+            let renamed = file.filter(|_| storage.rename(&unused.name, &name).is_ok());
+            let is_reused = renamed.is_some();
+            self.end_spare(renamed.map(|file| Spare { name, file }));
+            if is_reused {
+                return Ok(());
             }
-            Ok(segment) => Arc::new(segment),
-            Err(segment) => segment,
-        };
+        }
         self.remove_segment(segment)
     }
 
     fn remove_segment(&self, segment: Arc<Segment>) -> Result<()> {
-        self.storage().remove(&segment.name).map_err(|error| {
-            let error = Error::io("remove", &segment.name, error);
-            self.lock().freed.push(segment);
-            error
-        })
+        match self.storage().remove(&segment.name) {
+            // A file that somebody else has deleted needs no second attempt.
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                let error = Error::io("remove", &segment.name, error);
+                self.lock().freed.push(segment);
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns a name for one more spare, if one is needed. The caller must then call `end_spare`.

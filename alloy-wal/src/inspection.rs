@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::cursors::{CURSORS, CURSORS_NEW, Contents, NOTES, NOTES_NEW, Saved};
 use crate::frame::Kind;
-use crate::recovery::{DAMAGED_SUFFIX, NEW_SUFFIX, SPARE_PREFIX};
+use crate::recovery::{DAMAGED_SUFFIX, NEW_SUFFIX, SPARE_PREFIX, is_blank};
 use crate::segment::{Extent, HEADER_BLOCK, Segment, SegmentHeader, file_number};
 use crate::segment_reader::{SegmentReader, Step};
 use crate::storage::{Storage, file::FileStorage, file::LOCK};
@@ -89,9 +89,9 @@ pub enum SegmentState {
     Good,
     /// A newer segment holds the same records; opening the log removes this one.
     Superseded,
-    /// The header of the segment is not readable.
+    /// The header of the segment is not readable. Opening the log restores it, or sets the file aside.
     Unreadable,
-    /// The segment is empty: a crash happened before its header was written.
+    /// The file has only zeros, as after a crash before its header was written.
     Empty,
     /// The segment belongs to another log.
     Foreign,
@@ -241,15 +241,15 @@ impl Inspection {
             Err(Error::NewerVersion { .. }) => unreadable(SegmentState::Newer),
             Err(error) if gone(&error) => return Ok(None),
             Err(error) => return Err(error),
-            Ok(None) if self.is_blank(&name)? => unreadable(SegmentState::Empty),
+            Ok(None) if is_blank(&*self.storage, &name)? => unreadable(SegmentState::Empty),
             Ok(None) => unreadable(SegmentState::Unreadable),
             Ok(Some(header)) => {
                 let foreign = self.log_id.is_some_and(|id| id != header.log_id);
                 let state = match (foreign, header.number == number) {
                     (true, _) => SegmentState::Foreign,
                     (false, true) => SegmentState::Good,
-                    // A recycled file under its new name, whose own header was never written.
-                    (false, false) => SegmentState::Empty,
+                    // A recycled file under its new name, whose own header is missing.
+                    (false, false) => SegmentState::Unreadable,
                 };
                 SegmentEntry {
                     begins: header.base,
@@ -273,10 +273,6 @@ impl Inspection {
 
     fn header(&self, name: &str) -> Result<Option<SegmentHeader>> {
         SegmentHeader::decode(&self.header_block(name)?, name)
-    }
-
-    fn is_blank(&self, name: &str) -> Result<bool> {
-        Ok(self.header_block(name)?.iter().all(|&byte| byte == 0))
     }
 
     /// Reads a segment from beginning to end, checks every frame, and passes each record and each

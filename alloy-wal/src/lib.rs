@@ -11,7 +11,16 @@
 //! | a write or sync fails | kept | kept, rewritten elsewhere | kept | kept | kept |
 //! | the disk is full, read-only or fails for a while | kept, written later | kept | kept | kept | kept |
 //! | bytes of a file change | kept | the record becomes a gap | the record becomes a gap | older copy | older copy |
+//! | a segment is deleted, cut or zeroed | kept | its lost records become a gap | its lost records become a gap | kept | kept |
 //! | `CURSORS` is lost | kept | kept | kept | lost | lost: all records are delivered again |
+//!
+//! After any such damage the log opens and goes on. A lost header is restored from its summary in
+//! the next segment or in the cursors. If that is lost too, the file is kept as `*.damaged`.
+//! [`Log::recovery`] tells what happened. Damage has two limits:
+//! - If no file shows that the last records were durable, their loss looks like a torn write. Their
+//!   batches are cut, no gap is reported, and their positions are used again.
+//! - An older copy of `CURSORS` or `NOTES` is believed. It does not know newer consumers, nor that
+//!   positions were used again after a power loss.
 //!
 //! Out of scope: other programs that write to the files of an open log, and two logs on one
 //! directory across machines.
@@ -68,8 +77,10 @@
 //!
 //! # Files that change below a running log
 //!
-//! A deleted segment stays readable, because the log holds it open. A segment that is shortened or
-//! overwritten becomes a [`Gap`], because reads copy and check the bytes. Only with
+//! The log holds the newest 32 segments open, and those with records that are not durable. It opens
+//! an older one for each read. So a deleted segment stays readable if it is open, and becomes a
+//! [`Gap`] otherwise. A segment that is shortened or overwritten becomes a gap too, because reads
+//! copy and check the bytes. Only with
 //! `MappedStorage` or [`Options::map`] can a file that is shortened while it is in use end the process
 //! with SIGBUS, so neither is the default.
 //!
@@ -81,6 +92,7 @@
 //! NOTES                      the same, newer but never synced: survives the process, but not a power loss
 //! 00000000000000000007.wal   a segment; the name is its number
 //! segment.new                a segment that has no name yet
+//! 00000000000000000005.wal.damaged   a segment without a header; the log neither reads nor removes it
 //! spare-3                    a prepared segment without records
 //!
 //! a segment:   | header block | frame | frame | ...                     | unused |
@@ -107,7 +119,8 @@
 //! | `log.rs`, `accepting.rs`, `commit.rs`, `rewrite.rs`, `read.rs`, `housekeeping.rs`, `draining.rs`, `closing.rs` | the log on disk |
 //! | `staging.rs`, `pool.rs` | records that are not yet on disk, recently written records, and their memory |
 //! | `segment.rs`, `frame.rs`, `segment_reader.rs` | the format on disk, and its reader |
-//! | `recovery.rs` | opening the files of a directory as a log |
+//! | `handle.rs` | the file of a segment, which is closed when the segment is old |
+//! | `recovery.rs`, `recovery/headers.rs` | opening the files of a directory as a log |
 //! | `consumer.rs`, `cursors.rs`, `cursors/notes.rs` | consumers, and their two files |
 //! | `retention.rs` | limits by size and age |
 //! | `options.rs`, `error.rs`, `wakers.rs`, `sync.rs` | options, errors, waiting tasks, locks |
@@ -132,6 +145,7 @@ mod read;
 mod rewrite;
 
 mod frame;
+mod handle;
 mod pool;
 mod recovery;
 mod segment;

@@ -22,6 +22,7 @@ use crate::consumer::{ConsumerState, Consumers};
 use crate::cursors::{CursorFile, Hint};
 use crate::draining::wake_draining;
 use crate::frame::{PAYLOAD_BYTES_MAX, frame_bytes};
+use crate::handle::OPEN_SEGMENTS_MAX;
 use crate::recovery::{self, Recovery, Spare};
 use crate::retention::Plan;
 use crate::segment::{Segment, lock};
@@ -149,6 +150,16 @@ impl State {
         );
     }
 
+    /// Closes the files of the durable segments that are no longer among the newest.
+    pub(crate) fn close_old_files(&self, storage: &Arc<dyn Storage>) {
+        let old = self.segments.iter().rev().skip(OPEN_SEGMENTS_MAX);
+        for segment in old.take_while(|segment| segment.file.is_open()) {
+            if segment.extent().end <= self.watermarks.durable {
+                segment.file.close(storage, &segment.name);
+            }
+        }
+    }
+
     /// Returns the segment that holds `position`, or the first one after it.
     pub(crate) fn segment_at(&self, position: Position) -> Option<&Arc<Segment>> {
         let after = self
@@ -175,9 +186,9 @@ impl Log {
     /// The errors of [`Log::open`].
     pub fn open_on(storage: Arc<dyn Storage>, options: Options) -> Result<Log> {
         let options = options.fitted()?;
-        let found = recovery::recover(&*storage, &options)?;
+        let found = recovery::recover(&storage, &options)?;
         let next = found.next;
-        let released = found.segments.front().map_or(next, Segment::base);
+        let released = found.report.positions.start;
         let next_spare = found
             .spares
             .iter()
@@ -408,7 +419,8 @@ impl Wal for Log {
             .consumers
             .find_or_create(name, begin, self.options.max_consumers)?;
         wake_draining(state);
-        if new && let Err(error) = self.save_cursors() {
+        // A new consumer goes into both slots, so that damage to one of them does not remove it.
+        if new && let Err(error) = self.save_cursors().and_then(|()| self.save_cursors()) {
             // The consumer may have been removed meanwhile; then there is nothing to undo.
             let _ = self.lock().consumers.remove(id);
             self.forget_notes()?;

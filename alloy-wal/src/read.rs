@@ -8,6 +8,7 @@ use crate::frame::Kind;
 use crate::log::{Log, State};
 use crate::segment::{INDEX_STEP, IndexEntry, Segment};
 use crate::segment_reader::{SegmentReader, Step};
+use crate::storage::SegmentFile;
 use crate::{Gap, GapReason, Item, Position, Read, Record, Result};
 
 /// Collects items until the caller's limit.
@@ -204,11 +205,7 @@ impl Log {
                     collected.next = position + 1;
                 }
                 Step::Damage(positions) => {
-                    self.damaged(
-                        segment,
-                        positions.start.max(collected.next)..positions.end.min(end),
-                        collected,
-                    );
+                    self.damaged(segment, positions.start..positions.end.min(end), collected);
                 }
                 Step::End => self.damaged(segment, collected.next..end, collected),
             }
@@ -217,19 +214,21 @@ impl Log {
     }
 
     fn damaged(&self, segment: &Segment, positions: Range<Position>, collected: &mut Collected) {
+        let mut state = self.lock();
+        // A segment that was freed during the read has lost its file, which is not damage.
+        state.add_freed(collected);
+        let positions = positions.start.max(collected.next)..positions.end;
         if positions.is_empty() {
             return;
         }
-        let new = segment.count_damage(&positions);
-        self.lock().stats.damaged_records += new;
+        state.stats.damaged_records += segment.count_damage(&positions);
         collected.gap(positions, GapReason::Damaged);
     }
 }
 
 impl State {
-    /// Adds the records that are in memory and the gaps of missing records, and returns the segment
-    /// from which to read the rest.
-    fn next_source(&self, collected: &mut Collected, map: bool) -> Source {
+    /// Adds the gaps before the beginning of the log.
+    fn add_freed(&self, collected: &mut Collected) {
         let released = self.watermarks.released;
         if collected.next < self.dropped_below.min(released) {
             collected.gap(
@@ -240,6 +239,12 @@ impl State {
         if collected.next < released {
             collected.gap(collected.next..released, GapReason::Released);
         }
+    }
+
+    /// Adds the records that are in memory and the gaps of missing records, and returns the segment
+    /// from which to read the rest.
+    fn next_source(&self, collected: &mut Collected, map: bool) -> Source {
+        self.add_freed(collected);
         let next = collected.next;
         if next >= self.watermarks.written || collected.items.len() >= collected.limit.items.max(1)
         {

@@ -10,20 +10,24 @@
 //!   whole or not at all.
 //! - The surviving records are synced, and nothing is appended to their segment: the next write
 //!   opens a new one.
+//!
+//! The extent of the log does not depend on which segments are left. It begins at the lowest
+//! cursor, and ends no earlier than any file says that it was durable. Each position in between
+//! that no segment holds is damaged ([`missing`]).
+
+mod headers;
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
+pub(crate) use self::headers::is_blank;
 use crate::consumer::Consumers;
-use crate::cursors::{
-    CURSORS, CURSORS_NEW, Contents, CursorFile, Found, Hint, NOTES, NOTES_NEW, Saved,
-};
+use crate::cursors::{Contents, CursorFile, Found, Hint, NOTES, Saved};
 use crate::frame::{ALIGNMENT, FRAME_HEADER, Kind};
-use crate::segment::{
-    Extent, HEADER_BLOCK, IndexEntry, Segment, SegmentHeader, file_name, file_number,
-};
+use crate::segment::{Extent, HEADER_BLOCK, IndexEntry, Segment, SegmentHeader, file_number};
 use crate::segment_reader::{SegmentReader, Step};
-use crate::storage::{SegmentFile, Storage, file::LOCK};
+use crate::storage::{SegmentFile, Storage};
 use crate::{Error, Options, Position, Result};
 
 /// The prefix of the file names of prepared segments.
@@ -50,13 +54,16 @@ pub struct Recovery {
     pub segments: u64,
     /// The bytes of segments that were read to find the end.
     pub scanned_bytes: u64,
-    /// The missing positions that were once durable, or that lie between surviving records.
+    /// The missing positions that were once durable, or that lie before a surviving record, in
+    /// order. Damage inside of older segments is found only when they are read.
     pub damaged: Vec<Range<Position>>,
     /// The number of records that were removed because their batch was incomplete. They were never
     /// durable: a crash interrupted their write.
     pub cut_records: u64,
-    /// The segments whose header was unreadable. They are kept under a name that ends in `.damaged`
-    /// until somebody removes them.
+    /// The segments whose header was unreadable, and was restored from another file.
+    pub restored_segments: Vec<String>,
+    /// The segments whose header was unreadable and could not be restored. They are kept under a
+    /// name that ends in `.damaged` until somebody removes them.
     pub unreadable_segments: Vec<String>,
     /// True if `CURSORS` was unreadable, or missing although there were segments. All consumers are
     /// then lost, and consumers created from now on start at the oldest record, even if they ask
@@ -98,11 +105,11 @@ struct Seen {
 #[derive(Default)]
 struct Tail {
     frames: Vec<Seen>,
-    damage: Vec<Range<Position>>,
     durable: Position,
 }
 
-pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recovered> {
+pub(crate) fn recover(shared: &Arc<dyn Storage>, options: &Options) -> Result<Recovered> {
+    let storage = &**shared;
     let mut report = Recovery::default();
     let names = storage
         .list()
@@ -115,70 +122,72 @@ pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recove
         }
         Found::Missing => (None, None),
     };
-    let mut log_id = saved.as_ref().map(|saved| saved.log_id);
-    let found = find_segments(storage, &names, &mut log_id, &mut report)?;
-    report.cursors_lost |= saved.is_none() && !found.is_empty();
-    // Choose a number above all known ones, so that neither a saved hint nor a quarantined file is
-    // mistaken for a new segment.
-    let numbers = names
-        .iter()
-        .filter_map(|name| file_number(name.trim_end_matches(DAMAGED_SUFFIX)));
-    let hinted = saved.as_ref().map_or(0, |saved| saved.hint.segment);
-    let next_number = numbers.max().unwrap_or(0).max(hinted) + 1;
-    let mut segments = supersede(storage, found)?;
-
-    let mut saved = saved.unwrap_or_default();
-    let log_id = log_id.unwrap_or_else(|| storage.salt());
-    let newest_claim = segments
-        .iter()
-        .map(|segment| segment.header.durable)
-        .max()
-        .unwrap_or(0);
-    let acknowledged = Consumers::restore(saved.consumers.clone()).acknowledged_end();
-    let durable = saved.hint.durable.max(newest_claim).max(acknowledged);
-    let end = repair_tail(storage, &mut segments, saved.hint, durable, &mut report)?;
-    let next = end.max(durable);
-    if end < next && !segments.is_empty() {
-        report.damaged.push(end..next);
-    }
-    report.segments = segments.len() as u64;
-    report.positions = segments.front().map_or(next, Segment::base)..next;
-
-    let spares = find_spares(storage, &names, options)?;
-    let mut cursor_file = match cursor_file {
-        Some(file) => file,
-        None => CursorFile::create(
-            storage,
-            Saved {
-                log_id,
-                hint: Hint {
-                    durable: next,
-                    ..saved.hint
-                },
-                ..saved.clone()
-            },
-        )?,
-    };
-    // Everything below `next` is durable now, and no position from `next` on has been assigned.
     let last_notes = Contents::read(storage, &names, NOTES)?;
-    let noted = last_notes.as_ref().and_then(|notes| notes.newest.as_ref());
-    if noted.is_some_and(|(noted, _)| saved.add_notes(noted, next)) {
-        cursor_file.save(storage, saved.clone())?;
+    let noted = last_notes.as_ref().and_then(|notes| notes.newest.clone());
+    let noted = noted.map(|(noted, _)| noted);
+
+    let mut log_id = saved.as_ref().map(|saved| saved.log_id);
+    let candidates = headers::read_headers(storage, &names, &mut log_id)?;
+    report.cursors_lost |= saved.is_none() && (!candidates.is_empty() || noted.is_some());
+    let log_id = log_id.or(noted.as_ref().map(|noted| noted.log_id));
+    let log_id = log_id.unwrap_or_else(|| storage.salt());
+    let noted = noted.filter(|noted| noted.log_id == log_id);
+    let mut saved = Saved {
+        log_id,
+        ..saved.unwrap_or_default()
+    };
+    let known = Known::of(&names, &saved, noted.as_ref());
+
+    headers::tidy(storage, &names, &mut report)?;
+    let mut segments =
+        headers::open_segments(shared, &names, &candidates, known.summaries, &mut report)?;
+    let claims = segments.iter().map(|segment| segment.header.durable);
+    let durable = claims.fold(known.durable, Position::max);
+    let next = repair_tail(storage, &mut segments, saved.hint, durable, &mut report)?;
+    let spares = find_spares(storage, &names, options)?;
+
+    // Everything below `next` is durable now, and no position from `next` on has been assigned.
+    let has_new_notes = noted.is_some_and(|noted| saved.add_notes(&noted, next));
+    let consumers = Consumers::restore(saved.consumers.clone());
+    let first_stored = segments.front().map_or(next, Segment::base);
+    // The notes alone may be from long before the last release.
+    let released = saved.released.filter(|_| !report.cursors_lost);
+    let first_needed = consumers.lowest().or(released);
+    let begin = first_needed.map_or(first_stored, |needed| needed.min(first_stored));
+    report.positions = begin..next;
+    report.segments = segments.len() as u64;
+    report.damaged.extend(missing(&segments, begin..next));
+    report.damaged.sort_by_key(|range| range.start);
+
+    saved.released = Some(begin);
+    saved.newest = segments.back().map(|last| last.header.summary());
+    // If no segment shows the end of the log, the cursors have to, or its positions would be reused.
+    let stored_end = segments.back().map_or(0, |last| last.extent().end);
+    let is_end_unsaved = next > stored_end.max(saved.hint.durable);
+    if is_end_unsaved {
+        saved.hint = Hint {
+            durable: next,
+            ..Hint::default()
+        };
     }
-    let notes = CursorFile::begin_notes(
-        storage,
-        last_notes,
-        &Saved {
-            log_id,
-            ..saved.clone()
-        },
-    )?;
-    let consumers = Consumers::restore(saved.consumers);
+    let cursor_file = match cursor_file {
+        Some(mut file) => {
+            if has_new_notes || is_end_unsaved {
+                file.save(storage, saved.clone())?;
+            }
+            file
+        }
+        None => {
+            saved.hint.durable = next;
+            CursorFile::create(storage, saved.clone())?
+        }
+    };
+    let notes = CursorFile::begin_notes(storage, last_notes, &saved)?;
     Ok(Recovered {
         log_id,
         segments,
         next,
-        next_number,
+        next_number: known.next_number,
         spares,
         consumers,
         cursor_file,
@@ -188,98 +197,51 @@ pub(crate) fn recover(storage: &dyn Storage, options: &Options) -> Result<Recove
     })
 }
 
-type Candidate = (SegmentHeader, Box<dyn SegmentFile>);
-
-/// Opens every segment with a readable header, oldest first.
-fn find_segments(
-    storage: &dyn Storage,
-    names: &[String],
-    log_id: &mut Option<u64>,
-    report: &mut Recovery,
-) -> Result<Vec<Candidate>> {
-    let mut numbered = Vec::new();
-    for name in names {
-        match file_number(name) {
-            Some(number) => numbered.push((number, name)),
-            None if name == CURSORS_NEW || name == NOTES_NEW || name.ends_with(NEW_SUFFIX) => {
-                storage
-                    .remove(name)
-                    .map_err(|error| Error::io("remove", name, error))?;
-            }
-            None if [LOCK, CURSORS, NOTES].contains(&name.as_str())
-                || name.starts_with(SPARE_PREFIX)
-                || name.ends_with(DAMAGED_SUFFIX) => {}
-            None => report.foreign_files.push(name.clone()),
-        }
-    }
-    numbered.sort_unstable();
-    let mut found: Vec<Candidate> = Vec::new();
-    for (number, name) in numbered {
-        let file = storage
-            .open(name)
-            .map_err(|error| Error::io("open", name, error))?;
-        let mut block = vec![0; HEADER_BLOCK as usize];
-        let count = file
-            .read_at(&mut block, 0)
-            .map_err(|error| Error::io("read", name, error))?;
-        block.truncate(count);
-        match SegmentHeader::decode(&block, name)? {
-            Some(header) if *log_id.get_or_insert(header.log_id) != header.log_id => {
-                let expected = log_id.unwrap_or_default();
-                return Err(Error::Foreign {
-                    name: name.clone(),
-                    found: header.log_id,
-                    expected,
-                });
-            }
-            Some(header) if header.number == number => found.push((header, file)),
-            // A prepared or recycled file under its new name, whose header never reached the
-            // device: no record in it was durable.
-            Some(_) => storage
-                .remove(name)
-                .map_err(|error| Error::io("remove", name, error))?,
-            None if block.iter().all(|&byte| byte == 0) => {
-                storage
-                    .remove(name)
-                    .map_err(|error| Error::io("remove", name, error))?;
-            }
-            None => {
-                let kept = format!("{name}{DAMAGED_SUFFIX}");
-                storage
-                    .rename(name, &kept)
-                    .map_err(|error| Error::io("rename", name, error))?;
-                report.unreadable_segments.push(kept);
-            }
-        }
-    }
-    Ok(found)
+/// What the cursors, the notes and the names of the files tell about the segments.
+struct Known {
+    /// Every record below this was durable.
+    durable: Position,
+    /// The headers of the segments that were the newest when the cursors were saved and noted.
+    summaries: Vec<SegmentHeader>,
+    /// A number above all known ones, so that no hint, summary or damaged file is mistaken for a
+    /// new segment.
+    next_number: u64,
 }
 
-/// Removes segments whose records are repeated in newer ones, and sets the latest possible end of
-/// the others.
-fn supersede(storage: &dyn Storage, found: Vec<Candidate>) -> Result<VecDeque<Segment>> {
-    let mut segments = VecDeque::new();
-    let mut limit = Position::MAX;
-    for (header, file) in found.into_iter().rev() {
-        let name = file_name(header.number);
-        if header.base >= limit {
-            storage
-                .remove(&name)
-                .map_err(|error| Error::io("remove", name, error))?;
-            continue;
+impl Known {
+    fn of(names: &[String], saved: &Saved, noted: Option<&Saved>) -> Known {
+        // Only saved cursors are never ahead of the durable log.
+        let mut durable = Consumers::restore(saved.consumers.clone()).acknowledged_end();
+        let mut summaries = Vec::new();
+        let mut numbers: Vec<u64> = names
+            .iter()
+            .filter_map(|name| file_number(name.trim_end_matches(DAMAGED_SUFFIX)))
+            .collect();
+        for cursors in [Some(saved), noted].into_iter().flatten() {
+            durable = durable.max(cursors.hint.durable);
+            numbers.push(cursors.hint.segment);
+            summaries.extend(cursors.newest.and_then(|newest| newest.header()));
         }
-        let bytes = file
-            .bytes()
-            .map_err(|error| Error::io("measure", &name, error))?;
-        segments.push_front(Segment::new(
-            header,
-            file,
-            bytes,
-            Extent { end: limit, bytes },
-        ));
-        limit = header.base;
+        numbers.extend(summaries.iter().map(|header| header.number));
+        Known {
+            durable,
+            summaries,
+            next_number: numbers.into_iter().max().unwrap_or(0) + 1,
+        }
     }
-    Ok(segments)
+}
+
+/// Returns the positions of the log that lie before, between or after its segments.
+fn missing(segments: &VecDeque<Segment>, positions: Range<Position>) -> Vec<Range<Position>> {
+    let mut missing = Vec::new();
+    let mut end = positions.start;
+    for segment in segments {
+        missing.push(end..segment.base());
+        end = segment.extent().end;
+    }
+    missing.push(end..positions.end);
+    missing.retain(|range| !range.is_empty());
+    missing
 }
 
 /// Reads from the last durable position to the end, repairs the damage, and returns the end of the
@@ -307,15 +269,9 @@ fn repair_tail(
     for (segment, (start, tail)) in segments.iter().skip(first).zip(tails) {
         settle(segment, start, &tail, durable, report)?;
     }
-    trim(storage, segments, first)?;
-    let mut end = segments.front().map_or(0, Segment::base);
-    for segment in segments.iter() {
-        if segment.base() > end {
-            report.damaged.push(end..segment.base());
-        }
-        end = segment.extent().end;
-    }
-    Ok(end)
+    trim(storage, segments, first, durable)?;
+    let end = segments.back().map_or(0, |last| last.extent().end);
+    Ok(end.max(durable))
 }
 
 /// Returns the end of the durable records according to the hint, if the hint refers to this segment
@@ -343,30 +299,40 @@ fn settle(
 ) -> Result<()> {
     let erased = erase_torn(segment, tail, durable)?;
     report.cut_records += erased.len() as u64;
-    let kept = tail
+    let (mut end, mut bytes) = (start.position, start.offset);
+    for kept in tail
         .frames
         .iter()
-        .rev()
-        .find(|seen| !erased.contains(&seen.offset));
-    let (end, bytes) = kept.map_or((start.position, start.offset), |seen| {
-        (seen.position + 1, seen.end)
-    });
-    for range in tail.damage.iter().filter(|range| range.end <= end) {
-        segment.count_damage(range);
-        report.damaged.push(range.clone());
+        .filter(|seen| !erased.contains(&seen.offset))
+    {
+        if kept.position > end {
+            segment.count_damage(&(end..kept.position));
+            report.damaged.push(end..kept.position);
+        }
+        (end, bytes) = (kept.position + 1, kept.end);
     }
     segment.set_extent(Extent { end, bytes });
     let fresh = tail.frames.iter().find(|seen| seen.position >= durable);
-    make_durable(segment, fresh.map_or(bytes, |seen| seen.offset)..bytes)
+    make_durable(
+        segment,
+        fresh.map_or(bytes, |seen| seen.offset.min(bytes))..bytes,
+    )
 }
 
 /// Removes segments without records from the end of the log, and frees the unused part of the last
 /// one that was read. A single remaining segment stays, because its header holds the beginning of
-/// the log.
-fn trim(storage: &dyn Storage, segments: &mut VecDeque<Segment>, first: usize) -> Result<()> {
+/// the log. A segment that ends before `durable` stays whole, because its rest has damaged records.
+fn trim(
+    storage: &dyn Storage,
+    segments: &mut VecDeque<Segment>,
+    first: usize,
+    durable: Position,
+) -> Result<()> {
+    let is_complete = |last: &&Segment| last.extent().end >= durable;
     while segments.len() > 1
         && segments
             .back()
+            .filter(is_complete)
             .is_some_and(|last| last.extent().end == last.base())
     {
         let Some(empty) = segments.pop_back() else {
@@ -379,6 +345,7 @@ fn trim(storage: &dyn Storage, segments: &mut VecDeque<Segment>, first: usize) -
     let walked = segments.len() > first;
     if let Some(last) = segments
         .back()
+        .filter(is_complete)
         .filter(|last| walked && last.file_bytes() > last.extent().bytes)
     {
         last.shorten()?;
@@ -392,7 +359,7 @@ fn trim(storage: &dyn Storage, segments: &mut VecDeque<Segment>, first: usize) -
 /// If the last process died after a failed sync, the operating system counts their bytes as clean,
 /// and a sync alone would return `Ok` without writing them.
 fn make_durable(segment: &Segment, range: Range<u64>) -> Result<()> {
-    let mut buffer = vec![0; REPEAT_BYTES];
+    let mut buffer = vec![0; (range.end - range.start).min(REPEAT_BYTES as u64) as usize];
     let mut offset = range.start;
     while offset < range.end {
         let wanted = (range.end - offset).min(REPEAT_BYTES as u64) as usize;
@@ -443,7 +410,7 @@ fn walk(segment: &Segment, start: IndexEntry) -> Result<Tail> {
                     kind: header.kind,
                 });
             }
-            Step::Damage(positions) => tail.damage.push(positions.start..positions.end.min(limit)),
+            Step::Damage(_) => {}
             Step::End => return Ok(tail),
         }
     }

@@ -17,6 +17,7 @@ use crate::log::Log;
 use crate::recovery::{SEGMENT_NEW, Spare};
 use crate::segment::{Extent, HEADER_BLOCK, Segment, SegmentHeader, file_name};
 use crate::staging::{Chunk, Part};
+use crate::storage::SegmentFile;
 use crate::wakers;
 use crate::{Error, Result};
 
@@ -76,9 +77,6 @@ impl Log {
                 ..extent
             });
         }
-        if state.segments.is_empty() {
-            state.watermarks.released = fresh.base();
-        }
         state.freed.append(&mut superseded);
         state.segments.push_back(fresh.clone());
         state.hint = Hint {
@@ -93,6 +91,7 @@ impl Log {
         state.generation += 1;
         state.stats.storage_failures += 1;
         state.watermarks.durable = written;
+        state.close_old_files(&self.storage());
         state.shrink_recent(&self.options);
         let woken = state.wakers.take();
         drop(state);

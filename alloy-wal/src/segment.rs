@@ -7,17 +7,23 @@
 //! 16  id of the log u64    24  segment number u64   32  first position u64
 //! 40  stamp of the first record, ms u64             48  bytes of the file u64
 //! 56  salt u64             64  durable watermark when it was created u64
-//! 72  zeros                2044  crc32 of the 2,044 bytes before
+//! 72  summary of the previous segment, or zeros     136  zeros
+//! 2044  crc32 of the 2,044 bytes before
 //! ```
+//!
+//! A summary is the bytes 8 to 72 of a header. The cursors hold that of the newest segment. So each
+//! header also exists in another file, and the loss of its block costs no record.
 //!
 //! Version 2 has the same format as version 1. It only keeps away earlier versions of this crate, and so
 //! of the program that uses it ([`Log::refuse_version_1`](crate::Log::refuse_version_1)).
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::frame::{self, Header, Kind};
+use crate::handle::Handle;
 use crate::storage::SegmentFile;
 use crate::{Error, Position, Result};
 
@@ -31,6 +37,9 @@ pub(crate) const NUMBER_LIMIT: u64 = 1 << 62;
 const MAGIC: &[u8; 8] = b"ALLOYWAL";
 const COPY_BYTES: usize = HEADER_BLOCK as usize / 2;
 const CRC_AT: usize = COPY_BYTES - 4;
+const SUMMARY_BYTES: usize = 64;
+const OWN_AT: usize = MAGIC.len();
+const PREVIOUS_AT: usize = OWN_AT + SUMMARY_BYTES;
 const EXTENSION: &str = ".wal";
 /// The distance in bytes between two entries of a segment's index. At most this many bytes are read
 /// unnecessarily to find a position.
@@ -68,14 +77,50 @@ pub(crate) struct SegmentHeader {
     pub(crate) file_bytes: u64,
     pub(crate) salt: u64,
     pub(crate) durable: Position,
+    /// The summary of the segment before this one.
+    pub(crate) previous: Option<Summary>,
+}
+
+/// The fields of a header as they are stored, in their own segment and in one other file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Summary(pub(crate) [u8; SUMMARY_BYTES]);
+
+impl Summary {
+    /// Reads the summary at the start of `bytes`. Returns `None` if there are only zeros.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Summary> {
+        let bytes = *bytes.first_chunk()?;
+        (bytes != [0; SUMMARY_BYTES]).then_some(Summary(bytes))
+    }
+
+    /// Returns the header, without the summary of its predecessor, if its fields are in range.
+    pub(crate) fn header(&self) -> Option<SegmentHeader> {
+        let u64_at =
+            |at: usize| u64::from(u32_at(&self.0, at)) | u64::from(u32_at(&self.0, at + 4)) << 32;
+        let header = SegmentHeader {
+            version: u32_at(&self.0, 0),
+            log_id: u64_at(8),
+            number: u64_at(16),
+            base: u64_at(24),
+            created_ms: u64_at(32),
+            file_bytes: u64_at(40),
+            salt: u64_at(48),
+            durable: u64_at(56),
+            previous: None,
+        };
+        let largest = header.number.max(header.base).max(header.durable);
+        (header.version <= VERSION && largest < NUMBER_LIMIT).then_some(header)
+    }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
 impl SegmentHeader {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut copy = vec![0; COPY_BYTES];
-        copy[..8].copy_from_slice(MAGIC);
-        copy[8..12].copy_from_slice(&self.version.to_le_bytes());
-        copy[12..16].copy_from_slice(&(HEADER_BLOCK as u32).to_le_bytes());
+    pub(crate) fn summary(&self) -> Summary {
+        let mut bytes = [0; SUMMARY_BYTES];
+        bytes[..4].copy_from_slice(&self.version.to_le_bytes());
+        bytes[4..8].copy_from_slice(&(HEADER_BLOCK as u32).to_le_bytes());
         let fields = [
             self.log_id,
             self.number,
@@ -85,8 +130,18 @@ impl SegmentHeader {
             self.salt,
             self.durable,
         ];
-        for (index, field) in fields.iter().enumerate() {
-            copy[16 + index * 8..24 + index * 8].copy_from_slice(&field.to_le_bytes());
+        for (place, field) in bytes[8..].chunks_exact_mut(8).zip(fields) {
+            place.copy_from_slice(&field.to_le_bytes());
+        }
+        Summary(bytes)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut copy = vec![0; COPY_BYTES];
+        copy[..OWN_AT].copy_from_slice(MAGIC);
+        copy[OWN_AT..PREVIOUS_AT].copy_from_slice(&self.summary().0);
+        if let Some(previous) = self.previous {
+            copy[PREVIOUS_AT..][..SUMMARY_BYTES].copy_from_slice(&previous.0);
         }
         let crc = crc32fast::hash(&copy[..CRC_AT]);
         copy[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
@@ -100,32 +155,21 @@ impl SegmentHeader {
     /// have moved.
     pub(crate) fn decode(block: &[u8], name: &str) -> Result<Option<SegmentHeader>> {
         for copy in block.chunks_exact(COPY_BYTES).take(2) {
-            let u32_at = |at: usize| {
-                u32::from_le_bytes([copy[at], copy[at + 1], copy[at + 2], copy[at + 3]])
-            };
-            let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
-            if &copy[..8] != MAGIC || u32_at(CRC_AT) != crc32fast::hash(&copy[..CRC_AT]) {
+            if &copy[..OWN_AT] != MAGIC || u32_at(copy, CRC_AT) != crc32fast::hash(&copy[..CRC_AT])
+            {
                 continue;
             }
-            if u32_at(8) > VERSION {
+            let version = u32_at(copy, OWN_AT);
+            if version > VERSION {
                 return Err(Error::NewerVersion {
                     name: name.into(),
-                    found: u32_at(8),
+                    found: version,
                     supported: VERSION,
                 });
             }
-            let header = SegmentHeader {
-                version: u32_at(8),
-                log_id: u64_at(16),
-                number: u64_at(24),
-                base: u64_at(32),
-                created_ms: u64_at(40),
-                file_bytes: u64_at(48),
-                salt: u64_at(56),
-                durable: u64_at(64),
-            };
-            if header.base.max(header.durable) < NUMBER_LIMIT {
-                return Ok(Some(header));
+            if let Some(header) = Summary::read(&copy[OWN_AT..]).and_then(|own| own.header()) {
+                let previous = Summary::read(&copy[PREVIOUS_AT..]);
+                return Ok(Some(SegmentHeader { previous, ..header }));
             }
         }
         Ok(None)
@@ -153,14 +197,14 @@ pub(crate) struct IndexEntry {
 pub(crate) struct Segment {
     pub(crate) header: SegmentHeader,
     pub(crate) name: String,
-    pub(crate) file: Box<dyn SegmentFile>,
+    pub(crate) file: Handle,
     /// The size of the file on disk.
     file_bytes: AtomicU64,
     extent: Mutex<Extent>,
     /// A sparse, sorted index with at most one entry per `INDEX_STEP` bytes.
     index: Mutex<Vec<IndexEntry>>,
-    /// The end of the positions whose damage has been counted.
-    damage_counted: Mutex<Position>,
+    /// The gaps that have been counted, as start -> end. They do not touch each other.
+    damage_counted: Mutex<BTreeMap<Position, Position>>,
 }
 
 impl Segment {
@@ -178,11 +222,11 @@ impl Segment {
         Segment {
             name: file_name(header.number),
             header,
-            file,
+            file: Handle::new(file),
             file_bytes: AtomicU64::new(file_bytes),
             extent: Mutex::new(extent),
             index: Mutex::new(vec![start]),
-            damage_counted: Mutex::new(header.base),
+            damage_counted: Mutex::new(BTreeMap::new()),
         }
     }
 
@@ -239,9 +283,18 @@ impl Segment {
     /// Returns the number of damaged positions that were not counted before.
     pub(crate) fn count_damage(&self, positions: &std::ops::Range<Position>) -> u64 {
         let mut counted = lock(&self.damage_counted);
-        let new = positions.end.saturating_sub(positions.start.max(*counted));
-        *counted = (*counted).max(positions.end);
-        new
+        let (mut start, mut end) = (positions.start, positions.end);
+        let mut known = 0;
+        while let Some((&other_start, &other_end)) = counted.range(..=end).next_back()
+            && other_end >= start
+        {
+            counted.remove(&other_start);
+            known += other_end - other_start;
+            start = start.min(other_start);
+            end = end.max(other_end);
+        }
+        counted.insert(start, end);
+        end - start - known
     }
 
     /// Returns the stamp of a record with this delta.
@@ -316,6 +369,7 @@ mod tests {
         file_bytes: 65_536,
         salt: 6,
         durable: 7,
+        previous: Some(Summary([8; SUMMARY_BYTES])),
     };
 
     #[test]

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::frame::{self, ALIGNMENT, FRAME_HEADER, Header, Kind};
 use crate::segment::{IndexEntry, Segment, lock};
+use crate::storage::SegmentFile;
 use crate::{Error, Position, Result};
 
 /// The number of bytes read at once. Reads of 1 MiB come within a third of the speed of memory;

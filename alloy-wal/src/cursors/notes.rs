@@ -90,6 +90,7 @@ impl Saved {
         }
         let before = self.clone();
         self.dropped_below = self.dropped_below.max(notes.dropped_below.min(end));
+        self.released = self.released.max(notes.released);
         for state in &mut self.consumers {
             let Some(noted) = notes
                 .consumers

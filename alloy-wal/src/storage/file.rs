@@ -71,12 +71,17 @@ impl FileStorage {
     pub fn open_with(directory: impl AsRef<Path>, access: Access) -> Result<FileStorage> {
         let directory = directory.as_ref().to_path_buf();
         let shown = directory.display().to_string();
+        // A directory without a lock file is new to the log, even if the caller has created it.
+        let path = directory.join(LOCK);
+        let missing = directory.ancestors().take_while(|folder| !folder.exists());
+        let new_folders = missing.count().max(usize::from(!path.exists()));
         DirBuilder::new()
             .recursive(true)
             .mode(access.directory_mode())
             .create(&directory)
             .map_err(|error| Error::io("create the log directory", &shown, error))?;
-        let path = directory.join(LOCK);
+        sync_parents(&directory, new_folders)
+            .map_err(|error| Error::io("sync the parent of", &shown, error))?;
         let mut options = OpenOptions::new();
         options
             .create(true)
@@ -204,6 +209,24 @@ impl Storage for FileStorage {
         // the last one.
         RandomState::new().hash_one(0u8)
     }
+}
+
+/// Makes the name of a new directory durable, and those of its parents, `count` names in all.
+/// Otherwise a power loss could take the directory away with its durable records.
+fn sync_parents(directory: &Path, count: usize) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    for parent in directory.canonicalize()?.ancestors().skip(1).take(count) {
+        match File::open(parent).and_then(|parent| parent.sync_all()) {
+            // The parent of a volume may be closed to this user, or on a file system without syncs.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    PermissionDenied | InvalidInput | ReadOnlyFilesystem
+                ) => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
 }
 
 fn create(path: &Path, bytes: u64, fill: Fill, access: Access) -> io::Result<File> {

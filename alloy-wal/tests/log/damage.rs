@@ -3,10 +3,12 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::backend::{Backend, Folder};
+use crate::common::assert_records;
 use alloy_wal::conformance::{append, assert_genuine, payload, read_all, small_options};
-use alloy_wal::{Gap, GapReason, Item, Log, Options, Position, Start, Wal};
+use alloy_wal::{Gap, GapReason, Item, Log, Options, Position, Reader, Start, Wal};
 
 fn segments(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = fs::read_dir(directory)
@@ -72,6 +74,17 @@ fn flip(path: &Path, offset: u64) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).expect("readable");
     file.write_all_at(&[byte[0] ^ 4], offset).expect("writable");
+}
+
+fn zero_header(path: &Path) {
+    let file = OpenOptions::new().write(true).open(path).expect("opens");
+    file.write_all_at(&[0; 4096], 0).expect("writable");
+}
+
+/// Returns the position at which a segment begins.
+fn first_position(path: &Path) -> Position {
+    let content = fs::read(path).expect("readable");
+    Position::from_le_bytes(content[32..40].try_into().expect("eight bytes"))
 }
 
 /// Asserts that all records except the lost ones are there and have the right content.
@@ -190,25 +203,101 @@ fn a_flipped_bit_in_a_header_block_costs_nothing() {
 fn a_missing_segment_is_a_gap_of_its_records() {
     let directory = filled(320, &small_options());
     let paths = segments(directory.path());
-    let first_of = |index: usize| {
-        let content = fs::read(&paths[index]).expect("readable");
-        Position::from_le_bytes(content[32..40].try_into().expect("eight bytes"))
-    };
-    let (start, end) = (first_of(2), first_of(3));
+    let (start, end) = (first_position(&paths[2]), first_position(&paths[3]));
     fs::remove_file(&paths[2]).expect("removable");
     let log = Log::open(directory.path(), small_options()).expect("opens");
     check(&log, 320, start..end);
 }
 
 #[test]
-fn a_segment_without_a_readable_header_is_a_gap_and_kept_aside() {
+fn a_zeroed_header_block_costs_nothing() {
     let directory = filled(320, &small_options());
-    let path = segments(directory.path())[1].clone();
-    for offset in [3, 2051] {
-        flip(&path, offset);
+    // The header of the last segment comes from the cursors.
+    for path in segments(directory.path()) {
+        zero_header(&path);
+        let log = Log::open(directory.path(), small_options()).expect("opens");
+        assert_eq!(log.recovery().restored_segments.len(), 1, "{path:?}");
+        assert_records(&read_all(&log, 0).expect("readable"), 0..320);
     }
+}
+
+#[test]
+fn the_loss_of_the_oldest_segment_is_a_counted_gap_with_and_without_a_consumer() {
+    for has_consumer in [true, false] {
+        let directory = filled(320, &small_options());
+        if !has_consumer {
+            let log = Log::open(directory.path(), small_options()).expect("opens");
+            log.remove_consumer(log.consumers()[0].id).expect("known");
+        }
+        let paths = segments(directory.path());
+        let lost = 0..first_position(&paths[1]);
+        fs::remove_file(&paths[0]).expect("removable");
+        let log = Log::open(directory.path(), small_options()).expect("opens");
+        assert_eq!(log.stats().damaged_records, lost.end);
+        check(&log, 320, lost);
+    }
+}
+
+#[test]
+fn a_long_backlog_has_few_open_files_and_is_delivered_around_a_deleted_segment() {
+    for &backend in Backend::all() {
+        let directory = backend.folder();
+        let options = Options {
+            max_bytes: 8 << 20,
+            max_record_bytes: 12_000,
+            ..small_options()
+        };
+        let check_open_files = || {
+            let Ok(files) = fs::read_dir("/proc/self/fd") else {
+                return;
+            };
+            let targets = files.flatten().flat_map(|file| fs::read_link(file.path()));
+            let open = targets.filter(|target| target.starts_with(directory.path()));
+            let count = open.count();
+            assert!((32..40).contains(&count), "{count} open files");
+        };
+        let log = backend
+            .open(directory.path(), options.clone())
+            .expect("opens");
+        for _ in 0..60 {
+            log.append_written(&[&[7; 10_000]], 0).expect("room");
+        }
+        check_open_files();
+        drop(log);
+        let log = Arc::new(backend.open(directory.path(), options).expect("opens"));
+        check_open_files();
+        fs::remove_file(&segments(directory.path())[3]).expect("removable");
+        let mut reader = Reader::new(log.clone(), "sink", Start::Oldest).expect("created");
+        let batch = reader.next_batch().expect("readable").expect("a batch");
+        let gaps: Vec<_> = batch
+            .gaps()
+            .map(|gap| (gap.positions.clone(), gap.reason))
+            .collect();
+        assert_eq!(gaps, [(3..4, GapReason::Damaged)]);
+        reader.acknowledge(&batch).expect("in the window");
+        log.release(0).expect("the disk works");
+        assert_eq!(segments(directory.path()).len(), 1);
+        // No file is reused under the records that are still held.
+        log.append_written(&[&[8; 10_000]], 0).expect("room");
+        let intact = batch
+            .records()
+            .filter(|record| record.payload == [7; 10_000][..]);
+        assert_eq!(intact.count(), 59);
+    }
+}
+
+#[test]
+fn a_segment_whose_header_cannot_be_restored_is_a_gap_and_kept_aside() {
+    let directory = filled(320, &small_options());
+    let paths = segments(directory.path());
+    // The second one has the summary of the first.
+    paths[1..3].iter().for_each(|path| zero_header(path));
+    let content = fs::read(&paths[1]).expect("readable");
     let log = Log::open(directory.path(), small_options()).expect("opens");
-    assert_eq!(log.recovery().unreadable_segments.len(), 1);
+    let [kept] = &log.recovery().unreadable_segments[..] else {
+        panic!("{:?}", log.recovery());
+    };
+    assert!(fs::read(directory.path().join(kept)).expect("kept") == content);
     let items = read_all(&log, 0).expect("readable");
     assert_eq!(
         items
@@ -247,7 +336,12 @@ fn rot_of_acknowledged_records_at_the_end_is_told_from_a_torn_write() {
     let directory = filled(64, &options());
     let (path, offset) = find(directory.path(), 63);
     flip(&path, offset);
+    let content = fs::read(&path).expect("readable");
     let log = Log::open(directory.path(), options()).expect("opens");
+    assert!(
+        fs::read(&path).expect("readable") == content,
+        "nothing is cut"
+    );
     // The record was durable and acknowledged to the caller, so its position is not used again.
     assert_eq!(log.watermarks().staged, 64);
     append(&log, 1).expect("room");
@@ -315,6 +409,22 @@ fn lost_cursors_deliver_again_and_lose_nothing() {
     // and loses nothing.
     let keeper = log.consumer("keeper", Start::Newest).expect("created");
     assert_eq!(log.cursor(keeper).expect("known").acknowledged, 0);
+}
+
+#[test]
+fn a_new_consumer_survives_damage_to_either_slot() {
+    for slot in [0, 8192] {
+        let directory = filled(32, &small_options());
+        let log = Log::open(directory.path(), small_options()).expect("opens");
+        log.consumer("late", Start::Newest).expect("created");
+        append(&log, 5).expect("room");
+        log.sync().expect("the disk works");
+        drop(log);
+        flip(&directory.path().join("CURSORS"), slot + 30);
+        let log = Log::open(directory.path(), small_options()).expect("opens");
+        let late = log.consumer("late", Start::Newest).expect("known");
+        assert_eq!(log.cursor(late).expect("known").lag_records, 5);
+    }
 }
 
 #[test]
