@@ -1,16 +1,17 @@
-//! Ordinary tests with the seeds of the fuzz targets, and with inputs that once caused a failure.
+//! Runs the checks of the fuzz targets on their seeds, which include inputs that once caused a
+//! failure, and on seeded random inputs.
 
 use std::fs;
 use std::path::Path;
+
+use self::backend::Backend;
 
 #[path = "common/backend.rs"]
 mod backend;
 #[path = "../../fuzz/checks/wal_directory.rs"]
 mod wal_directory;
-#[path = "../../fuzz/checks/wal_operations.rs"]
+#[path = "../../fuzz/checks/wal_operations/mod.rs"]
 mod wal_operations;
-#[path = "../../fuzz/checks/wal_segment.rs"]
-mod wal_segment;
 
 fn replay(target: &str, check: fn(&[u8])) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -28,16 +29,32 @@ fn replay(target: &str, check: fn(&[u8])) {
 }
 
 #[test]
-fn seeds_of_segments() {
-    replay("wal_segment", wal_segment::check);
-}
-
-#[test]
 fn seeds_of_directories() {
     replay("wal_directory", wal_directory::check);
 }
 
 #[test]
 fn seeds_of_operations() {
-    replay("wal_operations", wal_operations::check);
+    replay("wal_operations", |input| {
+        for &backend in Backend::all() {
+            wal_operations::check_on(backend, input);
+        }
+    });
+}
+
+/// Each input has about 70 calls, and several of them are stops with damage.
+#[test]
+fn random_calls_crashes_and_damage_keep_every_promise() {
+    for seed in 0..250_u64 {
+        println!("seed {seed}");
+        let mut state = seed;
+        let random = |_| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 56) as u8
+        };
+        let input: Vec<u8> = (0..150 + seed % 32).map(random).collect();
+        wal_operations::check(&input);
+    }
 }
