@@ -54,6 +54,15 @@ pub struct FaultyStorage {
     epoch: u64,
 }
 
+impl std::fmt::Debug for FaultyStorage {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("FaultyStorage")
+            .field("files", &self.files())
+            .finish_non_exhaustive()
+    }
+}
+
 #[derive(Default)]
 struct Disk {
     random: u64,

@@ -38,6 +38,19 @@ pub struct Inspection {
     pub others: Vec<String>,
 }
 
+impl std::fmt::Debug for Inspection {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Inspection")
+            .field("log_id", &self.log_id)
+            .field("cursors", &self.cursors)
+            .field("durable", &self.durable)
+            .field("consumers", &self.consumers)
+            .field("segments", &self.segments)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The result of reading the file of cursors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CursorsState {

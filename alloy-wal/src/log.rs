@@ -59,6 +59,16 @@ pub struct Log {
     recovery: Recovery,
 }
 
+impl std::fmt::Debug for Log {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Log")
+            .field("location", &self.storage().location())
+            .field("watermarks", &self.watermarks())
+            .finish_non_exhaustive()
+    }
+}
+
 /// The mutable state of the log, behind its lock.
 pub(crate) struct State {
     pub(crate) watermarks: Watermarks,

@@ -30,6 +30,15 @@ pub struct MemoryLog {
     state: Mutex<State>,
 }
 
+impl std::fmt::Debug for MemoryLog {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("MemoryLog")
+            .field("watermarks", &self.watermarks())
+            .finish_non_exhaustive()
+    }
+}
+
 #[derive(Default)]
 struct State {
     watermarks: Watermarks,

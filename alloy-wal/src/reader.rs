@@ -39,6 +39,7 @@ use crate::{ConsumerId, Gap, Item, Log, Position, Read, Record, Result, Start, W
 /// log.close()
 /// # }
 /// ```
+#[derive(Debug)]
 pub struct Reader<W = Arc<Log>> {
     log: W,
     consumer: ConsumerId,

@@ -42,6 +42,7 @@ impl Access {
 
 /// A directory of the operating system. It is locked against other logs as long as this value
 /// lives.
+#[derive(Debug)]
 pub struct FileStorage {
     directory: PathBuf,
     access: Access,

@@ -47,6 +47,7 @@ const SMALL_WRITE_BYTES: usize = 256 << 10;
 /// log.append_written(&[b"one"], 0)?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[derive(Debug)]
 pub struct MappedStorage(FileStorage);
 
 impl MappedStorage {
