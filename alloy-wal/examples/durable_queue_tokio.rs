@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use alloy_wal::{Log, Options, Policy, Position, Read, Reader, Result, Start, Wal};
+use alloy_wal::{Appender, Log, Options, Policy, Position, Read, Reader, Result, Start, Wal};
 use tokio::task::{JoinSet, block_in_place, spawn_blocking};
 
 const RECORDS: u64 = 200;
@@ -16,37 +16,21 @@ const IN_FLIGHT: usize = 8;
 #[derive(Clone)]
 struct Queue {
     log: Arc<Log>,
+    appender: Appender,
 }
 
 impl Queue {
-    /// Returns when the record is durable. A full log is waited for: this is `Policy::Block`, for async code.
+    /// Returns when the record is durable. Those who wait at the same time share one sync.
     async fn push(&self, record: Vec<u8>) -> Result<Position> {
         loop {
-            let seen = self.log.watermarks();
-            // Appending only copies memory, so it may run on the executor.
-            match self.log.append(&[&record], now_ms()) {
-                Ok(position) => {
-                    self.durable(position.end).await?;
-                    return Ok(position.start);
-                }
+            match self.appender.append(&[&record], now_ms()).await {
+                // The consumer is behind. The next attempt frees what it has acknowledged by then.
                 Err(error) if error.is_full() => {
-                    self.log.changed(&seen).await;
+                    tokio::time::sleep(Duration::from_millis(50)).await
                 }
-                Err(error) => return Err(error),
+                appended => return Ok(appended?.start),
             }
         }
-    }
-
-    /// Waits until everything below `end` is on the device. Those who wait at the same time share one sync.
-    async fn durable(&self, end: Position) -> Result<()> {
-        while self.log.watermarks().durable < end {
-            let log = self.log.clone();
-            // Syncing waits for the disk: on a thread that may.
-            spawn_blocking(move || log.sync())
-                .await
-                .expect("sync does not panic")?;
-        }
-        Ok(())
     }
 }
 
@@ -58,9 +42,10 @@ async fn main() -> Result<()> {
         policy: Policy::Refuse,
         ..Options::default()
     };
-    let queue = Queue {
-        log: Arc::new(Log::open(&directory, options)?),
-    };
+    let log = Arc::new(Log::open(&directory, options)?);
+    let (appender, writer) = Appender::new(log.clone());
+    std::thread::spawn(|| writer.run());
+    let queue = Queue { log, appender };
     let limit = Read {
         items: IN_FLIGHT,
         ..Read::default()
@@ -98,7 +83,7 @@ async fn main() -> Result<()> {
         while let Some(job) = jobs.join_next().await {
             job.expect("no job panics")?;
         }
-        reader.acknowledge(&batch)?; // Gaps, too; and it is noted on disk.
+        block_in_place(|| reader.acknowledge(&batch))?; // Gaps, too; and it is noted on disk.
     }
     while let Some(producer) = producers.join_next().await {
         producer.expect("no producer panics")?;

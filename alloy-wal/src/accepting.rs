@@ -14,7 +14,8 @@ impl Log {
     /// the batch is not in the log, so repeating the call does not double it.
     ///
     /// If the log or the disk is full, the call frees the segments that all consumers have passed,
-    /// and tries once more.
+    /// and tries once more. The call may wait for the disk, so async tasks use an
+    /// [`Appender`](crate::Appender).
     ///
     /// # Errors
     /// The errors of [`append`](Wal::append) and [`write`](Wal::write). [`Error::StillStaged`] is the

@@ -138,6 +138,21 @@ pub enum Error {
         /// The promise that the file system or the kernel does not make.
         reason: String,
     },
+    /// [`Appender::append`](crate::Appender::append) has put the batch into the log, but could not
+    /// sync it. The next successful sync makes it durable, and appending it again doubles it. Do not
+    /// save progress that depends on it before that.
+    #[error("the records {positions:?} are in the log, but not durable: {source}")]
+    #[non_exhaustive]
+    NotDurable {
+        /// The positions of the batch.
+        positions: Range<Position>,
+        /// The error of the sync.
+        source: Box<Error>,
+    },
+    /// The [`Writer`](crate::Writer) of an appender was dropped, or its thread has panicked. The batch
+    /// may be in the log only after a panic. Create a new appender, and run its writer.
+    #[error("the writer of the appender is gone: run it on a thread (Writer::run)")]
+    WriterGone,
 }
 
 /// The limit that refused a batch.

@@ -2,6 +2,13 @@
 //!
 #![doc = include_str!("../README.md")]
 //!
+//! # Where to begin
+//!
+//! [`Log::open`] opens a log with [`Options`]. Threads append with [`Log::append_written`], and
+//! async tasks with an [`Appender`]. A [`Reader`] hands out each [`Batch`] for one consumer. The
+//! trait [`Wal`] has the remaining calls, such as `sync` and `release`. All other types serve
+//! storages of your own ([`Storage`]), tools ([`Inspection`]) and tests ([`MemoryLog`]).
+//!
 //! # What survives what
 //!
 //! | event | staged | written | durable | noted cursors | saved cursors |
@@ -40,14 +47,15 @@
 //! With `None`, `write` syncs as soon as more than [`Options::max_unsynced_bytes`] (at most a
 //! segment) are unsynced, because unsynced records are kept in memory. With `Commit`, a caller can
 //! also wait until [`poll_watermarks`](Wal::poll_watermarks) shows that `durable` has reached the
-//! end of its batch.
+//! end of its batch. These calls may wait for the disk. Async tasks use an [`Appender`] instead,
+//! which has the level `Commit`.
 //!
 //! # When the log is full
 //!
 //! The log itself applies [`Policy::Refuse`] and [`Policy::DropOldest`]. To block instead, a thread
-//! calls [`append_blocking`](Wal::append_blocking). Async code does the same by hand: take the
-//! watermarks before the call, and after an error for which [`is_full`](Error::is_full) is true,
-//! await [`Log::changed`] and append again (`examples/durable_queue_tokio.rs` in this package).
+//! calls [`append_blocking`](Wal::append_blocking). Async code repeats [`Appender::append`] after
+//! a pause, while [`is_full`](Error::is_full) is true for its error (`examples/durable_queue_tokio.rs`
+//! in this package).
 //!
 //! # When the disk is full, read-only or fails
 //!
@@ -116,6 +124,7 @@
 //! | --- | --- |
 //! | `wal.rs` | the trait, and the types it uses |
 //! | `reader.rs` | the loop of a consumer: read a batch, acknowledge it, wait for the next |
+//! | `appender.rs` | appending from async tasks, through a thread of the caller |
 //! | `log.rs`, `accepting.rs`, `commit.rs`, `rewrite.rs`, `read.rs`, `housekeeping.rs`, `draining.rs`, `closing.rs` | the log on disk |
 //! | `staging.rs`, `pool.rs` | records that are not yet on disk, recently written records, and their memory |
 //! | `segment.rs`, `frame.rs`, `segment_reader.rs` | the format on disk, and its reader |
@@ -128,6 +137,7 @@
 //! | `memory.rs` | an implementation of the trait without a disk |
 //! | `storage.rs`, `storage/` | the interface to the disk, with system calls or memory mappings |
 //! | `faulty_storage.rs`, `conformance.rs` | feature `testing`: a disk with seeded faults, and tests of the contract |
+#![warn(missing_debug_implementations)]
 #![cfg_attr(not(feature = "mmap"), forbid(unsafe_code))]
 #![cfg_attr(feature = "mmap", deny(unsafe_code))]
 
@@ -136,6 +146,7 @@ mod options;
 mod wal;
 
 mod accepting;
+mod appender;
 mod closing;
 mod commit;
 mod draining;
@@ -168,6 +179,7 @@ pub mod conformance;
 #[cfg(feature = "testing")]
 mod faulty_storage;
 
+pub use appender::{Appender, Writer};
 pub use error::{Error, Limit, Result};
 #[cfg(feature = "testing")]
 pub use faulty_storage::{Crash, FaultyStorage, Operation};

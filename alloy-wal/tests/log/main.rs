@@ -8,6 +8,7 @@
 mod backend;
 mod common;
 
+mod appending;
 mod conformance;
 mod crashes;
 mod damage;
