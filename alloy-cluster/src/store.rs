@@ -37,4 +37,9 @@ pub trait StateStore: Send + 'static {
 
     /// Saves the other members. After a restart, the keys wait for them, because they may have newer states.
     fn save_members(&mut self, members: &Hint) -> io::Result<()>;
+
+    /// Describes the damage that `load` has skipped, if any. A worker reports it, and goes on with the intact states.
+    fn damage(&self) -> Option<String> {
+        None
+    }
 }

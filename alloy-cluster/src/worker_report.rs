@@ -66,6 +66,13 @@ pub enum WorkerReportKind {
         /// The error of the store.
         reason: String,
     },
+    /// The store was damaged. The keys whose states are lost start with older ones, with copies of other members, or
+    /// without a state.
+    #[non_exhaustive]
+    StoreDamaged {
+        /// The damage, as the store describes it.
+        reason: String,
+    },
 }
 
 impl fmt::Display for WorkerReport {
@@ -120,6 +127,12 @@ impl fmt::Display for WorkerReport {
             }
             WorkerReportKind::StoreFails { reason } => {
                 write!(formatter, "cannot save the states, trying again: {reason}")
+            }
+            WorkerReportKind::StoreDamaged { reason } => {
+                write!(
+                    formatter,
+                    "some keys may repeat work, because the store is damaged: {reason}"
+                )
             }
             WorkerReportKind::StoreRecovered => write!(formatter, "the states are saved again"),
             WorkerReportKind::MembersNotSaved { reason } => {

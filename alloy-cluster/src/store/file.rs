@@ -4,8 +4,9 @@
 //! | ALSTATE1 | record ...
 //! record: | length of the state (u32) | key (u64) | term (u64) | sequence (u64) | state | XXH64 of all before (u64) |
 //! ```
-//! Changed states are appended, and the last record of a key is valid. The file ends at the first damaged record. It is
-//! written anew at each start, and whenever most of it is outdated.
+//! Changed states are appended, and the last record of a key is valid. After damage, reading continues at the next
+//! intact record. The file is written anew at each start, and whenever most of it is outdated. A damaged file is first
+//! kept as `states.log.HASH.damaged`.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -15,9 +16,9 @@ use bytes::{Buf, BufMut, Bytes};
 use twox_hash::XxHash64;
 
 use super::SavedState;
-use crate::Version;
+use crate::{STATE_BYTES_MAX, Version};
 
-const FILE: &str = "states.log";
+pub(super) const FILE: &str = "states.log";
 /// The first bytes of the file. The digit is the version of the format.
 const MAGIC: &[u8] = b"ALSTATE1";
 /// The length of a record before its state.
@@ -33,6 +34,16 @@ pub struct StateFile {
     /// `None` until the file is written anew, because its end may be damaged.
     file: Option<File>,
     appended_bytes: usize,
+    /// True once the file of an earlier process is known to be intact, or is kept under another name.
+    may_overwrite: bool,
+}
+
+/// The intact records of a file.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) records: Vec<SavedState>,
+    /// True if the file has other bytes too, or lacks its first ones.
+    pub(super) is_damaged: bool,
 }
 
 impl StateFile {
@@ -42,23 +53,54 @@ impl StateFile {
             path: folder.join(FILE),
             file: None,
             appended_bytes: 0,
+            may_overwrite: false,
         }
     }
 
-    /// Returns the records up to the first damaged one, oldest first. The last record of a key is valid. A missing file
-    /// has none.
+    /// Returns the intact records, oldest first. The last record of a key is valid. A missing file has none.
+    ///
+    /// # Errors
+    /// The file cannot be read, or nothing in it is intact. [`replace`](StateFile::replace) works even then.
     pub fn load(&self) -> io::Result<Vec<SavedState>> {
-        let content = match fs::read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            content => content?,
+        let Some(bytes) = self.bytes()? else {
+            return Ok(Vec::new());
         };
-        let Some(mut rest) = content.strip_prefix(MAGIC) else {
+        let records = decode(&bytes).records;
+        if records.is_empty() && !bytes.starts_with(MAGIC) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("{FILE} is damaged"),
             ));
-        };
-        Ok(std::iter::from_fn(|| take_record(&mut rest)).collect())
+        }
+        Ok(records)
+    }
+
+    /// Returns the intact records, and tells whether the file is damaged.
+    pub(super) fn read(&self) -> io::Result<Contents> {
+        Ok(self.bytes()?.as_deref().map(decode).unwrap_or_default())
+    }
+
+    fn bytes(&self) -> io::Result<Option<Vec<u8>>> {
+        match fs::read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            bytes => bytes.map(Some),
+        }
+    }
+
+    /// Gives a damaged file a second name, which depends on its content. A link needs no space.
+    fn keep_if_damaged(&self) -> io::Result<()> {
+        let bytes = self.bytes()?.unwrap_or_default();
+        if bytes.iter().all(|&byte| byte == 0) || !decode(&bytes).is_damaged {
+            return Ok(());
+        }
+        let hash = XxHash64::oneshot(0, &bytes);
+        let kept = self
+            .path
+            .with_added_extension(format!("{hash:016x}.damaged"));
+        if kept.exists() {
+            return Ok(());
+        }
+        fs::hard_link(&self.path, &kept).or_else(|_| replace(&kept, |file| file.write_all(&bytes)))
     }
 
     /// Returns true if the next write has to be [`StateFile::replace`]. `valid_bytes` is the length of all states.
@@ -66,9 +108,14 @@ impl StateFile {
         self.file.is_none() || self.appended_bytes > 4 * valid_bytes + SLACK_BYTES
     }
 
-    /// Replaces the file atomically and durably.
+    /// Replaces the file atomically and durably. If an earlier process has left it damaged, it is kept under a name that
+    /// ends in `.damaged`.
     pub fn replace(&mut self, records: impl IntoIterator<Item = SavedState>) -> io::Result<()> {
         self.file = None;
+        if !self.may_overwrite {
+            self.keep_if_damaged()?;
+            self.may_overwrite = true;
+        }
         replace(&self.path, |file| {
             let mut file = BufWriter::new(file);
             file.write_all(MAGIC)?;
@@ -115,7 +162,7 @@ pub(super) fn replace(
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    fs::create_dir_all(folder)?;
+    create_folder(folder)?;
     let temporary = path.with_added_extension("new");
     let written = File::create(&temporary).and_then(|mut file| {
         write(&mut file)?;
@@ -127,7 +174,29 @@ pub(super) fn replace(
             // If this fails as well, the next attempt overwrites the file.
             let _ = fs::remove_file(&temporary);
         })?;
-    // The new name is durable only after its folder is synced. Other systems cannot open a folder.
+    sync_folder(folder)
+}
+
+/// Creates a folder and its missing parents durably.
+pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
+    let missing = folder.ancestors().take_while(|path| !path.exists()).count();
+    if missing == 0 {
+        return Ok(());
+    }
+    fs::create_dir_all(folder)?;
+    let folder = folder.canonicalize()?;
+    for parent in folder.ancestors().skip(1).take(missing) {
+        match sync_folder(parent) {
+            // A user may be allowed to add to a folder, but not to open it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
+/// Makes the names in a folder durable. Systems other than Unix cannot open a folder.
+fn sync_folder(folder: &Path) -> io::Result<()> {
     if cfg!(unix) {
         File::open(folder)?.sync_all()
     } else {
@@ -149,9 +218,33 @@ fn encode(records: impl IntoIterator<Item = SavedState>) -> Vec<u8> {
     out
 }
 
-fn take_record(rest: &mut &[u8]) -> Option<SavedState> {
+fn decode(bytes: &[u8]) -> Contents {
+    let mut contents = Contents {
+        records: Vec::new(),
+        is_damaged: !bytes.starts_with(MAGIC),
+    };
+    let mut rest = bytes.get(MAGIC.len()..).unwrap_or_default();
+    let mut length_max = usize::MAX;
+    while !rest.is_empty() {
+        if let Some(record) = take_record(&mut rest, length_max) {
+            contents.records.push(record);
+            length_max = usize::MAX;
+        } else {
+            // The search tries each byte, so it computes no checksum of more than a handover's longest state.
+            contents.is_damaged = true;
+            length_max = STATE_BYTES_MAX;
+            rest = &rest[1..];
+        }
+    }
+    contents
+}
+
+fn take_record(rest: &mut &[u8], length_max: usize) -> Option<SavedState> {
     let length = u32::from_le_bytes(*rest.first_chunk()?) as usize;
-    let (mut record, mut after) = rest.split_at_checked(HEAD_BYTES + length)?;
+    if length > length_max {
+        return None;
+    }
+    let (mut record, mut after) = rest.split_at_checked(HEAD_BYTES.checked_add(length)?)?;
     if after.try_get_u64_le().ok()? != XxHash64::oneshot(0, record) {
         return None;
     }
@@ -178,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_or_damaged_gives_the_records_before_that_place() {
+    fn a_file_that_is_cut_or_damaged_gives_its_other_records() {
         let folder = tempfile::tempdir().unwrap();
         let mut file = StateFile::new(&folder.path().join("not/there/yet"));
         assert_eq!(file.load().unwrap(), []);
@@ -194,7 +287,9 @@ mod tests {
             let mut damaged = whole.clone();
             damaged[at] ^= 0x80;
             fs::write(&file.path, damaged).unwrap();
-            assert_eq!(file.load().unwrap(), before, "damaged at {at}");
+            let mut others = records.to_vec();
+            others.remove(before.len());
+            assert_eq!(file.load().unwrap(), others, "damaged at {at}");
         }
         fs::write(&file.path, "other").unwrap();
         assert!(file.load().is_err());

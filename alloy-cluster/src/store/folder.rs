@@ -1,11 +1,11 @@
 //! [`StateFolder`]: a [`StateStore`] in a folder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::file::{StateFile, replace};
+use super::file::{FILE, StateFile, create_folder, replace};
 use super::{SavedState, StateStore};
 use crate::{Hint, Key};
 
@@ -16,12 +16,18 @@ const LOCK: &str = "lock";
 ///
 /// The folder has the files `states.log` (a [`StateFile`]), `members` (a [`Hint`]) and `lock`. It takes about six times
 /// the size of the states at most, plus 72 bytes for each key and 1 MiB. After a crash or a failed write, the states of the last successful write are there.
+///
+/// Damage costs only the states that it hits, and is [reported](StateStore::damage). The damaged file is kept as
+/// `states.log.HASH.damaged` until somebody removes it. A file that is deleted, cut between two states or replaced by an
+/// older copy looks intact: its keys start with older states or with those of other members.
 #[derive(Debug)]
 pub struct StateFolder {
     path: PathBuf,
     file: StateFile,
     /// The valid states, from which the file is written anew. Their bytes are shared with the handover.
     states: BTreeMap<Key, SavedState>,
+    /// The names of the files that were found damaged.
+    damaged: BTreeSet<&'static str>,
     _lock: File,
 }
 
@@ -33,7 +39,7 @@ impl StateFolder {
     pub fn open(path: impl AsRef<Path>) -> io::Result<StateFolder> {
         let path = path.as_ref();
         let open = || {
-            fs::create_dir_all(path)?;
+            create_folder(path)?;
             let lock = File::options()
                 .create(true)
                 .append(true)
@@ -46,8 +52,9 @@ impl StateFolder {
                 TryLockError::Error(error) => error,
             })?;
             let file = StateFile::new(path);
-            let states = file
-                .load()?
+            let contents = file.read()?;
+            let states = contents
+                .records
                 .into_iter()
                 .map(|state| (state.0, state))
                 .collect();
@@ -55,6 +62,7 @@ impl StateFolder {
                 path: path.to_owned(),
                 file,
                 states,
+                damaged: contents.is_damaged.then_some(FILE).into_iter().collect(),
                 _lock: lock,
             })
         };
@@ -65,7 +73,13 @@ impl StateFolder {
 impl StateStore for StateFolder {
     fn load(&mut self) -> io::Result<(Hint, Vec<SavedState>)> {
         let members = match fs::read(self.path.join(MEMBERS)) {
-            Ok(bytes) => Hint::decode(&bytes),
+            Ok(bytes) => {
+                let members = Hint::decode(&bytes);
+                if members.members().is_empty() && bytes != members.encode() {
+                    self.damaged.insert(MEMBERS);
+                }
+                members
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Hint::default(),
             Err(error) => return Err(with_path(&self.path, &error)),
         };
@@ -94,6 +108,11 @@ impl StateStore for StateFolder {
             file.write_all(&members.encode())
         })
         .map_err(|error| with_path(&self.path, &error))
+    }
+
+    fn damage(&self) -> Option<String> {
+        let names = Vec::from_iter(self.damaged.iter().copied()).join(" and ");
+        (!names.is_empty()).then(|| format!("{}: cannot read all of {names}", self.path.display()))
     }
 }
 
@@ -131,6 +150,65 @@ mod tests {
         );
         drop(first);
         StateFolder::open(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn any_damage_costs_only_the_states_that_it_hits_and_the_file_is_kept() {
+        const RECORD_BYTES: usize = 36 + "state".len();
+        let states: Vec<SavedState> = (0..30).map(|key| state(key, "state")).collect();
+        for seed in 0..60_usize {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || StateFolder::open(folder.path()).unwrap();
+            open().save(&states, &[]).unwrap();
+            let whole = fs::read(folder.path().join(FILE)).unwrap();
+            let mut bytes = whole.clone();
+            let at = seed / 5 * 7919 % whole.len();
+            let block = at..whole.len().min(at + 100);
+            match seed % 5 {
+                0 => bytes[at] ^= 1 << (seed % 8),
+                1 => bytes[block].fill(0),
+                2 => bytes[block].fill(seed as u8),
+                3 => bytes.truncate(at),
+                _ => bytes[..=at].fill(0),
+            }
+            fs::write(folder.path().join(FILE), &bytes).unwrap();
+            let mut intact = states.clone();
+            intact.retain(|(key, ..)| {
+                let start = 8 + *key as usize * RECORD_BYTES;
+                bytes.get(start..start + RECORD_BYTES) == whole.get(start..start + RECORD_BYTES)
+            });
+            let is_cut_cleanly =
+                bytes.len() == 8 + intact.len() * RECORD_BYTES && whole.starts_with(&bytes);
+
+            let mut store = open();
+            assert_eq!(store.load().unwrap().1, intact, "seed {seed}");
+            assert_eq!(store.damage().is_none(), is_cut_cleanly, "seed {seed}");
+            store.save(&[], &[]).unwrap();
+            let mut files = fs::read_dir(folder.path()).unwrap();
+            assert!(
+                files.any(|file| fs::read(file.unwrap().path()).unwrap() == bytes),
+                "seed {seed}"
+            );
+            drop(store);
+            let mut store = open();
+            assert_eq!(
+                (store.load().unwrap().1, store.damage()),
+                (intact, None),
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_list_of_members_is_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut store = StateFolder::open(folder.path()).unwrap();
+        store.save_members(&Hint::default()).unwrap();
+        store.load().unwrap();
+        assert_eq!(store.damage(), None);
+        fs::write(folder.path().join(MEMBERS), [0; 9]).unwrap();
+        store.load().unwrap();
+        assert!(store.damage().unwrap().ends_with(MEMBERS));
     }
 
     #[test]

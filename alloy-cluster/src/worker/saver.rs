@@ -35,7 +35,11 @@ pub(super) struct Saver<'a> {
 impl<'a> Saver<'a> {
     /// Passes the saved states to the handover, which has to [expect](crate::Handover::expect_saved_states) them.
     pub(super) async fn load(shared: &'a Shared, store: Store) -> io::Result<Self> {
-        let (members, states) = call(store.clone(), |store| store.load()).await?;
+        let load = |store: &mut dyn StateStore| Ok((store.load()?, store.damage()));
+        let ((members, states), damage) = call(store.clone(), load).await?;
+        if let Some(reason) = damage {
+            shared.report(WorkerReportKind::StoreDamaged { reason });
+        }
         let stored = states.iter().map(|(key, ..)| *key).collect();
         shared.change(|handover, now| {
             handover.expect_members(now, &members);
