@@ -69,4 +69,18 @@ pub enum Error {
         /// The error of the store.
         source: std::io::Error,
     },
+    /// The node listens on all addresses of its machine, and nothing tells which of them the other members can
+    /// reach. Put that address into [`ClusterConfig::node`](crate::ClusterConfig::node).
+    #[error(
+        "cannot tell which address of this machine the other members reach (found {candidates:?}): set the address to advertise"
+    )]
+    #[non_exhaustive]
+    Advertise {
+        /// The addresses that are equally likely.
+        candidates: Vec<std::net::IpAddr>,
+    },
+    /// The node's [`Driver`](crate::Driver) was dropped or has ended while a worker ran. The worker has aborted its jobs,
+    /// and other members take its keys. Bind a new node, and run its driver as long as its workers.
+    #[error("the driver of the node is gone: keep Driver::run running as long as the workers")]
+    DriverGone,
 }

@@ -92,6 +92,15 @@ pub struct Worker<T = Key> {
     settings: Settings,
 }
 
+impl<T> std::fmt::Debug for Worker<T> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Worker")
+            .field("handle", &self.handle)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The part of a worker that does not depend on the type of its items.
 struct Settings {
     incoming: Option<mpsc::Receiver<Incoming>>,
@@ -231,6 +240,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
     /// # Errors
     /// - [`Error::IncomingTaken`], [`Error::WorkerExists`] and [`Error::Length`], before anything has started.
     /// - [`Error::NameTaken`] if a newer process has taken this node's name.
+    /// - [`Error::DriverGone`] if the driver was dropped or has ended. The jobs are aborted at once.
     /// - [`Error::Store`] if the store cannot be read, or if the last save fails and the keys were not handed over.
     pub async fn run<F, W>(self, work: F, until: impl Future) -> Result<Departure, Error>
     where
@@ -297,6 +307,13 @@ async fn run(
             stop_patience.min(stop_patience_max(&shared)),
         );
         let session = Session::new(&shared, &registration, jobs).run(until, patience);
+        let session = async {
+            tokio::select! {
+                biased;
+                () = shared.cluster.driver_gone() => Err(Error::DriverGone),
+                departure = session => Ok(departure),
+            }
+        };
         io::Result::Ok(save_during(saver, session).await)
     };
     let (departure, saved) = tokio::select! {
@@ -311,6 +328,7 @@ async fn run(
             other: other.clone(),
         });
     }
+    let departure = departure?;
     match saved {
         Err(source) if departure != Departure::HandedOver => Err(store_error(source)),
         _ => Ok(departure),
@@ -324,10 +342,10 @@ fn stop_patience_max(shared: &Shared) -> Duration {
 }
 
 /// Saves the states while a session runs, and once more after it. Returns the results of the session and of that save.
-async fn save_during(
+async fn save_during<T>(
     saver: Option<Saver<'_>>,
-    session: impl Future<Output = Departure>,
-) -> (Departure, io::Result<()>) {
+    session: impl Future<Output = T>,
+) -> (T, io::Result<()>) {
     let Some(saver) = saver else {
         return (session.await, Ok(()));
     };

@@ -1,6 +1,6 @@
 //! [`Cluster`], the handle to a running node, and [`bind`], which creates it.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::members::event::ClusterEvent;
+use crate::net::address::advertised_ip;
 use crate::net::counters::{Counters, Stats, Traffic};
 use crate::net::driver::{Driver, Parts};
 use crate::net::link::Incoming;
@@ -43,7 +44,8 @@ pub struct ClusterConfig {
     pub name: String,
     /// This node. The other members use its address. Port 0 is replaced by the port that was bound.
     /// An unspecified IP address is replaced by the one that this machine uses to reach the first
-    /// address in `join`, or by 127.0.0.1 if there is none or it cannot be resolved.
+    /// address in `join`. If there is none or it cannot be resolved, it is replaced by the machine's
+    /// own address, and [`bind`] returns [`Error::Advertise`] if the machine has several.
     pub node: Node,
     /// The failure domain, at most 64 bytes. Empty means unknown.
     pub zone: String,
@@ -112,6 +114,7 @@ impl ClusterConfig {
 }
 
 /// The UDP address or socket on which this node receives datagrams.
+#[derive(Debug)]
 pub enum Listen {
     /// Binds this address. Port 0 selects a free port.
     Address(SocketAddr),
@@ -164,7 +167,7 @@ pub async fn bind(
                     port: bound.port(),
                     dns_server: config.dns_server,
                 };
-                outward_ip(places.first(), lookup).await
+                advertised_ip(ip, places.first(), lookup).await?
             }
             ip => ip,
         };
@@ -229,23 +232,6 @@ async fn bind_udp(address: SocketAddr) -> Result<Udp, Error> {
     Udp::bind(address)
         .await
         .map_err(|source| Error::Bind { address, source })
-}
-
-/// Returns the local address that this machine would send from. Connecting a UDP socket sends
-/// nothing, it only selects the route.
-async fn outward_ip(join: Option<&Place>, lookup: Lookup) -> IpAddr {
-    let ask = async {
-        let towards = join?.resolve(lookup).await.ok()?.into_iter().next()?;
-        let from = if towards.is_ipv4() {
-            "0.0.0.0:0"
-        } else {
-            "[::]:0"
-        };
-        let socket = UdpSocket::bind(from).await.ok()?;
-        socket.connect(towards).await.ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    ask.await.unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
 fn assemble(
@@ -333,6 +319,15 @@ pub struct Cluster {
     event_sender: mpsc::WeakSender<ClusterEvent>,
     counters: Arc<Counters>,
     pub(crate) workers: Arc<Workers>,
+}
+
+impl std::fmt::Debug for Cluster {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Cluster")
+            .field("node", &self.me)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Cluster {
@@ -511,6 +506,11 @@ impl Cluster {
     /// Returns the newer process that runs under this node's name, if this node has withdrawn.
     pub(crate) fn namesake(&self) -> Option<&Node> {
         self.counters.namesake.get()
+    }
+
+    /// Waits until the driver has ended or was dropped.
+    pub(crate) async fn driver_gone(&self) {
+        self.commands.closed().await;
     }
 
     /// Sends a command and waits until it is acknowledged. Returns at once if the driver has ended.

@@ -92,6 +92,15 @@ pub struct Driver {
     has_checks: bool,
 }
 
+impl std::fmt::Debug for Driver {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Driver")
+            .field("view", &self.swim.view())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Driver {
     pub(crate) fn new(config: ClusterConfig, parts: Parts) -> Self {
         let Parts {

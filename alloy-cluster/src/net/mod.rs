@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `cluster.rs` | the handle to a running node, and `bind` |
+//! | `address.rs` | the address that a node tells the others |
 //! | `driver.rs` | the sockets and the clock around the membership protocol |
 //! | `transport.rs` | the trait `Transport` |
 //! | `udp.rs` | a transport over UDP |
@@ -13,6 +14,8 @@
 //! | `findings.rs` | the faults that checks have found |
 //! | `counters.rs` | counters that the handle, the driver and the links share |
 
+#[cfg(feature = "tokio")]
+mod address;
 #[cfg(feature = "tokio")]
 pub(crate) mod cluster;
 #[cfg(feature = "tokio")]

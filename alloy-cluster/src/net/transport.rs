@@ -13,7 +13,6 @@ use async_trait::async_trait;
 /// 2. `send` hands the datagram over and does not wait for the receiver. If the receiver does not exist, later calls of
 ///    `send` must still work.
 /// 3. `local_address` returns the address at which other nodes on the same network reach this end.
-/// 3. `local_address` is where this end is reached by those on the same network.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
     /// Returns the address on which this end listens.

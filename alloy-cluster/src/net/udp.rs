@@ -9,6 +9,7 @@ use tokio::net::UdpSocket;
 use crate::Transport;
 
 /// A transport that uses one UDP socket.
+#[derive(Debug)]
 pub struct Udp {
     socket: UdpSocket,
     address: SocketAddr,

@@ -16,6 +16,15 @@ pub struct WorkerHandle<T = Key> {
     items: Arc<Mutex<Items<T>>>,
 }
 
+impl<T> std::fmt::Debug for WorkerHandle<T> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("WorkerHandle")
+            .field("name", &self.shared.name)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The items that the jobs get.
 pub(super) enum Items<T> {
     /// Each key is its own item.

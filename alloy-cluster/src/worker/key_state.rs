@@ -23,6 +23,16 @@ pub struct KeyState {
     pub(super) signal: StopSignal,
 }
 
+impl std::fmt::Debug for KeyState {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("KeyState")
+            .field("key", &self.key)
+            .field("origin", &self.origin)
+            .finish_non_exhaustive()
+    }
+}
+
 impl KeyState {
     /// Returns the key, by which [reports](crate::WorkerReport) name the job.
     pub fn key(&self) -> Key {
@@ -64,6 +74,9 @@ impl KeyState {
     }
 
     /// Saves a new state. It does nothing once the key has moved on.
+    ///
+    /// The state reaches other members and the store by itself. So save progress only when its results are durable, or a
+    /// power loss may keep the progress and lose the results.
     ///
     /// # Errors
     /// [`Error::Length`] if it is longer than [`STATE_BYTES_MAX`]. The last state stays.
