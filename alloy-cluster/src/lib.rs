@@ -16,6 +16,7 @@
 //! [`Timing::isolation_patience`]. With a [`Hint`] of the last view, the same protection applies
 //! after a restart. A [`KeyRing`] encrypts packets and streams. Members are found by addresses, DNS
 //! names (A, AAAA, SRV) and files. All of these are looked up again at regular intervals.
+#![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
 // Each folder begins with a table of its files.

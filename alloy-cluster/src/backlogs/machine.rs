@@ -70,6 +70,15 @@ pub struct Backlogs {
     outgoing: VecDeque<(NodeName, Bytes)>,
 }
 
+impl std::fmt::Debug for Backlogs {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Backlogs")
+            .field("me", &self.me)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The wait of a node that may have missed reports.
 struct Recovery {
     since: Instant,

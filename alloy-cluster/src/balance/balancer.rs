@@ -64,6 +64,16 @@ pub struct Balancer {
     outbox: VecDeque<(NodeName, Bytes)>,
 }
 
+impl std::fmt::Debug for Balancer {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Balancer")
+            .field("me", &self.me)
+            .field("load", &self.load)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The load of an active member.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]

@@ -84,6 +84,15 @@ pub struct HandoverDriver<'a, G> {
     balancer: Balancer,
 }
 
+impl<G> std::fmt::Debug for HandoverDriver<'_, G> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("HandoverDriver")
+            .field("view", &self.view)
+            .finish_non_exhaustive()
+    }
+}
+
 impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// Creates a driver, and passes the current view to the groups. `cluster` sends the messages; it is `None` if there
     /// is no network, as with [`Solo`](crate::Solo).

@@ -94,6 +94,16 @@ pub struct Handover {
     forget_at: Option<Instant>,
 }
 
+impl std::fmt::Debug for Handover {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Handover")
+            .field("me", &self.me)
+            .field("keys", &self.entries.len())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Handover {
     /// Creates a handover without keys and without members.
     pub fn new(me: NodeName, options: HandoverOptions, sharder: Arc<dyn Sharder>) -> Self {

@@ -46,6 +46,15 @@ pub struct Solo {
     state: Mutex<SoloState>,
 }
 
+impl std::fmt::Debug for Solo {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Solo")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
 struct SoloState {
     view: Arc<View>,
     /// The tasks that wait in `changed`. The list is emptied at each change, and each task

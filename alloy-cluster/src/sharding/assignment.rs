@@ -46,6 +46,16 @@ pub struct Assignment {
     costs: HashMap<Key, u32>,
 }
 
+impl std::fmt::Debug for Assignment {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Assignment")
+            .field("view", &self.view)
+            .field("keys", &self.keys.len())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Assignment {
     /// Creates an assignment without keys and without active members.
     pub fn new(sharder: Arc<dyn Sharder>) -> Self {

@@ -26,6 +26,12 @@ pub struct Ring {
     built: Mutex<VecDeque<Arc<Built>>>,
 }
 
+impl std::fmt::Debug for Ring {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Ring").finish_non_exhaustive()
+    }
+}
+
 impl Ring {
     /// Creates a ring that is built at its first use.
     pub fn new() -> Self {

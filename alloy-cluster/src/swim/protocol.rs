@@ -102,6 +102,15 @@ pub struct Swim {
     random: StdRng,
 }
 
+impl std::fmt::Debug for Swim {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Swim")
+            .field("view", &self.view())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Swim {
     /// Creates a node that knows no other members yet.
     pub fn new(now: Instant, config: SwimConfig) -> Result<Self, Error> {

@@ -64,6 +64,15 @@ pub struct Network {
     next_port: u32,
 }
 
+impl std::fmt::Debug for Network {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Network")
+            .field("nodes", &self.nodes.keys())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Network {
     /// Creates a network without nodes. All nodes will know the keys from 0 to `keys`, exclusive.
     pub fn new(options: NetworkOptions, keys: Key) -> Self {
