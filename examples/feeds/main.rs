@@ -1,9 +1,10 @@
 //! Processes share feeds, keep their entries in a log, and print them. `alloy-bin/tests/system/libraries.py` has the drills.
-use std::{net::SocketAddr, sync::Arc, time::Duration, time::UNIX_EPOCH};
+use std::{net::SocketAddr, sync::Arc, thread, time::Duration, time::UNIX_EPOCH};
 
 use alloy_cluster::*;
-use alloy_wal::{Log, Options, Reader, Start};
+use alloy_wal::{Appender, Log, Options, Reader, Start};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::signal::unix::{SignalKind, signal};
 
 async fn fetch(url: &str, number: u64) -> Option<Vec<u8>> {
     let mut stream = tokio::net::TcpStream::connect(url.split('/').next()?)
@@ -17,7 +18,7 @@ async fn fetch(url: &str, number: u64) -> Option<Vec<u8>> {
     (stream.read_to_end(&mut entry).await.ok()? > 0).then_some(entry) // No timeout: this can hang.
 }
 
-async fn poll(url: String, state: KeyState, stop: StopSignal, log: Arc<Log>) {
+async fn poll(url: String, state: KeyState, stop: StopSignal, wal: Appender) {
     let mut next = state
         .bytes()
         .and_then(|bytes| bytes.first_chunk().copied())
@@ -27,32 +28,46 @@ async fn poll(url: String, state: KeyState, stop: StopSignal, log: Arc<Log>) {
             continue;
         };
         let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let append = || {
-            log.append_written(&[&entry], now_ms)
-                .inspect_err(|error| eprintln!("{error}"))
-        };
-        if state.may_act() && append().is_ok() {
-            next += 1; // The feed advances only when the log has its entry.
-            state
-                .save(next.to_le_bytes().to_vec())
-                .expect("eight bytes are short enough");
+        if !state.may_act() {
+            continue; // Another member may have the feed by now.
+        }
+        if let Err(error) = wal.append(&[&entry], now_ms).await {
+            eprintln!("{error}");
+            continue;
+        }
+        next += 1; // The feed advances only when its entry is durable.
+        state
+            .save(next.to_le_bytes().to_vec())
+            .expect("eight bytes are short enough");
+    }
+}
+
+/// Prints the entries until the log is closed. Reading may wait for the disk, so it has a thread.
+fn deliver(mut reader: Reader) {
+    loop {
+        match print_batch(&mut reader) {
+            Ok(()) => {}
+            Err(error) if error.is_failed() => return,
+            Err(error) => {
+                eprintln!("{error}");
+                thread::sleep(Duration::from_millis(200));
+            }
         }
     }
 }
 
-async fn deliver(mut reader: Reader) -> alloy_wal::Result<()> {
-    loop {
-        reader.changed().await;
-        let Some(batch) = reader.next_batch()? else {
-            continue;
-        };
-        batch
-            .records()
-            .for_each(|record| println!("{}", String::from_utf8_lossy(&record.payload)));
-        reader
-            .acknowledge(&batch)
-            .unwrap_or_else(|error| eprintln!("{error}"));
+fn print_batch(reader: &mut Reader) -> alloy_wal::Result<()> {
+    reader.wait_changed(Duration::MAX);
+    let Some(batch) = reader.next_batch()? else {
+        return Ok(());
+    };
+    for gap in batch.gaps() {
+        eprintln!("entries are lost: {gap:?}");
     }
+    for record in batch.records() {
+        println!("{}", String::from_utf8_lossy(&record.payload));
+    }
+    reader.acknowledge(&batch)
 }
 
 #[tokio::main]
@@ -66,21 +81,31 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ..Options::default()
     };
     let log = Arc::new(Log::open(format!("{folder}/log"), options)?);
-    tokio::spawn(deliver(Reader::new(log.clone(), "output", Start::Oldest)?));
+    let reader = Reader::new(log.clone(), "output", Start::Oldest)?;
+    thread::spawn(|| deliver(reader));
+    let (wal, writer) = Appender::new(log.clone());
+    thread::spawn(|| writer.run());
+
     let listen: SocketAddr = listen.parse()?;
     let mut config = ClusterConfig::new("feeds", Node::new(name.as_str(), listen));
     config.join = join.split(',').map(str::to_owned).collect();
     let (cluster, driver) = bind(config, listen, LinkListen::Own).await?;
     tokio::spawn(driver.run());
     tokio::spawn(cluster.for_each_event(|event| eprintln!("{event:?}")));
+
+    let mut terminate = signal(SignalKind::terminate())?;
+    let until = async {
+        tokio::select! {
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
+        }
+    };
     let feeds = urls.iter().map(|url| (Key::of(url), url.clone()));
-    let worker = Worker::with_items(cluster, "feeds", feeds).with_store(StateFolder::open(folder)?);
-    let (worker, entries) = (
-        worker.with_stop_patience(Duration::from_secs(3)),
-        log.clone(),
-    );
-    let work = move |url, state, stop| poll(url, state, stop, entries.clone());
-    eprintln!("{:?}", worker.run(work, tokio::signal::ctrl_c()).await?);
+    let worker = Worker::with_items(cluster, "feeds", feeds)
+        .with_store(StateFolder::open(folder)?)
+        .with_stop_patience(Duration::from_secs(3));
+    let work = move |url, state, stop| poll(url, state, stop, wal.clone());
+    eprintln!("{:?}", worker.run(work, until).await?);
     log.drained().await?;
     Ok(log.close()?)
 }

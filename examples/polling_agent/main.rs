@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use alloy_cluster::{ClusterConfig, Key, KeyState, LinkListen, Node, StopSignal, Worker, bind};
-use alloy_wal::{Batch, Log, Options, Reader, Start, Wal};
+use alloy_wal::{Appender, Batch, Log, Options, Reader, Start, Wal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 #[cfg(test)]
@@ -30,7 +31,7 @@ fn now_ms() -> u64 {
 }
 
 /// Polls a job once in every slot. Its state is the first slot that is not polled yet.
-async fn poll(job: Key, state: KeyState, stop: StopSignal, log: Arc<Log>) {
+async fn poll(job: Key, state: KeyState, stop: StopSignal, wal: Appender) {
     let shift = job * SLOT_MS / JOBS; // So that the jobs do not all have the same moment.
     let current = || (now_ms() - shift) / SLOT_MS;
     let next = state
@@ -45,13 +46,12 @@ async fn poll(job: Key, state: KeyState, stop: StopSignal, log: Arc<Log>) {
             return;
         }
         let result = format!("{job} {slot} {} {}", std::process::id(), now_ms());
-        while log.append(&[result.as_bytes()], now_ms()).is_err() {
-            sleep(RETRY_PAUSE).await; // The log is full: the sink is behind.
+        if let Err(error) = wal.append(&[result.as_bytes()], now_ms()).await {
+            eprintln!("{error}"); // The sink is behind, or the disk fails.
+            sleep(RETRY_PAUSE).await;
+            continue;
         }
-        while log.write().is_err() {
-            sleep(RETRY_PAUSE).await; // The disk fails. Nothing is lost: the next call writes it.
-        }
-        slot += 1;
+        slot += 1; // The job advances only when its result is durable.
         state
             .save(slot.to_le_bytes().to_vec())
             .expect("eight bytes are short enough");
@@ -77,19 +77,23 @@ async fn deliver(sink: &str, batch: &Batch) -> io::Result<()> {
     }
 }
 
-/// Delivers what is in the log, until the log is closed.
+/// Delivers what is in the log, until the log is closed. The calls that may wait for the disk give
+/// their thread's other tasks away first.
 async fn deliver_all(log: Arc<Log>, sink: String) -> alloy_wal::Result<()> {
-    let mut reader = Reader::new(log.clone(), "sink", Start::Oldest)?;
+    let mut reader = block_in_place(|| Reader::new(log.clone(), "sink", Start::Oldest))?;
     let mut released = Instant::now();
     loop {
-        while let Some(batch) = reader.next_batch()? {
+        while let Some(batch) = block_in_place(|| reader.next_batch())? {
+            for gap in batch.gaps() {
+                eprintln!("results are lost: {gap:?}");
+            }
             while deliver(&sink, &batch).await.is_err() {
                 sleep(RETRY_PAUSE).await;
             }
-            reader.acknowledge(&batch)?;
+            block_in_place(|| reader.acknowledge(&batch))?;
         }
         if released.elapsed() > Duration::from_secs(10) {
-            log.release(now_ms())?; // It may wait for the disk: this program has threads to spare.
+            block_in_place(|| log.release(now_ms()))?;
             released = Instant::now();
         }
         reader.changed().await;
@@ -111,8 +115,9 @@ async fn run(arguments: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     tokio::spawn(driver.run());
 
     let mut terminate = signal(SignalKind::terminate())?;
-    let results = log.clone();
-    let work = move |job, state, stop| poll(job, state, stop, results.clone());
+    let (wal, writer) = Appender::new(log.clone());
+    std::thread::spawn(|| writer.run());
+    let work = move |job, state, stop| poll(job, state, stop, wal.clone());
     let departure = Worker::new(cluster, "polls", 0..JOBS)
         .run(work, terminate.recv())
         .await?;
