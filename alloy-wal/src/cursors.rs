@@ -275,7 +275,7 @@ pub(crate) enum Found {
     /// There is a file, but none of its slots is intact.
     Damaged,
     /// The file has an intact slot.
-    Saved(Saved, CursorFile),
+    Saved(Box<Saved>, CursorFile),
 }
 
 /// The names of a file, and whether it is synced.
@@ -348,7 +348,7 @@ impl CursorFile {
             Condition::Outdated
         };
         Ok(Found::Saved(
-            saved,
+            Box::new(saved),
             CursorFile {
                 place: CURSORS_PLACE,
                 file,

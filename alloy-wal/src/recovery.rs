@@ -115,7 +115,7 @@ pub(crate) fn recover(shared: &Arc<dyn Storage>, options: &Options) -> Result<Re
         .list()
         .map_err(|error| Error::io("list", storage.location(), error))?;
     let (saved, cursor_file) = match CursorFile::find(storage, &names)? {
-        Found::Saved(saved, file) => (Some(saved), Some(file)),
+        Found::Saved(saved, file) => (Some(*saved), Some(file)),
         Found::Damaged => {
             report.cursors_lost = true;
             (None, None)
