@@ -197,7 +197,7 @@ impl Log {
     pub fn open_on(storage: Arc<dyn Storage>, options: Options) -> Result<Log> {
         let options = options.fitted()?;
         let found = recovery::recover(&storage, &options)?;
-        let next = found.next;
+        let next = found.end.durable;
         let released = found.report.positions.start;
         let next_spare = found
             .spares
@@ -212,21 +212,6 @@ impl Log {
             .iter()
             .map(|range| range.end - range.start)
             .sum();
-        let last = found
-            .segments
-            .back()
-            .filter(|last| last.extent().end == next);
-        let hint = last.map_or(
-            Hint {
-                durable: next,
-                ..Hint::default()
-            },
-            |last| Hint {
-                durable: next,
-                segment: last.header.number,
-                offset: last.extent().bytes,
-            },
-        );
         let state = State {
             watermarks: Watermarks {
                 released,
@@ -246,7 +231,7 @@ impl Log {
             rewrite_due: false,
             has_torn_write: false,
             lacks_space: false,
-            hint,
+            hint: found.end,
             cursor_bytes: found.cursor_file.bytes(),
             notes_bytes: found.notes.as_ref().map_or(0, CursorFile::bytes),
             generation: 0,

@@ -83,7 +83,8 @@ pub(crate) struct Spare {
 pub(crate) struct Recovered {
     pub(crate) log_id: u64,
     pub(crate) segments: VecDeque<Segment>,
-    pub(crate) next: Position,
+    /// The end of the log, all of which is durable.
+    pub(crate) end: Hint,
     pub(crate) next_number: u64,
     pub(crate) spares: Vec<Spare>,
     pub(crate) consumers: Consumers,
@@ -161,32 +162,24 @@ pub(crate) fn recover(shared: &Arc<dyn Storage>, options: &Options) -> Result<Re
 
     saved.released = Some(begin);
     saved.newest = segments.back().map(|last| last.header.summary());
-    // If no segment shows the end of the log, the cursors have to, or its positions would be reused.
-    let stored_end = segments.back().map_or(0, |last| last.extent().end);
-    let is_end_unsaved = next > stored_end.max(saved.hint.durable);
-    if is_end_unsaved {
-        saved.hint = Hint {
-            durable: next,
-            ..Hint::default()
-        };
-    }
+    // IMPORTANT: the evidence for this end may be gone at the next opening, such as the header of a
+    // segment that was trimmed. The log would then cut records, and use their positions again.
+    let has_new_end = next > saved.hint.durable;
+    saved.hint = end_hint(&segments, next);
     let cursor_file = match cursor_file {
         Some(mut file) => {
-            if has_new_notes || is_end_unsaved {
+            if has_new_notes || has_new_end {
                 file.save(storage, saved.clone())?;
             }
             file
         }
-        None => {
-            saved.hint.durable = next;
-            CursorFile::create(storage, saved.clone())?
-        }
+        None => CursorFile::create(storage, saved.clone())?,
     };
     let notes = CursorFile::begin_notes(storage, last_notes, &saved)?;
     Ok(Recovered {
         log_id,
         segments,
-        next,
+        end: saved.hint,
         next_number: known.next_number,
         spares,
         consumers,
@@ -228,6 +221,16 @@ impl Known {
             summaries,
             next_number: numbers.into_iter().max().unwrap_or(0) + 1,
         }
+    }
+}
+
+/// Returns the place at which the next recovery begins to scan.
+fn end_hint(segments: &VecDeque<Segment>, next: Position) -> Hint {
+    let last = segments.back().filter(|last| last.extent().end == next);
+    Hint {
+        durable: next,
+        segment: last.map_or(0, |last| last.header.number),
+        offset: last.map_or(0, |last| last.extent().bytes),
     }
 }
 
@@ -313,10 +316,11 @@ fn settle(
     }
     segment.set_extent(Extent { end, bytes });
     let fresh = tail.frames.iter().find(|seen| seen.position >= durable);
-    make_durable(
-        segment,
-        fresh.map_or(bytes, |seen| seen.offset.min(bytes))..bytes,
-    )
+    let fresh_offset = fresh.map_or(bytes, |seen| seen.offset.min(bytes));
+    // The header of a segment without durable records is as uncertain as they are.
+    let has_durable = segment.base() < durable;
+    let uncertain = if has_durable { fresh_offset } else { 0 };
+    make_durable(segment, uncertain..bytes)
 }
 
 /// Removes segments without records from the end of the log, and frees the unused part of the last
