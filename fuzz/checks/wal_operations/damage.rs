@@ -10,8 +10,8 @@ use super::model::{Serial, payload_at};
 
 /// The bytes of a frame before its payload.
 const FRAME_HEADER: usize = 16;
-/// The two copies of a segment's header.
-const HEADER_COPIES: [Range<usize>; 2] = [0..2048, 2048..4096];
+/// The length of each of the two copies of a segment's header.
+const HEADER_BYTES: usize = 2048;
 /// The fields of a header, and their summary in the header of the next segment.
 const OWN_FIELDS: Range<usize> = 8..72;
 const PREVIOUS_FIELDS: Range<usize> = 72..136;
@@ -88,15 +88,12 @@ impl Harm {
             }
             let new = after.get(name).map_or(&[][..], Vec::as_slice);
             let is_kept = |range: Range<usize>| old.get(range.clone()) == new.get(range);
-            // An earlier damage may have hit one copy of the header.
-            let is_kept_header =
-                |copy: Range<usize>| is_kept(copy.clone()) && is_header(old.get(copy));
+            let own = header(old).map(|header| &header[OWN_FIELDS]);
             let has_summary = after.iter().any(|(other, content)| {
-                let is_sound =
-                    other.ends_with(".wal") && is_header(content.get(HEADER_COPIES[0].clone()));
-                is_sound && is_same(other) && content.get(PREVIOUS_FIELDS) == old.get(OWN_FIELDS)
+                let summary = header(content).map(|header| &header[PREVIOUS_FIELDS]);
+                other.ends_with(".wal") && summary == own
             });
-            let has_header = HEADER_COPIES.into_iter().any(is_kept_header) || has_summary;
+            let has_header = header(new).map(|header| &header[OWN_FIELDS]) == own || has_summary;
             for (serial, frame) in frames(old) {
                 if !is_kept(frame) {
                     harm.broken.insert(serial);
@@ -109,10 +106,12 @@ impl Harm {
     }
 }
 
-/// Returns true if a copy of a header ends with its checksum.
-fn is_header(copy: Option<&[u8]>) -> bool {
-    let parts = copy.and_then(<[u8]>::split_last_chunk);
-    parts.is_some_and(|(fields, checksum)| crc32fast::hash(fields).to_le_bytes() == *checksum)
+/// Returns the first copy of a segment's header that ends with its checksum.
+fn header(content: &[u8]) -> Option<&[u8]> {
+    content.chunks_exact(HEADER_BYTES).take(2).find(|copy| {
+        let (fields, checksum) = copy.split_at(HEADER_BYTES - 4);
+        crc32fast::hash(fields).to_le_bytes() == checksum
+    })
 }
 
 /// Finds the records in a file by their payloads, and returns the places of their frames.

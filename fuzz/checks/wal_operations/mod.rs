@@ -234,7 +234,10 @@ impl World {
         self.log = Arc::new(log.expect("the log opens after any crash and any damage"));
         self.model.check_opened(&self.log, harm, &self.storage);
         self.model.check_consumers(&self.log, self.consumers());
-        if self.log.watermarks().staged < end {
+        // An older copy cannot know that positions are used again, or that all files were lost and
+        // this is another log.
+        let is_new = !harm.spares_cursors() && self.log.recovery().segments == 0;
+        if is_new || self.log.watermarks().staged < end {
             self.backup.clear();
         }
     }

@@ -181,8 +181,9 @@ impl Model {
         if !harm.files.is_empty() {
             self.excuse(harm);
             let intact = self.intact(harm);
-            self.uncovered
-                .extend(found.values().filter(|serial| !intact.contains(serial)));
+            let is_hit =
+                |serial: &&Serial| !intact.contains(serial) || harm.headless.contains(serial);
+            self.uncovered.extend(found.values().filter(is_hit));
         }
         self.check_held(&found, harm, storage);
         self.check_batches(&found);
@@ -285,7 +286,7 @@ impl Model {
     /// the log does not hold, whose remains it may uncover.
     fn excuse(&mut self, harm: &Harm) {
         let intact = self.intact(harm);
-        let is_safe = |serial| intact.contains(&serial);
+        let is_safe = |serial| intact.contains(&serial) && !harm.headless.contains(&serial);
         for record in &mut self.offered {
             record.is_all_or_nothing &= record.batch.clone().all(is_safe);
         }
