@@ -305,6 +305,8 @@ pub(crate) struct CursorFile {
     /// The generation of the last slot that is certainly intact.
     generation: u64,
     condition: Condition,
+    /// True from the renaming of a synced file until its directory is synced.
+    is_name_pending: bool,
 }
 
 /// The known condition of an open file.
@@ -355,6 +357,7 @@ impl CursorFile {
                 slot_bytes,
                 generation,
                 condition,
+                is_name_pending: false,
             },
         ))
     }
@@ -369,9 +372,16 @@ impl CursorFile {
         CursorFile::create_at(NOTES_PLACE, storage, saved)
     }
 
-    /// Creates a file, and gives it its final name only when it is complete, and durable if it must
-    /// be.
-    fn create_at(place: Place, storage: &dyn Storage, mut saved: Saved) -> Result<CursorFile> {
+    /// Creates a file, durably if it must be.
+    fn create_at(place: Place, storage: &dyn Storage, saved: Saved) -> Result<CursorFile> {
+        let mut file = CursorFile::replace_at(place, storage, saved)?;
+        file.sync_name(storage)?;
+        Ok(file)
+    }
+
+    /// Creates a file, and gives it its final name only when it is complete. After an error, the
+    /// old file still has that name.
+    fn replace_at(place: Place, storage: &dyn Storage, mut saved: Saved) -> Result<CursorFile> {
         let needed = saved.encode(0).len() as u64;
         let slot_bytes = needed
             .next_power_of_two()
@@ -390,17 +400,23 @@ impl CursorFile {
         storage
             .rename(place.new_name, place.name)
             .map_err(io("rename"))?;
-        if place.synced {
-            let synced = storage.sync_directory();
-            synced.map_err(|error| Error::io("sync", storage.location(), error))?;
-        }
         Ok(CursorFile {
             place,
             file,
             slot_bytes,
             generation: saved.generation,
             condition: Condition::Sound,
+            is_name_pending: place.synced,
         })
+    }
+
+    fn sync_name(&mut self, storage: &dyn Storage) -> Result<()> {
+        if self.is_name_pending {
+            let synced = storage.sync_directory();
+            synced.map_err(|error| Error::io("sync", storage.location(), error))?;
+            self.is_name_pending = false;
+        }
+        Ok(())
     }
 
     /// Saves the cursors; in `CURSORS` durably. If this fails, a later crash leaves either the last
@@ -409,10 +425,11 @@ impl CursorFile {
         saved.generation = self.generation + 1;
         let mut bytes = saved.encode(self.slot_bytes);
         if self.condition != Condition::Sound || bytes.len() > self.slot_bytes as usize {
-            match CursorFile::create_at(self.place, storage, saved.clone()) {
+            match CursorFile::replace_at(self.place, storage, saved.clone()) {
                 Ok(file) => {
+                    // IMPORTANT: the old file has lost its name, even if the new name is not durable.
                     *self = file;
-                    return Ok(());
+                    return self.sync_name(storage);
                 }
                 // There is no space for a new file, so the cursors go into this one. If necessary,
                 // some ranges are left out; their records will be delivered again.
@@ -442,7 +459,7 @@ impl CursorFile {
         // other one stays intact.
         self.generation = saved.generation;
         self.condition = Condition::Sound;
-        Ok(())
+        self.sync_name(storage)
     }
 
     /// Marks the file as outdated, so that the next save creates a new one.

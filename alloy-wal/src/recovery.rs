@@ -165,7 +165,7 @@ pub(crate) fn recover(shared: &Arc<dyn Storage>, options: &Options) -> Result<Re
     // IMPORTANT: the evidence for this end may be gone at the next opening, such as the header of a
     // segment that was trimmed. The log would then cut records, and use their positions again.
     let has_new_end = next > saved.hint.durable;
-    saved.hint = end_hint(&segments, next);
+    saved.hint = end_hint(&segments, next, known.next_number - 1);
     let cursor_file = match cursor_file {
         Some(mut file) => {
             if has_new_notes || has_new_end {
@@ -224,12 +224,13 @@ impl Known {
     }
 }
 
-/// Returns the place at which the next recovery begins to scan.
-fn end_hint(segments: &VecDeque<Segment>, next: Position) -> Hint {
+/// Returns the place at which the next recovery begins to scan. If no segment ends there, the hint
+/// has no offset, and only keeps the numbers up to `last_number` from being used again.
+fn end_hint(segments: &VecDeque<Segment>, next: Position, last_number: u64) -> Hint {
     let last = segments.back().filter(|last| last.extent().end == next);
     Hint {
         durable: next,
-        segment: last.map_or(0, |last| last.header.number),
+        segment: last.map_or(last_number, |last| last.header.number),
         offset: last.map_or(0, |last| last.extent().bytes),
     }
 }
@@ -280,8 +281,9 @@ fn repair_tail(
 /// Returns the end of the durable records according to the hint, if the hint refers to this segment
 /// and is plausible.
 fn hinted(segment: &Segment, hint: Hint) -> Option<IndexEntry> {
+    // A hint at the beginning of a segment saves nothing, and may be from a lost one of that number.
     let right = segment.header.number == hint.segment
-        && (segment.base()..=segment.extent().end).contains(&hint.durable)
+        && (segment.base() + 1..=segment.extent().end).contains(&hint.durable)
         && (HEADER_BLOCK..=segment.file_bytes()).contains(&hint.offset)
         && hint.offset.is_multiple_of(ALIGNMENT as u64);
     let entry = IndexEntry {

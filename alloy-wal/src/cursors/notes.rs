@@ -63,6 +63,7 @@ impl CursorFile {
             slot_bytes,
             generation,
             condition,
+            is_name_pending: false,
         })
     }
 }
