@@ -41,6 +41,7 @@ def test() -> None:
     names = [page.stem for page in (ROOT / "docs/components").glob("*.md")]
     if missing := [name for name in names if RECEIVER.search(name) and f'{name} "a"' not in CONFIG]:
         fail(f"this test lacks {missing}")
+    check_advertised_address()
     run("ip", "address", "add", "fd00::1/128", "dev", "lo", "nodad")
     run("ip", "address", "add", "10.1.1.1/32", "dev", "lo")
     both, only_ipv4 = ["127.0.0.1", "::1"], ["127.0.0.1"]
@@ -94,6 +95,25 @@ def check(
     one.kill()
     two.kill()
     say(f"{name}: all ports are open for {' and '.join(clients)}")
+
+
+def check_advertised_address() -> None:
+    """A first member advertises the machine's only address. With several it starts, and warns."""
+    run("ip", "link", "add", "near", "up", "type", "veth", "peer", "name", "far")
+    run("ip", "link", "set", "far", "up")
+    for added, expected in (("10.2.0.1", "10.2.0.1"), ("10.3.0.1", "127.0.0.1")):
+        run("ip", "address", "add", f"{added}/24", "dev", "near")
+        wait_until("the link is up", lambda: "state UP" in run("ip", "link", "show", "near"))
+        agent = Agent(f"first-{added}", "")
+        agent.flags = [f"--server.http.listen-addr=0.0.0.0:{agent.port}", "--cluster.enabled"]
+        start(agent)
+        [member] = agent.json("/api/v0/web/peers")
+        has_warned = "set --cluster.advertise-address" in agent.said()
+        if member["addr"] != f"{expected}:{agent.port}" or has_warned != (expected != added):
+            fail(f"expected {expected}, found {member['addr']}; warning: {has_warned}")
+        agent.kill()
+    run("ip", "link", "delete", "near")
+    say("a first member finds its address, or says that it cannot")
 
 
 def accepts(place: tuple[str, int]) -> bool:

@@ -1,6 +1,6 @@
 //! The start of this node's cluster membership from the agent's flags.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -119,7 +119,7 @@ pub async fn start(
     } else {
         LinkListen::Shared
     };
-    let (cluster, driver) = bind(config, listen, links)
+    let (cluster, driver) = bind_node(config, listen, links)
         .await
         .context("cannot start the cluster")?;
     let peers = Peers {
@@ -150,6 +150,26 @@ pub async fn start(
         member,
         links,
     })
+}
+
+/// Binds the node. If it is unclear which address the others reach, the agent still starts and
+/// collects, and a warning says what to set.
+async fn bind_node(
+    mut config: ClusterConfig,
+    listen: SocketAddr,
+    links: LinkListen,
+) -> Result<(Cluster, Driver), alloy_cluster::Error> {
+    match bind(config.clone(), listen, links).await {
+        Err(alloy_cluster::Error::Advertise { candidates, .. }) => {
+            tracing::warn!(
+                ?candidates,
+                "this member advertises 127.0.0.1, which other machines cannot reach: set --cluster.advertise-address"
+            );
+            config.node.address.set_ip(Ipv4Addr::LOCALHOST.into());
+            bind(config, listen, links).await
+        }
+        bound => bound,
+    }
 }
 
 impl MemberTask {
