@@ -68,6 +68,10 @@ FOREIGN_PATHS = (
     (r"^rustls_pki_types::", "rustls::pki_types::"),
     (r"^rustls::verify::Client", "rustls::server::danger::Client"),
     (r"^rustls::verify::Server", "rustls::client::danger::Server"),
+    (r"^rustls::crypto::signer::", "rustls::sign::"),
+    (r"^rustls::error::", "rustls::"),
+    (r"^jiff::timestamp::", "jiff::"),
+    (r"^(jiff::tz|std::task|tokio::io)::.*::", r"\1::"),
     (r"^tokio::runtime::task::", "tokio::task::"),
     (r"^std::fmt::Debug$", "Debug"),
     (
@@ -161,7 +165,10 @@ class Writer:
             raise Unnameable(path["path"])
         key = key_of(self.crate, path["id"])
         if not key[0].startswith("alloy_"):
-            return foreign_path(key[0]) + self.arguments(path["args"])
+            name = foreign_path(key[0])
+            if name == "Result" and name in dict(self.api.modules[self.module]):
+                name = "std::result::Result"
+            return name + self.arguments(path["args"])
         if key not in self.api.paths:
             raise Unnameable(key[0])
         local_names = [name for name, member in self.api.modules[self.module] if member == key]
