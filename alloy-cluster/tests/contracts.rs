@@ -70,8 +70,7 @@ async fn what_does_not_fit_into_a_packet_is_refused() {
         change(&mut config);
         let error = bind(config, any_port(), LinkListen::Own)
             .await
-            .err()
-            .expect("it is refused");
+            .expect_err("it is refused");
         assert!(error.to_string().contains(expected), "{error}");
     };
     check(|config| config.name = String::new(), "cluster name").await;

@@ -569,8 +569,7 @@ async fn a_text_that_nobody_can_be_found_by_is_refused() {
         };
         let error = bind(config, any_port(), LinkListen::Own)
             .await
-            .err()
-            .expect("it is refused");
+            .expect_err("it is refused");
         assert_eq!(error.to_string(), expected);
     }
 }
