@@ -1,17 +1,18 @@
 //! The storage folders that released agents have left: this version delivers what waits in their logs, and continues
 //! where they stopped reading and scraping. `fixtures/storage` has the folders, with their files compressed.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use alloy_bin::testing::process::{free_addresses, get};
-use alloy_bin::testing::{Receiver, Scripted};
+use alloy_bin::testing::wait::until_async;
+use alloy_bin::testing::{Counts, Receiver, Scripted};
+use tempfile::TempDir;
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The samples that wait in the log.
-const OLD_SAMPLES: usize = 8;
 
 /// A process that ends with the test, however that ends.
 struct Agent(Child);
@@ -44,12 +45,74 @@ fn unpack(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_0_1_0_has_stored_is_delivered_and_continued() {
-    check_release("0.1.0").await;
+    check_release("0.1.0", 8).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_20f842f_has_stored_is_delivered_and_continued() {
-    check_release("20f842f").await;
+    check_release("20f842f", 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_0_2_0_has_stored_is_delivered_and_continued() {
+    check_release("0.2.0", 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn differences_that_0_2_0_has_stored_arrive_with_their_values() {
+    const SAMPLES: u64 = 42 * 65;
+    let mut stored = Stored::unpack("0.2.0-differences").await;
+    stored.start(&[]);
+    let counts = stored.wait_for(|counts| counts.samples >= SAMPLES).await;
+    assert_eq!((counts.samples, counts.duplicate_samples), (SAMPLES, 0));
+    // Each series is its factor times the number of the scrape.
+    let values = |factor: u32| {
+        let label = factor.to_string();
+        stored.receiver.inspect(|recorded| {
+            let labels = [("factor", label.as_str())];
+            let series = recorded.series_with(&labels);
+            let samples = series.flat_map(|(_, series)| &series.arrivals);
+            samples.map(|sample| sample.value()).collect::<Vec<f64>>()
+        })
+    };
+    for factor in 0..60 {
+        let expected: Vec<f64> = (535..=576)
+            .map(|scrape| f64::from(scrape * factor))
+            .collect();
+        assert_eq!(values(factor), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_of_0_2_0_delivers_its_own_and_its_adopted_wal_and_continues_shared_files() {
+    const OWN_SAMPLES: usize = 77 * 6;
+    const ADOPTED_SAMPLES: usize = 12 * 6;
+    const LINES: u64 = 6 * 21;
+    let mut stored = Stored::unpack("0.2.0-member").await;
+    for file in 0..6 {
+        stored.append(
+            &format!("app-{file}.log"),
+            &format!("line 21 of file {file}"),
+        );
+    }
+    stored.start(&[
+        "--cluster.enabled",
+        "--cluster.name=recorded",
+        "--cluster.node-name=b",
+        "--cluster.backlog-wait=1s",
+    ]);
+    stored.wait_for(|counts| counts.lines >= LINES).await;
+    until_async("the samples of both WALs arrive", [], || {
+        stored.old_samples() >= OWN_SAMPLES + ADOPTED_SAMPLES
+    })
+    .await;
+    let counts = stored.receiver.counts();
+    assert_eq!(
+        (counts.lines, counts.doubled_lines),
+        (LINES, 0),
+        "{counts:?}"
+    );
+    assert_eq!(stored.old_samples(), OWN_SAMPLES + ADOPTED_SAMPLES);
 }
 
 /// Each sink, with `WAL` in the place of its block `wal`, and `;` for a new line.
@@ -108,56 +171,98 @@ fn every_sink_maps_its_segments_if_its_wal_block_says_so() {
     }
 }
 
-async fn check_release(release: &str) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/fixtures/storage")
-        .join(release);
-    unpack(&fixture, folder.path());
-    let log = folder.path().join("app.log");
-    let old = std::fs::read_to_string(&log).expect("a text");
-    std::fs::write(&log, format!("{old}line 61 is new\n")).expect("writable");
+/// A copy of a fixture, with a receiver for its samples and lines.
+struct Stored {
+    agent: Option<Agent>,
+    folder: TempDir,
+    receiver: Receiver,
+    /// The address of the agent's API.
+    address: SocketAddr,
+    unpacked_ms: i64,
+}
 
-    // The endpoints have other URLs than before: what waited for the old ones is theirs.
-    let receiver = Receiver::start().await.expect("a free port");
+impl Stored {
+    async fn unpack(name: &str) -> Stored {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage");
+        unpack(&fixtures.join(name), folder.path());
+        let ports = free_addresses(3).expect("free ports");
+        let stored = Stored {
+            agent: None,
+            folder,
+            receiver: Receiver::start().await.expect("a free port"),
+            address: ports[0],
+            unpacked_ms: UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64,
+        };
+        // The endpoints have other URLs than before: what waited for the old ones is theirs.
+        stored.configure(
+            "http://127.0.0.1:17777/api/v1/write",
+            &stored.receiver.write_url(),
+        );
+        stored.configure(
+            "http://127.0.0.1:17777/loki/api/v1/push",
+            &stored.receiver.push_url(),
+        );
+        stored.configure("127.0.0.1:17778", &ports[1].to_string());
+        stored.configure("127.0.0.1:17780", &ports[2].to_string());
+        stored
+    }
+
+    fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.folder.path().join(file)).expect("a text")
+    }
+
+    fn append(&self, file: &str, line: &str) {
+        let text = format!("{}{line}\n", self.read(file));
+        std::fs::write(self.folder.path().join(file), text).expect("writable");
+    }
+
+    fn configure(&self, old: &str, new: &str) {
+        let text = self.read("config.alloy").replace(old, new);
+        std::fs::write(self.folder.path().join("config.alloy"), text).expect("writable");
+    }
+
+    fn start(&mut self, flags: &[&str]) {
+        let log = std::fs::File::create(self.folder.path().join("stderr")).expect("writable");
+        let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
+            .args(["run", "config.alloy", "--storage.path=."])
+            .arg(format!("--server.http.listen-addr={}", self.address))
+            .args(flags)
+            .current_dir(self.folder.path())
+            .stdin(Stdio::null())
+            .stderr(log)
+            .spawn();
+        self.agent = Some(Agent(agent.expect("it starts")));
+    }
+
+    async fn wait_for(&self, holds: impl Fn(&Counts) -> bool) -> Counts {
+        let counts = self.receiver.wait_for(PATIENCE, holds).await;
+        counts.unwrap_or_else(|counts| panic!("{counts:?}\n{}", self.read("stderr")))
+    }
+
+    /// Returns the number of received samples that the released agent has scraped.
+    fn old_samples(&self) -> usize {
+        self.receiver.inspect(|recorded| {
+            let samples = recorded.series.values().flat_map(|series| &series.arrivals);
+            samples
+                .filter(|sample| sample.timestamp_ms < self.unpacked_ms - 1000)
+                .count()
+        })
+    }
+}
+
+async fn check_release(release: &str, old_samples: usize) {
+    let mut stored = Stored::unpack(release).await;
+    let old = stored.read("app.log");
+    stored.append("app.log", "line 61 is new");
     let traces = Scripted::start([("/v1/traces", 200, String::new())])
         .await
         .expect("a free port");
-    let ports = free_addresses(2).expect("free ports");
-    let config = std::fs::read_to_string(folder.path().join("config.alloy")).expect("a text");
-    let config = config
-        .replace("http://127.0.0.1:17777/api/v1/write", &receiver.write_url())
-        .replace(
-            "http://127.0.0.1:17777/loki/api/v1/push",
-            &receiver.push_url(),
-        )
-        .replace("http://127.0.0.1:17777", &traces.url())
-        .replace("127.0.0.1:17778", &ports[0].to_string());
-    std::fs::write(folder.path().join("config.alloy"), config).expect("writable");
+    stored.configure("http://127.0.0.1:17777\"", &format!("{}\"", traces.url()));
+    stored.start(&[]);
 
-    let started = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("a clock")
-        .as_millis() as i64;
-    let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
-        .args([
-            "run",
-            "config.alloy",
-            "--storage.path=.",
-            &format!("--server.http.listen-addr={}", ports[1]),
-        ])
-        .current_dir(folder.path())
-        .stdin(Stdio::null())
-        .stderr(std::fs::File::create(folder.path().join("stderr")).expect("writable"))
-        .spawn();
-    let agent = Agent(agent.expect("it starts"));
-    let last_words = || std::fs::read_to_string(folder.path().join("stderr")).unwrap_or_default();
-    let has_all = receiver.wait_for(PATIENCE, |counts| {
-        counts.lines >= 61 && counts.samples > OLD_SAMPLES as u64
-    });
-    let counts = has_all
-        .await
-        .unwrap_or_else(|counts| panic!("{counts:?}\n{}", last_words()));
+    let has_all = |counts: &Counts| counts.lines >= 61 && counts.samples > old_samples as u64;
+    let counts = stored.wait_for(has_all).await;
     assert_eq!(
         (counts.lines, counts.doubled_lines, counts.duplicate_samples),
         (61, 0, 0),
@@ -169,29 +274,23 @@ async fn check_release(release: &str) {
                 line.starts_with("otelcol_exporter_sent_spans_total") && line.ends_with(" 1")
             })
         };
-        while !get(ports[1], "/metrics").is_ok_and(is_sent) {
+        while !get(stored.address, "/metrics").is_ok_and(is_sent) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::time::timeout(PATIENCE, sent)
         .await
-        .unwrap_or_else(|_| panic!("{}", last_words()));
-    drop(agent);
+        .unwrap_or_else(|_| panic!("{}", stored.read("stderr")));
+    stored.agent = None;
 
-    receiver.inspect(|recorded| {
+    stored.receiver.inspect(|recorded| {
         let lines = recorded
             .streams
             .values()
             .flat_map(|stream| &stream.arrivals);
         let lines: Vec<&str> = lines.map(|arrival| &*arrival.line).collect();
         assert_eq!(lines.join("\n"), format!("{old}line 61 is new"));
-        let samples = recorded.series.values().flat_map(|series| &series.arrivals);
-        assert_eq!(
-            samples
-                .filter(|sample| sample.timestamp_ms < started - 1000)
-                .count(),
-            OLD_SAMPLES
-        );
     });
+    assert_eq!(stored.old_samples(), old_samples);
     assert_eq!(traces.mistakes(), [""; 0]);
 }

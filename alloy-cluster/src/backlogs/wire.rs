@@ -198,6 +198,18 @@ fn take_absent(bytes: &mut &[u8]) -> Result<Absent, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::recorded::{SESSION_0_2_0, session};
+
+    #[test]
+    fn messages_of_0_2_0_are_read_and_written() {
+        let mut messages = session(SESSION_0_2_0);
+        messages.retain(|received| received.kind.ends_with("#backlogs"));
+        assert_eq!(messages.len(), 31);
+        for received in messages {
+            let message = Message::decode(&received.bytes).expect("readable");
+            assert_eq!(message.encode(), received.bytes, "{message:?}");
+        }
+    }
 
     fn absent() -> Absent {
         Absent {

@@ -400,7 +400,7 @@ fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::recorded::{SESSION_20F842F, recorded, session};
+    use crate::wire::recorded::{SESSION_0_2_0, SESSION_20F842F, recorded, session};
 
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {
@@ -445,10 +445,11 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_20f842f_are_read_and_written() {
+    fn messages_of_later_releases_are_read_and_written() {
         let mut messages = session(SESSION_20F842F);
-        messages.retain(|received| !["packet", "state"].contains(&received.kind));
-        assert_eq!(messages.len(), 77);
+        messages.extend(session(SESSION_0_2_0));
+        messages.retain(|received| received.kind.ends_with(".all"));
+        assert_eq!(messages.len(), 77 + 204);
         for received in messages {
             let message = Message::decode(&received.bytes).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

@@ -12,7 +12,7 @@ use super::sync::{FullState, SyncKind};
 use crate::members::node::{Identity, Life};
 use crate::wire::codec::{self, Attributes};
 use crate::wire::packet::{self, Head, PacketKind, cluster_hash};
-use crate::wire::recorded::{Received, SESSION_20F842F, recorded, session};
+use crate::wire::recorded::{Received, SESSION_0_2_0, SESSION_20F842F, recorded, session};
 use crate::wire::seal::{KeyRing, Sealer};
 use crate::wire::versions::Versions;
 use crate::{ClusterEvent, Member, Node, Phase, Refused, Swim, SwimConfig, Timing};
@@ -238,13 +238,22 @@ fn a_session() {
     );
 }
 
-/// Two agents of 20f842f joined, and `c` left. No timer runs, because nobody would answer this node's probes.
 #[test]
 fn a_session_of_20f842f() {
+    check_session(SESSION_20F842F, 1_798_237_091_377, "0.1.0");
+}
+
+#[test]
+fn a_session_of_0_2_0() {
+    check_session(SESSION_0_2_0, 1_798_374_164_548, "0.2.0");
+}
+
+/// Two agents joined, and `c` left. No timer runs, because nobody would answer this node's probes.
+fn check_session(text: &'static str, own_incarnation: u64, version: &str) {
     let start = Instant::now();
-    let mut swim = swim_of_a(start, 1_798_237_091_377);
+    let mut swim = swim_of_a(start, own_incarnation);
     let mut most_members = 0;
-    for received in session(SESSION_20F842F) {
+    for received in session(text) {
         receive(
             &mut swim,
             start + Duration::from_millis(received.at_ms),
@@ -262,7 +271,7 @@ fn a_session_of_20f842f() {
     let view = swim.view();
     let b = view.member(&"b".into()).expect("b stays");
     assert_eq!(b.phase, Phase::Active);
-    assert_eq!(&*b.version, "0.1.0");
+    assert_eq!(&*b.version, version);
     let events: Vec<_> = std::iter::from_fn(|| swim.poll_event()).collect();
     let has_left = events
         .iter()
