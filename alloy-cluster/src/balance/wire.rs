@@ -145,6 +145,18 @@ fn take_number(bytes: &mut &[u8]) -> Result<f32, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::recorded::{SESSION_0_2_0, session};
+
+    #[test]
+    fn messages_of_0_2_0_are_read_and_written() {
+        let mut messages = session(SESSION_0_2_0);
+        messages.retain(|received| received.kind.ends_with(".all") && received.bytes[0] == MARK);
+        assert_eq!(messages.len(), 18);
+        for received in messages {
+            let message = Message::decode(&received.bytes).expect("readable");
+            assert_eq!(message.encode(), received.bytes, "{message:?}");
+        }
+    }
 
     #[test]
     fn messages_survive_the_wire_and_cuts_never_panic() {

@@ -449,7 +449,9 @@ mod tests {
         let mut messages = session(SESSION_20F842F);
         messages.extend(session(SESSION_0_2_0));
         messages.retain(|received| received.kind.ends_with(".all"));
-        assert_eq!(messages.len(), 77 + 204);
+        // The balancer shares these channels.
+        messages.retain(|received| received.bytes[0] == VERSION);
+        assert_eq!(messages.len(), 77 + 186);
         for received in messages {
             let message = Message::decode(&received.bytes).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

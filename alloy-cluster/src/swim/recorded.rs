@@ -252,6 +252,11 @@ fn a_session_of_0_2_0() {
 fn check_session(text: &'static str, own_incarnation: u64, version: &str) {
     let start = Instant::now();
     let mut swim = swim_of_a(start, own_incarnation);
+    // The others repeat the attributes of the real `a`. This node's must be newer, or it would
+    // take them for those of an earlier run, and continue under another incarnation.
+    for revision in 0..10 {
+        swim.set_metadata(start, &[revision]).expect("it is short");
+    }
     let mut most_members = 0;
     for received in session(text) {
         receive(
