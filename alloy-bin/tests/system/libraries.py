@@ -238,7 +238,7 @@ def test() -> None:
 
     if lost := sum(positions().values()) - len(entries()):
         fail(f"{lost} entries are lost")
-    say(f"{len(entries())} entries, none lost; the program has {lines} lines")
+    say(f"{len(entries())} entries, none lost")
 
 
 if __name__ == "__main__":
