@@ -255,7 +255,10 @@ async fn the_wait_for_a_dead_member_ends() {
     two.holds(5).await;
     crashing.crash().await;
     one.membership.abort();
+    // A request of the dead member may still be on its way. It ends with its connection.
+    world.receiver.down().await;
     world.receiver.answer(Answer::Accept);
+    world.receiver.up().await.unwrap();
     world.counts(|counts| counts.samples == 5).await;
     assert_eq!(
         arrived(&world.receiver, shared_lane(1)),
