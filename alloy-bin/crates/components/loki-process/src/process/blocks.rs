@@ -13,7 +13,7 @@ use alloy_config::{Body, ByteSize, ConversionError, FromValue, Value};
 mod metrics;
 
 /// The supported stages.
-const NAMES: [&str; 28] = [
+pub(super) const NAMES: [&str; 28] = [
     "stage.cri",
     "stage.decolorize",
     "stage.docker",

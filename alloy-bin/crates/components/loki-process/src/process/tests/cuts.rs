@@ -36,6 +36,81 @@ const PARSE: &str = r#"
     }
 "#;
 
+/// These stages join blocks and extract values for the stage under test.
+const BEFORE_ONE: &str = r#"
+    stage.multiline { firstline = "^S" }
+    stage.regex { expression = "^S(?P<t>[0-9]+)(?: level=(?P<level>[a-z]+))?" }
+    stage.template {
+      source   = "object"
+      template = "{\"number\": \"{{ .t }}\", \"card\": \"4111111111111111\"}"
+    }
+    stage.structured_metadata { values = { t = "" } }
+"#;
+
+/// Each stage with arguments that fit the lines. `;` stands for a new line.
+const STAGES: [(&str, &str); 26] = [
+    ("cri", ""),
+    ("decolorize", ""),
+    ("docker", ""),
+    ("drop", r#"expression = "noise""#),
+    (
+        "json",
+        r#"source = "object"; expressions = { level = "number" }"#,
+    ),
+    ("label_drop", r#"values = ["a"]"#),
+    ("label_keep", r#"values = ["stream"]"#),
+    ("labels", r#"values = { t = "" }"#),
+    ("logfmt", r#"mapping = { level = "" }"#),
+    ("luhn", r#"source = "object""#),
+    (
+        "match",
+        r#"selector = "{a=\"b\"} |= \"at a\""; action = "drop""#,
+    ),
+    (
+        "metrics",
+        r#"metric.gauge {; name = "t"; action = "set"; }"#,
+    ),
+    ("multiline", r#"firstline = "^S[12]"; max_lines = 2"#),
+    ("output", r#"source = "t""#),
+    ("pack", r#"labels = ["t"]; ingest_timestamp = false"#),
+    ("pattern", r#"pattern = "S<level> <_>""#),
+    ("regex", r#"expression = "at (?P<level>.)""#),
+    ("replace", r#"expression = "(secret)"; replace = "*""#),
+    ("sampling", "rate = 0.5"),
+    ("static_labels", r#"values = { c = "d" }"#),
+    ("structured_metadata", r#"values = { level = "" }"#),
+    ("structured_metadata_drop", r#"values = ["t"]"#),
+    ("template", r#"source = "level"; template = "{{ .Entry }}""#),
+    ("tenant", r#"source = "t""#),
+    ("timestamp", r#"source = "t"; format = "Unix""#),
+    ("truncate", r#"rule {; limit = "8B"; }"#),
+];
+
+/// `stage.limit` depends on the time of reading, and `stage.geoip` needs a database.
+const LEFT_OUT: [&str; 2] = ["geoip", "limit"];
+
+#[test]
+fn the_property_covers_every_stage() {
+    let mut names: Vec<&str> = STAGES.iter().map(|(name, _)| *name).collect();
+    names.extend(LEFT_OUT);
+    names.sort_unstable();
+    let names: Vec<String> = names.iter().map(|name| format!("stage.{name}")).collect();
+    assert_eq!(names, crate::process::blocks::NAMES);
+}
+
+/// Returns a usual pipeline, and one for each stage.
+fn pipelines() -> Vec<String> {
+    let mut pipelines = vec![PARSE.to_owned()];
+    for (name, arguments) in STAGES {
+        let arguments = arguments.replace(';', "\n");
+        let after = r#"stage.labels { values = { level = "" } }"#;
+        pipelines.push(format!(
+            "{BEFORE_ONE}stage.{name} {{\n{arguments}\n}}\n{after}"
+        ));
+    }
+    pipelines
+}
+
 /// A receiver that keeps each entry as text, with its labels.
 #[derive(Default)]
 struct Entries(Mutex<Vec<String>>);
@@ -55,9 +130,9 @@ impl Consumer<LogBatch> for Entries {
 }
 
 /// Reads the lines, and takes a batch after each one that is marked. A second passes between two batches.
-async fn arrived(lines: &[(String, bool)]) -> Vec<String> {
+async fn arrived(stages: &str, lines: &[(String, bool)]) -> Vec<String> {
     let entries = Arc::new(Entries::default());
-    let second = Arc::new(receiver(PARSE, vec![entries.clone() as LogsReceiver]));
+    let second = Arc::new(receiver(stages, vec![entries.clone() as LogsReceiver]));
     let first = Arc::new(receiver(UNWRAP, vec![second as LogsReceiver]));
     let fanout = Fanout::new(vec![first as LogsReceiver]);
     let (mut queue, labels) = (LineQueue::<()>::new(7), Labels::new([("a", "b")]));
@@ -101,6 +176,10 @@ proptest! {
         }
         let at_once: Vec<_> = lines.iter().map(|(line, _)| (line.clone(), false)).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        prop_assert_eq!(runtime.block_on(arrived(&lines)), runtime.block_on(arrived(&at_once)));
+        for stages in pipelines() {
+            let in_batches = runtime.block_on(arrived(&stages, &lines));
+            let whole = runtime.block_on(arrived(&stages, &at_once));
+            prop_assert_eq!(in_batches, whole, "{}", stages);
+        }
     }
 }
