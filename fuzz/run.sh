@@ -43,8 +43,9 @@ if [ "$seconds" = repeat ]; then
     # What earlier runs have learned would change the inputs.
     learned=$CARGO_TARGET_DIR/learned
     rm -rf "$learned"
-    # So few inputs do not need fast code, which takes long to build.
+    # So few inputs do not need fast code, which takes long to build. The inputs of the WAL's targets are long.
     export CARGO_PROFILE_RELEASE_OPT_LEVEL=0
+    build+=(--config profile.release.package.alloy-wal.opt-level=1 --config profile.release.package.crc32fast.opt-level=1)
 fi
 if ! command -v "${CXX:-c++}" >/dev/null; then
     echo "libFuzzer needs a C++ compiler: install one, such as g++, or set CXX" >&2
