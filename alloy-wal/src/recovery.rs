@@ -190,7 +190,7 @@ pub(crate) fn recover(shared: &Arc<dyn Storage>, options: &Options) -> Result<Re
     })
 }
 
-/// What the cursors, the notes and the names of the files tell about the segments.
+/// The facts about the segments that the cursors, the notes and the names of the files give.
 struct Known {
     /// Every record below this was durable.
     durable: Position,

@@ -37,7 +37,7 @@ const PATIENCE: Duration = Duration::from_secs(70);
 /// The longest time for `--stay`, because the receiver keeps all data in memory.
 const STAY_MAX: Duration = Duration::from_hours(2);
 
-/// What the agents do after the comparison.
+/// Says whether the agents end or stay after the comparison.
 #[derive(Clone, Copy)]
 enum Afterwards {
     End,

@@ -6,7 +6,7 @@
 #[path = "../fixtures/api/20f842f.rs"]
 mod release_20f842f;
 
-/// The same for version 0.2.0, and for both libraries.
+/// Every public path of version 0.2.0, also those of both libraries.
 #[rustfmt::skip]
 #[path = "../fixtures/api/0.2.0.rs"]
 mod release_0_2_0;

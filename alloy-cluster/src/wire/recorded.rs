@@ -3,7 +3,7 @@
 
 /// The traffic that an agent received from two agents of commit 20f842f.
 pub(crate) const SESSION_20F842F: &str = include_str!("../../fixtures/20f842f/session.txt");
-/// The same for version 0.2.0, during an outage of the endpoints.
+/// The traffic from two agents of version 0.2.0, during an outage of the endpoints.
 pub(crate) const SESSION_0_2_0: &str = include_str!("../../fixtures/0.2.0/session.txt");
 
 /// One line of a recorded session.

@@ -1,5 +1,5 @@
-//! What a stage carries from one batch of a stream to the next, so that the result does not depend on where a batch
-//! ends. A batch that is refused takes its changes back.
+//! The state that a stage carries from one batch of a stream to the next, so that the result does not depend on where
+//! a batch ends. A batch that is refused takes its changes back.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -59,7 +59,7 @@ pub(super) fn lock(carried: &Mutex<Carried>) -> MutexGuard<'_, Carried> {
     carried.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What one step knows about the lines before a batch.
+/// One step's knowledge of the lines before a batch.
 #[derive(Clone, Copy)]
 pub(super) struct Earlier<'p> {
     /// `None` if the batch does not follow the previous one of its lane.

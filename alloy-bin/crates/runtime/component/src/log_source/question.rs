@@ -1,4 +1,4 @@
-//! What a source wants to know when it calls [`Consumer::unfinished`](crate::Consumer::unfinished).
+//! The question that a source asks when it calls [`Consumer::unfinished`](crate::Consumer::unfinished).
 
 use std::cell::Cell;
 

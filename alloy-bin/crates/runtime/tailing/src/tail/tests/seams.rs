@@ -101,7 +101,7 @@ fn another_member_repeats_the_batches_around_a_rotation_exactly() {
     assert_eq!(take_over(&mut world, 0), sent[2..]);
 }
 
-/// What happens after a line was written.
+/// The event that follows the writing of a line.
 #[derive(Debug, Clone, Copy)]
 enum Then {
     Nothing,
