@@ -83,4 +83,11 @@ pub enum Error {
     /// and other members take its keys. Bind a new node, and run its driver as long as its workers.
     #[error("the driver of the node is gone: keep Driver::run running as long as the workers")]
     DriverGone,
+    /// The logs of a pipeline cannot be opened, and no job has started.
+    #[error("cannot open the logs of the pipeline: {source}")]
+    #[non_exhaustive]
+    Logs {
+        /// The error of the folder.
+        source: std::io::Error,
+    },
 }

@@ -35,6 +35,8 @@ mod wire;
 mod worker;
 mod worker_report;
 
+#[cfg(feature = "wal")]
+pub mod delivery;
 #[cfg(feature = "testing")]
 pub mod testing;
 

@@ -5,7 +5,7 @@
 //! | `folder.rs` | [`StateFolder`], a store in a folder |
 //! | `file.rs` | [`StateFile`], its file of states |
 
-mod file;
+pub(crate) mod file;
 mod folder;
 
 use std::io;

@@ -247,6 +247,37 @@ impl<T: Clone + Send + 'static> Worker<T> {
         F: Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
+        self.run_then(work, until, async {}).await
+    }
+
+    /// Returns the worker's member and its name.
+    #[cfg(feature = "wal")]
+    pub(crate) fn cluster_and_name(&self) -> (Cluster, String) {
+        let shared = &self.handle.shared;
+        (shared.cluster.clone(), shared.name.clone())
+    }
+
+    /// Gives the worker a queue of messages, and returns the one that it would have used.
+    #[cfg(feature = "wal")]
+    pub(crate) fn replace_incoming(
+        &mut self,
+        incoming: mpsc::Receiver<Incoming>,
+    ) -> Option<mpsc::Receiver<Incoming>> {
+        let own = self.settings.incoming.replace(incoming);
+        own.or_else(|| self.handle.shared.cluster.incoming())
+    }
+
+    /// Runs the worker, and awaits `last_work` after the keys are handed over, before the member leaves.
+    pub(crate) async fn run_then<F, W>(
+        self,
+        work: F,
+        until: impl Future,
+        last_work: impl Future,
+    ) -> Result<Departure, Error>
+    where
+        F: Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
+        W: Future<Output = ()> + Send + 'static,
+    {
         let Worker { handle, settings } = self;
         let shared = handle.shared.clone();
         let work: Arc<Work> = Arc::new(move |state, stop| match handle.item(state.key()) {
@@ -255,7 +286,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
             None => Box::pin(async {}),
         });
         // The future is boxed, so that it does not enlarge those of the caller.
-        Box::pin(run(shared, settings, work, until)).await
+        Box::pin(run(shared, settings, work, until, last_work)).await
     }
 }
 
@@ -273,6 +304,7 @@ async fn run(
     settings: Settings,
     work: Arc<Work>,
     until: impl Future,
+    last_work: impl Future,
 ) -> Result<Departure, Error> {
     let Settings {
         incoming,
@@ -306,7 +338,12 @@ async fn run(
             shared.clone(),
             stop_patience.min(stop_patience_max(&shared)),
         );
-        let session = Session::new(&shared, &registration, jobs).run(until, patience);
+        let session = async {
+            let session = Session::new(&shared, &registration, jobs);
+            let departure = session.run(until, patience).await;
+            last_work.await;
+            departure
+        };
         let session = async {
             tokio::select! {
                 biased;

@@ -1,5 +1,8 @@
 //! [`Backlogs`]: the backlogs of all members, and how long each is awaited.
 
+#[cfg(feature = "wal")]
+mod standings;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +11,9 @@ use bytes::Bytes;
 
 use super::backlog::Backlog;
 use super::cut_off::CutOff;
-use super::peers::Peers;
+use super::peers::{self, Peers};
+use super::standing::{Outcomes, Standing};
+use super::supplement::{self, Supplement};
 use super::wire::{self, Absent, Message, Revision};
 use crate::members::lease::VIEW_RECOVERY;
 use crate::{Key, Lease, NodeName, View};
@@ -27,6 +32,8 @@ const WAIT_MAX: Duration = Duration::from_secs(30 * 86_400);
 const LISTED_FOR: Duration = Duration::from_secs(3600);
 /// The most absent members that are kept. Those without a backlog are forgotten first.
 const ABSENT_MAX: usize = 256;
+/// The part of a name that leaves room for an incarnation within the 128 bytes of a name.
+const SUPERSEDED_NAME_BYTES: usize = 100;
 
 /// The backlogs that the members have for one destination, such as a database that takes the data of a key only in
 /// the order of its times. There is one instance per node and destination, for the life of the process.
@@ -54,6 +61,9 @@ pub struct Backlogs {
     view: Arc<View>,
     /// `None` until the caller knows it.
     own: Option<Backlog>,
+    /// `None` unless this node takes part in copies.
+    standing: Option<Standing>,
+    outcomes: Outcomes,
     revision: Revision,
     /// The sequence number at the last call of `announce`.
     announced: u64,
@@ -92,6 +102,7 @@ struct Recovery {
 struct Other {
     revision: Revision,
     backlog: Backlog,
+    standing: Option<Standing>,
     presence: Presence,
     is_awaited: bool,
 }
@@ -132,6 +143,8 @@ impl Backlogs {
             wait: wait.min(WAIT_MAX),
             view: Arc::new(View::new(0, Vec::new())),
             own: None,
+            standing: None,
+            outcomes: Outcomes::default(),
             revision: Revision {
                 incarnation: 0,
                 sequence: 1,
@@ -150,8 +163,9 @@ impl Backlogs {
 
     /// Returns the answer to a message about a destination that this node does not have, if it needs one.
     pub fn answer_without_destination(message: &[u8]) -> Option<Bytes> {
-        matches!(Message::decode(message), Ok(Message::Report { .. }))
-            .then(|| Message::NoDestination.encode())
+        let is_report = Supplement::is_in(message)
+            || matches!(Message::decode(message), Ok(Message::Report { .. }));
+        is_report.then(|| Message::NoDestination.encode())
     }
 
     /// Sets the current view of the cluster.
@@ -165,13 +179,7 @@ impl Backlogs {
         self.view = view;
         self.peers.follow(now, &self.view, &self.me);
         if may_lack_reports {
-            self.peers.forget_attempts();
-            self.report_by(now);
-            self.recovery = Some(Recovery {
-                since: now,
-                sequence: self.revision.sequence,
-                has_view_recovered: false,
-            });
+            self.begin_recovery(now);
         }
         if let Some(me) = self.view.member(&self.me)
             && me.node.incarnation != self.revision.incarnation
@@ -249,22 +257,31 @@ impl Backlogs {
 
     /// Returns the other members that have a backlog. One that is gone is listed until an hour after the wait for it.
     pub fn statuses(&self) -> impl Iterator<Item = BacklogStatus> {
-        self.others
-            .iter()
-            .filter(|(_, other)| !other.backlog.is_empty())
-            .map(|(name, other)| BacklogStatus {
+        self.others.iter().filter_map(|(name, other)| {
+            let records = match (&other.standing, other.presence) {
+                _ if other.backlog.is_empty() => return None,
+                (Some(standing), Presence::Absent { .. }) => {
+                    Some(standing.records_left(&self.outcomes)).filter(|left| *left > 0)?
+                }
+                _ => other.backlog.records,
+            };
+            Some(BacklogStatus {
                 name: name.clone(),
-                records: other.backlog.records,
+                records,
                 is_gone: self.view.member(name).is_none(),
                 is_awaited: other.is_awaited && !other.backlog.oldest.is_empty(),
                 is_overdue: !other.is_awaited,
             })
+        })
     }
 
     /// Processes a message that a peer returned from [`poll_message`](Backlogs::poll_message). Late, duplicate,
     /// reordered and damaged messages are safe. Messages from nodes that are not in the view are ignored.
     pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: &[u8]) {
         let Some(node) = self.view.member(from).map(|member| member.node.clone()) else {
+            return;
+        };
+        let Ok((message, mut supplement)) = Supplement::split(now, message) else {
             return;
         };
         match Message::decode(message) {
@@ -277,11 +294,9 @@ impl Backlogs {
                     .push_back((from.clone(), Message::Received(revision).encode()));
                 self.peers.handle_report(now, &node, own.is_some());
                 if let Some(backlog) = own {
-                    self.keep_own_report(now, from, revision, backlog);
+                    self.keep_own_report(now, from, revision, backlog, supplement.own.take());
                 }
-                for member in absent {
-                    self.keep_absent(now, member);
-                }
+                self.keep_passed_on(now, absent, supplement);
             }
             Ok(Message::Received(revision))
                 if revision.incarnation == self.revision.incarnation =>
@@ -304,22 +319,26 @@ impl Backlogs {
         if due.is_empty() {
             return;
         }
-        let gone = self
-            .others
-            .iter()
-            .filter(|(_, other)| matches!(other.presence, Presence::Absent { .. }));
-        let absent = gone
-            .map(|(name, other)| self.as_absent(now, name, other))
-            .collect();
+        self.outcomes.expire(now);
+        let (absent, mut supplement) = self.passed_on(now, |other| {
+            matches!(other.presence, Presence::Absent { .. })
+        });
+        supplement.own.clone_from(&self.standing);
         let report = Message::Report {
             revision: self.revision,
             own: self.own.clone(),
             absent,
         }
         .encode();
-        self.peers.handle_sent(now, report.len() * due.len());
-        self.outgoing
-            .extend(due.into_iter().map(|name| (name, report.clone())));
+        let supplemented = supplement.add_to(now, &report);
+        self.peers.handle_sent(now, supplemented.len() * due.len());
+        for name in due {
+            // If the member's version is not known yet and it is older, it skips the message, which is repeated.
+            let is_older = self.view.understands(&name, peers::SINCE_VERSION)
+                && !self.view.understands(&name, supplement::SINCE_VERSION);
+            let message = if is_older { &report } else { &supplemented }.clone();
+            self.outgoing.push_back((name, message));
+        }
     }
 
     /// Returns the time at which [`handle_timeout`](Backlogs::handle_timeout) has to be called next.
@@ -328,9 +347,7 @@ impl Backlogs {
             .others
             .values()
             .filter_map(|other| match other.presence {
-                _ if other.is_awaited && !other.backlog.is_empty() => {
-                    self.awaited_until(other.presence)
-                }
+                _ if other.is_awaited && !other.backlog.is_empty() => self.awaited_until(other),
                 Presence::Absent { kept_until, .. } => Some(kept_until),
                 Presence::Present { .. } => None,
             });
@@ -364,24 +381,77 @@ impl Backlogs {
     /// Returns the backlogs of the other members. A caller that keeps them on its disk and passes them to
     /// [`restore`](Backlogs::restore) keeps the order over a restart of all members.
     pub fn save(&self, now: Instant) -> Bytes {
-        let behind = self
-            .others
-            .iter()
-            .filter(|(_, other)| !other.backlog.is_empty());
-        wire::encode_saved(
-            behind
-                .map(|(name, other)| self.as_absent(now, name, other))
-                .collect(),
-        )
+        let (behind, supplement) = self.passed_on(now, |other| !other.backlog.is_empty());
+        wire::seal(&supplement.add_to(now, &wire::encode_saved(behind)))
     }
 
     /// Takes the result of [`save`](Backlogs::save) from before a restart. The time in between does not count as
     /// waiting. A damaged state is ignored.
     pub fn restore(&mut self, now: Instant, saved: &[u8]) {
-        for member in wire::decode_saved(saved) {
-            self.keep_absent(now, member);
+        if let Some(saved) = wire::unseal(saved)
+            && let Ok((report, supplement)) = Supplement::split(now, saved)
+            && let Ok(Message::Report { absent, .. }) = Message::decode(report)
+        {
+            self.keep_passed_on(now, absent, supplement);
         }
         self.review(now);
+    }
+
+    fn begin_recovery(&mut self, now: Instant) {
+        self.peers.forget_attempts();
+        self.report_by(now);
+        self.recovery = Some(Recovery {
+            since: now,
+            sequence: self.revision.sequence,
+            has_view_recovered: false,
+        });
+    }
+
+    /// Returns the reports of the chosen members, and the outcomes of copies, for other nodes or for the next start.
+    fn passed_on(&self, now: Instant, is_chosen: fn(&Other) -> bool) -> (Vec<Absent>, Supplement) {
+        let mut absent = Vec::new();
+        let mut supplement = Supplement {
+            outcomes: self.outcomes.list(now),
+            ..Supplement::default()
+        };
+        for (name, other) in self.others.iter().filter(|(_, other)| is_chosen(other)) {
+            absent.push(self.as_absent(now, name, other));
+            if let Some(standing) = &other.standing {
+                supplement.absent.insert(name.clone(), standing.clone());
+            }
+        }
+        (absent, supplement)
+    }
+
+    fn keep_passed_on(&mut self, now: Instant, absent: Vec<Absent>, mut supplement: Supplement) {
+        for (id, ended) in supplement.outcomes {
+            self.changes += u64::from(self.outcomes.keep(now, id, ended));
+        }
+        for member in absent {
+            let standing = supplement.absent.remove(&member.name);
+            if member.name != self.me {
+                self.keep_absent(now, member, standing);
+            } else if member.revision.incarnation != self.revision.incarnation {
+                self.keep_superseded(now, member, standing.as_ref());
+            }
+        }
+    }
+
+    /// Keeps the backlog of a member's earlier process under a name of its own, while a copy of it may be adopted. The
+    /// later process may have lost its disk.
+    fn keep_superseded(&mut self, now: Instant, member: Absent, standing: Option<&Standing>) {
+        let Some(standing) = standing.and_then(|standing| standing.superseded(&self.outcomes))
+        else {
+            return;
+        };
+        let name = member.name.as_str();
+        let name = &name[..name.floor_char_boundary(SUPERSEDED_NAME_BYTES)];
+        let earlier = Absent {
+            name: format!("{name}#{}", member.revision.incarnation).into(),
+            kept_for: member.awaited_for,
+            ..member
+        };
+        self.keep_absent(now, earlier, Some(standing));
     }
 
     fn report_by(&mut self, due: Instant) {
@@ -396,7 +466,14 @@ impl Backlogs {
         from: &NodeName,
         revision: Revision,
         backlog: Backlog,
+        standing: Option<Standing>,
     ) {
+        if let Some(earlier) = self.others.get(from)
+            && earlier.revision.incarnation != revision.incarnation
+        {
+            let standing = earlier.standing.clone();
+            self.keep_superseded(now, self.as_absent(now, from, earlier), standing.as_ref());
+        }
         let mut presence = Presence::Present { delivered_at: now };
         let before = self.others.get(from);
         if let Some(before) =
@@ -417,6 +494,7 @@ impl Backlogs {
             Other {
                 revision,
                 backlog,
+                standing,
                 presence,
                 is_awaited: true,
             },
@@ -424,7 +502,7 @@ impl Backlogs {
     }
 
     /// Keeps the backlog of a member that is gone for another node, or was saved before a restart.
-    fn keep_absent(&mut self, now: Instant, member: Absent) {
+    fn keep_absent(&mut self, now: Instant, member: Absent, standing: Option<Standing>) {
         let Absent {
             name,
             revision,
@@ -434,12 +512,12 @@ impl Backlogs {
         } = member;
         let until = now + awaited_for.min(self.wait);
         match self.others.get_mut(&name) {
-            _ if name == self.me => {}
             Some(known) if known.revision >= revision => {
                 if let Presence::Absent { awaited_until, .. } = &mut known.presence
                     && known.revision == revision
                 {
                     *awaited_until = until.min(*awaited_until);
+                    known.standing = known.standing.take().or(standing);
                 }
             }
             // The clock was set back between two starts of the member, or this node's view is about to change.
@@ -459,6 +537,7 @@ impl Backlogs {
                     Other {
                         revision,
                         backlog,
+                        standing,
                         presence,
                         is_awaited: true,
                     },
@@ -471,6 +550,9 @@ impl Backlogs {
     fn as_absent(&self, now: Instant, name: &NodeName, other: &Other) -> Absent {
         let (awaited_for, kept_for) = match other.presence {
             Presence::Present { .. } => (self.wait, self.wait + LISTED_FOR),
+            Presence::Absent { kept_until, .. } if !other.is_awaited => {
+                (Duration::ZERO, kept_until.saturating_duration_since(now))
+            }
             Presence::Absent {
                 awaited_until,
                 kept_until,
@@ -515,9 +597,7 @@ impl Backlogs {
                 }
                 _ => {}
             }
-            let is_awaited = self
-                .awaited_until(other.presence)
-                .is_none_or(|until| now < until);
+            let is_awaited = self.awaited_until(other).is_none_or(|until| now < until);
             self.changes += u64::from(is_awaited != other.is_awaited && !other.backlog.is_empty());
             other.is_awaited = is_awaited;
         }
@@ -565,13 +645,19 @@ impl Backlogs {
     }
 
     /// Returns the end of the wait for a member, or `None` if there is none in sight.
-    fn awaited_until(&self, presence: Presence) -> Option<Instant> {
-        match presence {
+    fn awaited_until(&self, other: &Other) -> Option<Instant> {
+        match other.presence {
             // The member may itself be waiting for one that is gone, so its time is longer.
             Presence::Present { delivered_at } => Some(
                 delivered_at.max(self.delivering_since?) + STUCK_PATIENCE_MIN.max(2 * self.wait),
             ),
-            Presence::Absent { awaited_until, .. } => Some(awaited_until),
+            Presence::Absent { awaited_until, .. } => {
+                let is_present = |name: &NodeName| self.view.member(name).is_some();
+                let standing = other.standing.as_ref();
+                let wait = standing.and_then(|standing| standing.wait(&self.outcomes, is_present));
+                let spared = self.wait.saturating_sub(wait.unwrap_or(self.wait));
+                awaited_until.checked_sub(spared).or(Some(awaited_until))
+            }
         }
     }
 

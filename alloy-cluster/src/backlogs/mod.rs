@@ -7,7 +7,8 @@
 //! | `cut_off.rs` | the records that a node holds while it hears no other member |
 //! | `machine.rs` | [`Backlogs`]: the backlogs of all members, and how long each is awaited |
 //! | `peers.rs` | which members have this node's last report, and when it is sent again |
-//! | `wire.rs` | the byte format of the messages and of the saved state |
+//! | `standing.rs` | the copies of a member's logs, their outcomes, and the wait that follows from them |
+//! | `wire.rs`, `supplement.rs` | the byte format of the messages and of the saved state |
 //!
 //! ```text
 //!   old owner                               new owner
@@ -20,7 +21,10 @@ mod backlog;
 mod cut_off;
 mod machine;
 mod peers;
-mod wire;
+#[cfg_attr(not(feature = "wal"), allow(dead_code))]
+pub(crate) mod standing;
+mod supplement;
+pub(crate) mod wire;
 
 pub use backlog::Backlog;
 pub use machine::{BacklogStatus, Backlogs};

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use crate::{Node, NodeName, View};
 
 /// The version of the protocol from which on members report their backlogs.
-const SINCE_VERSION: u8 = 3;
+pub(super) const SINCE_VERSION: u8 = 3;
 /// The shortest time between two reports.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The most bytes of reports per second, to all members together. Five members with 10,000 keys each then report
 /// every 160 ms.
 const BYTES_PER_SECOND: f64 = 4e6;
-/// The wait for an answer. It doubles five times.
+/// The wait for an answer. It doubles three times.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The other members that understand reports.
@@ -91,7 +91,7 @@ impl Peers {
         let mut due = Vec::new();
         for (name, peer) in &mut self.by_name {
             if peer.send_at.is_some_and(|at| at <= now) {
-                peer.send_at = Some(now + RESEND_INTERVAL * (1 << peer.unanswered.min(5)));
+                peer.send_at = Some(now + RESEND_INTERVAL * (1 << peer.unanswered.min(3)));
                 peer.unanswered += 1;
                 due.push(name.clone());
             }

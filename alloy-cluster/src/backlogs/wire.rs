@@ -5,6 +5,7 @@
 //!   0 report     | incarnation (u64) | sequence (u64) | 0 not known yet | or | 1 | backlog | then: absent ...
 //!   1 received   | incarnation (u64) | sequence (u64) |
 //!   2 no destination |
+//!   3 a report with a supplement (`supplement.rs`)
 //! backlog: | records (u64) | delivered (u64) | keys (u32) | key (u64) | time (u64) ... |
 //! absent:  | name (text) | incarnation (u64) | sequence (u64) | awaited for (u64 ms) | kept for (u64 ms) | backlog |
 //! ```
@@ -117,32 +118,27 @@ impl Message {
     }
 }
 
-/// Encodes the state that a node saves on its disk.
+/// Encodes the backlogs that a node saves on its disk.
 pub(super) fn encode_saved(absent: Vec<Absent>) -> Bytes {
-    let report = Message::Report {
+    Message::Report {
         revision: Revision::default(),
         own: None,
         absent,
     }
-    .encode();
-    [&report[..], &XxHash3_64::oneshot(&report).to_le_bytes()]
+    .encode()
+}
+
+/// Adds a checksum to a saved state.
+pub(crate) fn seal(state: &[u8]) -> Bytes {
+    [state, &XxHash3_64::oneshot(state).to_le_bytes()]
         .concat()
         .into()
 }
 
-/// Decodes a saved state. A damaged one has no members.
-pub(super) fn decode_saved(saved: &[u8]) -> Vec<Absent> {
-    let Some((report, sum)) = saved.split_last_chunk() else {
-        return Vec::new();
-    };
-    match Message::decode(report) {
-        Ok(Message::Report { absent, .. })
-            if XxHash3_64::oneshot(report) == u64::from_le_bytes(*sum) =>
-        {
-            absent
-        }
-        _ => Vec::new(),
-    }
+/// Returns a saved state without its checksum, or `None` if it is damaged.
+pub(crate) fn unseal(saved: &[u8]) -> Option<&[u8]> {
+    let (state, sum) = saved.split_last_chunk()?;
+    (XxHash3_64::oneshot(state) == u64::from_le_bytes(*sum)).then_some(state)
 }
 
 fn put_revision(out: &mut BytesMut, revision: Revision) {
@@ -252,17 +248,15 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_state_with_any_damage_has_no_members() {
-        let saved = encode_saved(vec![absent()]);
-        assert_eq!(decode_saved(&saved), [absent()]);
+    fn a_saved_state_with_any_damage_is_refused() {
+        let state = encode_saved(vec![absent()]);
+        let saved = seal(&state);
+        assert_eq!(unseal(&saved), Some(&state[..]));
         for index in 0..saved.len() {
             let mut damaged = saved.to_vec();
             damaged[index] ^= 1;
-            assert_eq!(
-                (decode_saved(&damaged), decode_saved(&saved[..index])),
-                (vec![], vec![]),
-                "{index}"
-            );
+            assert_eq!(unseal(&damaged), None, "{index}");
+            assert_eq!(unseal(&saved[..index]), None, "{index}");
         }
     }
 }

@@ -154,7 +154,7 @@ impl StateFile {
 }
 
 /// Replaces a file atomically and durably, and creates its folder if it is missing.
-pub(super) fn replace(
+pub(crate) fn replace(
     path: &Path,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
@@ -178,7 +178,7 @@ pub(super) fn replace(
 }
 
 /// Creates a folder and its missing parents durably.
-pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
     let missing = folder.ancestors().take_while(|path| !path.exists()).count();
     if missing == 0 {
         return Ok(());

@@ -1,0 +1,696 @@
+//! [`Dispatcher`]: decides which member sends which record, and when. It does no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use alloy_wal::Position;
+use bytes::Bytes;
+
+use super::context::Context;
+use super::copier::{Copier, Need};
+use super::copies::{Copies, Room};
+use super::doubt::{Doubt, Signs};
+use super::health::{Health, Progress, Work};
+use super::parcel::{Message, Parcel};
+use super::reports::{Announcement, Reports};
+use super::saved::{self, Saver};
+use super::sent_log::SentLog;
+use super::stamps::Stamps;
+use super::types::{
+    Action, Admission, Copied, CopyName, CopySize, DeliveryOptions, DeliveryStatus, Inability,
+    LogName, LogSettings, OpenLog, RecordHead,
+};
+use crate::backlogs::standing::{CopyId, Outcome, Standing};
+use crate::{Backlogs, Key, Lease, NodeName, View};
+
+/// The interval at which a dispatcher looks at its logs while they have records, and otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// The time by which the oldest record may exceed its wait for a request before the log is behind, although no request
+/// has failed.
+const LAG_MAX: Duration = Duration::from_secs(2);
+
+/// The decisions about the logs that the members of a cluster have for one destination. There is one instance per member
+/// and destination, for the life of the process.
+///
+/// Inputs and the time go in; [actions](Action) and messages come out. After inputs, call
+/// [`advance`](Dispatcher::advance), and again at its [deadline](Dispatcher::poll_deadline).
+/// [`Outbox`](super::Outbox) carries out the actions on logs of its own.
+///
+/// # Promises
+/// 1. A record is not sent while another log is known to have an older one of the same key. The oldest record of a key
+///    can always be sent, and other keys do not wait.
+/// 2. From its first failed or overdue request on, a log has a copy on another member, in another zone if there is one.
+///    That member delivers the copy when the owner is gone, and an owner that returns does not repeat it.
+/// 3. Newer records wait for those of a member that is gone for twice the time that its uncopied records cover, and at
+///    most for [`backlog_wait`](DeliveryOptions::backlog_wait).
+/// 4. A member that [leaves](Dispatcher::hand_over), or that alone [cannot deliver](Dispatcher::inability), gives its
+///    records to another member.
+/// 5. A member that starts alone, or is on the smaller side of a split, sends nothing for up to a minute if there are
+///    signs of backlogs.
+/// 6. Copies are deleted before they take the last tenth of the space for the member's own log.
+pub struct Dispatcher {
+    context: Context,
+    settings: LogSettings,
+    /// Empty while the logs are closed.
+    logs: BTreeMap<LogName, SentLog>,
+    /// The copiers of logs that are not open.
+    closed: BTreeMap<LogName, Copier>,
+    copies: Copies,
+    /// The adoptions that are published when the members know the adopted records.
+    adoptions: Vec<(Announcement, CopyId, Outcome)>,
+    reports: Reports,
+    doubt: Doubt,
+    health: Health,
+    stamps: Stamps,
+    saver: Saver,
+    is_handing_over: bool,
+}
+
+impl std::fmt::Debug for Dispatcher {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Dispatcher")
+            .field("me", &self.context.me)
+            .field("logs", &self.logs.keys())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The setup, and the cluster.
+impl Dispatcher {
+    /// Creates the dispatcher of a member that has just started. The seed has to differ between all processes.
+    pub fn new(now: Instant, me: NodeName, options: DeliveryOptions, seed: u64) -> Self {
+        Dispatcher {
+            context: Context::new(now, me, options, seed),
+            settings: LogSettings::new(0),
+            logs: BTreeMap::new(),
+            closed: BTreeMap::new(),
+            copies: Copies::default(),
+            adoptions: Vec::new(),
+            reports: Reports::default(),
+            doubt: Doubt::new(now),
+            health: Health::default(),
+            stamps: Stamps::new(now),
+            saver: Saver::default(),
+            is_handing_over: false,
+        }
+    }
+
+    /// Creates a dispatcher for a program that is in no cluster. It keeps the order among the logs that were adopted
+    /// before.
+    pub fn without_cluster(now: Instant) -> Self {
+        let options = DeliveryOptions {
+            copies: false,
+            ..DeliveryOptions::default()
+        };
+        let mut dispatcher = Dispatcher::new(now, "alone".into(), options, 0);
+        dispatcher.context.backlogs.expect_no_members();
+        dispatcher
+    }
+
+    /// Takes the last state that was [saved](Action::Save) before a restart. Returns false if it is damaged. Records may
+    /// then be sent twice, or out of order.
+    pub fn restore(&mut self, now: Instant, saved: &[u8]) -> bool {
+        let Some((backlogs, copies)) = saved::decode(saved) else {
+            return false;
+        };
+        self.context.backlogs.restore(now, backlogs);
+        for (log, made) in copies {
+            self.closed.insert(log, Copier::restored(made));
+        }
+        true
+    }
+
+    /// Sets the logs, which are paused, and the copies that are on the disk.
+    pub fn open(
+        &mut self,
+        settings: LogSettings,
+        own: OpenLog,
+        adopted: Vec<(CopyName, OpenLog)>,
+        copies: Vec<(CopyName, CopySize)>,
+    ) {
+        self.close();
+        self.settings = settings;
+        self.add_log(LogName::Own, own);
+        for (name, log) in adopted {
+            self.handle_adopted(name, Some(log));
+        }
+        self.copies.handle_opened(copies);
+        self.forget_closed();
+    }
+
+    /// Lets go of the logs, and forgets all actions. The other members go on waiting for the last backlog.
+    pub fn close(&mut self) {
+        for (name, log) in std::mem::take(&mut self.logs) {
+            self.closed.insert(name, log.copier);
+        }
+        self.context.actions.clear();
+        self.health.forget_probe();
+        self.saver.handle_saved(false);
+    }
+
+    /// Tells the other members to wait no longer for the logs, which are closed and will not be opened again.
+    pub fn withdraw(&mut self, now: Instant) {
+        self.context.now = now;
+        if self.logs.is_empty() {
+            self.forget_closed();
+            self.context.backlogs.withdraw(now);
+        }
+    }
+
+    /// Sets the current view of the cluster.
+    pub fn set_view(&mut self, now: Instant, view: Arc<View>) {
+        if !Arc::ptr_eq(&view, &self.context.view) {
+            self.doubt.follow_view(now, &self.context.view, &view);
+            self.context.view = view.clone();
+            self.context.backlogs.set_view(now, view);
+        }
+    }
+
+    /// Sets this member's current lease, and whether it was told of addresses at which other members should be.
+    pub fn set_contact(&mut self, now: Instant, lease: &Lease, expects_members: bool) {
+        self.doubt.set_contact(now, lease, expects_members);
+    }
+
+    /// Sets the time of day, in milliseconds since the Unix epoch.
+    pub fn set_wall_clock(&mut self, now: Instant, wall_ms: u64) {
+        self.stamps.set_wall_clock(now, wall_ms);
+    }
+
+    /// Processes a message that a peer returned from [`poll_message`](Dispatcher::poll_message). Late, duplicate,
+    /// reordered and damaged messages are safe.
+    pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: Bytes) {
+        let context = &mut self.context;
+        context.now = now;
+        if !Message::is_in(&message) {
+            return context.backlogs.handle_message(now, from, &message);
+        }
+        match Message::decode(message) {
+            Some(Message::Parcel(parcel)) => self.handle_parcel(from, parcel),
+            Some(Message::Stored { id, sequence }) => {
+                for log in self.logs.values_mut() {
+                    log.copier.handle_stored(now, &log.log, id, sequence);
+                }
+            }
+            Some(Message::Refused { id, reason }) => {
+                for log in self.logs.values_mut() {
+                    log.copier.handle_refused(context, id, &reason);
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Returns the next message to send, with its receiver.
+    pub fn poll_message(&mut self) -> Option<(NodeName, Bytes)> {
+        let report = self.context.backlogs.poll_message();
+        report.or_else(|| self.context.messages.pop_front())
+    }
+
+    /// Returns the next request to the caller.
+    pub fn poll_action(&mut self) -> Option<Action> {
+        self.context.actions.pop_front()
+    }
+
+    /// Returns the time at which [`advance`](Dispatcher::advance) has to be called next.
+    pub fn poll_deadline(&self) -> Instant {
+        let is_busy = self.logs.values().any(|log| !log.log.is_empty());
+        let tick = self.context.now
+            + if is_busy {
+                BUSY_INTERVAL
+            } else {
+                IDLE_INTERVAL
+            };
+        let reports = self.context.backlogs.poll_deadline();
+        reports.map_or(tick, |deadline| deadline.min(tick))
+    }
+
+    /// Makes all decisions that follow from the inputs so far, and from the time.
+    pub fn advance(&mut self, now: Instant) {
+        self.context.now = now;
+        if !self.logs.is_empty() {
+            self.follow_own_log();
+            self.follow_doubt();
+            let is_ordered = self.settings.is_ordered;
+            let is_reported = self
+                .reports
+                .advance(&mut self.context, &mut self.logs, is_ordered);
+            self.advance_logs();
+            self.advance_copies();
+            if is_reported {
+                self.report_standing();
+            }
+            self.save();
+        }
+        self.context.backlogs.handle_timeout(now);
+    }
+
+    /// Returns the reports of the other members.
+    pub fn backlogs(&self) -> &Backlogs {
+        &self.context.backlogs
+    }
+
+    /// Returns the reports, for a caller that opens no logs and reports its backlog itself.
+    #[doc(hidden)]
+    pub fn backlogs_mut(&mut self) -> &mut Backlogs {
+        &mut self.context.backlogs
+    }
+
+    /// Ends the wait for a member that is gone, on all members. Returns false if nothing waits for it.
+    pub fn end_wait(&mut self, now: Instant, member: &NodeName) -> bool {
+        self.context.backlogs.end_wait(now, member)
+    }
+}
+
+/// Appending and sending.
+impl Dispatcher {
+    /// Returns the stamp for a record that is appended now.
+    pub fn stamp(&self, now: Instant) -> u64 {
+        self.stamps.stamp(now)
+    }
+
+    /// Returns the time by which stamps are ahead of the wall clock, in milliseconds.
+    pub fn stamp_lead_ms(&self) -> u64 {
+        self.stamps.lead_ms()
+    }
+
+    /// Sets the results of the requests so far.
+    pub fn set_progress(&mut self, now: Instant, progress: Progress) {
+        self.health.set_progress(progress);
+        let is_delivering = progress.answers > 0 && !progress.is_failing;
+        self.context.backlogs.set_delivering(now, is_delivering);
+    }
+
+    /// Decides about the next record of a log. `after` is the record that will be delivered last of those that were
+    /// admitted and may have the same flow.
+    pub fn admit(
+        &mut self,
+        name: LogName,
+        head: &RecordHead,
+        after: Option<Position>,
+    ) -> Admission {
+        let is_oldest = self.is_oldest(name, head.flow.key, head.stamp_ms);
+        match self.logs.get_mut(&name) {
+            Some(log) if log.copier.is_handed_over(head) => Admission::HandedOver,
+            Some(log) => match log.gate.passes(head, after, is_oldest) {
+                true => Admission::Send,
+                false => Admission::Hold,
+            },
+            None => Admission::Hold,
+        }
+    }
+
+    /// Returns the held records of a log that may be sent now, in their order.
+    pub fn release(&mut self, name: LogName) -> Vec<Position> {
+        let Some(log) = self.logs.get_mut(&name) else {
+            return Vec::new();
+        };
+        let mut gate = std::mem::take(&mut log.gate);
+        let released = gate.release(|key, stamp_ms| self.is_oldest(name, key, stamp_ms));
+        self.logs.entry(name).and_modify(|log| log.gate = gate);
+        released
+    }
+
+    /// Returns true if records of the log are held.
+    pub fn is_holding(&self, name: LogName) -> bool {
+        self.logs
+            .get(&name)
+            .is_some_and(|log| log.gate.is_holding())
+    }
+
+    /// Returns true if the own log has records that are late.
+    pub fn is_behind(&self) -> bool {
+        self.logs.get(&LogName::Own).is_some_and(SentLog::is_behind)
+    }
+
+    /// Returns the position in the own log before which each record survives the loss of this member's disk. If the log
+    /// is behind and can have no copy, this is the end of its durable records.
+    pub fn safe_end(&self) -> Position {
+        match self.logs.get(&LogName::Own) {
+            Some(own) if own.is_behind() && own.copier.stream().is_none() => {
+                own.safe_end().max(own.log.wal.watermarks().durable)
+            }
+            own => own.map_or(0, SentLog::safe_end),
+        }
+    }
+
+    /// Tells the other members which records this member has now. A member that gives up a key with undelivered records
+    /// waits for [`is_announced`](Dispatcher::is_announced) before it calls
+    /// [`Handover::handle_stopped`](crate::Handover::handle_stopped).
+    pub fn announce(&mut self) -> Announcement {
+        self.logs.values_mut().for_each(SentLog::fall_behind);
+        self.reports.announce()
+    }
+
+    /// Returns true if the members have confirmed the announcement, or have not done so within a second.
+    pub fn is_announced(&self, announcement: Announcement) -> bool {
+        self.reports.is_announced(announcement)
+    }
+
+    /// Stops sending for good, and gives all records to members that stay.
+    pub fn hand_over(&mut self) {
+        self.is_handing_over = true;
+    }
+
+    /// Returns true if a member stays that could take this member's records.
+    pub fn has_heirs(&self) -> bool {
+        !self.context.possible_holders().is_empty()
+    }
+
+    /// Returns true if no log has undelivered records.
+    pub fn is_empty(&self) -> bool {
+        self.logs.values().all(|log| log.log.is_empty())
+    }
+
+    /// Returns the number of undelivered records in all logs.
+    pub fn undelivered_records(&self) -> u64 {
+        self.logs
+            .values()
+            .map(|log| log.log.cursor().lag_records)
+            .sum()
+    }
+
+    /// Returns true if another member holds a copy of a log. After the last record it is deleted within a second.
+    pub fn has_copies_elsewhere(&self) -> bool {
+        self.logs.values().any(|log| log.copier.stream().is_some())
+    }
+
+    /// Returns true if no request has records of any log.
+    pub fn is_paused(&self) -> bool {
+        self.logs.values().all(SentLog::is_paused)
+    }
+
+    /// Returns true if the disk has the state, or has refused it.
+    pub fn is_saved(&self) -> bool {
+        self.saver.is_done(&self.context)
+    }
+
+    /// Returns true if the log is open, and not removed.
+    pub fn has_log(&self, name: LogName) -> bool {
+        self.logs.contains_key(&name)
+    }
+
+    /// Returns true if the logs are open, and this member does not leave.
+    pub fn takes_logs(&self) -> bool {
+        self.has_log(LogName::Own) && !self.is_handing_over
+    }
+
+    /// Returns the reason why this member should own no keys. Pass it on to
+    /// [`Handover::report_failure`](crate::Handover::report_failure) about once a second.
+    pub fn inability(&self) -> Option<Inability> {
+        self.health.inability()
+    }
+
+    /// Returns the state of delivery.
+    pub fn status(&self) -> DeliveryStatus {
+        let mut status = DeliveryStatus {
+            copy_bytes: self.copies.disk_bytes(),
+            is_in_doubt: self.doubt.is_holding(),
+            inability: self.inability(),
+            backlogs: self.context.backlogs.statuses().collect(),
+            ..DeliveryStatus::default()
+        };
+        let wants_copies = self.context.options.copies || self.is_handing_over;
+        for (name, log) in &self.logs {
+            let records = log.log.cursor().lag_records;
+            status.held_records += log.gate.held_records();
+            if *name != LogName::Own {
+                status.adopted_records += records;
+            }
+            if !log.is_behind() {
+                continue;
+            }
+            status.uncopied_records += records.min(log.log.end().saturating_sub(log.safe_end()));
+            match (log.copier.stream(), log.copier.last_refusal()) {
+                (_, Some(reason)) => status.lack_of_copy = Some(reason.to_owned()),
+                (Some(stream), None) => status.holders.push(stream.holder().name.clone()),
+                (None, None) if wants_copies && !self.has_heirs() => {
+                    status.lack_of_copy = Some("no other member can take it".to_owned());
+                }
+                (None, None) => {}
+            }
+        }
+        status.holders.sort_unstable();
+        status.holders.dedup();
+        status
+    }
+}
+
+/// The results of actions.
+impl Dispatcher {
+    /// Ends [`Action::Pause`].
+    pub fn handle_paused(&mut self, name: LogName) {
+        self.logs.entry(name).and_modify(SentLog::handle_paused);
+    }
+
+    /// Ends [`Action::Release`].
+    pub fn handle_released(&mut self, name: LogName) {
+        self.handle_paused(name);
+    }
+
+    /// Ends [`Action::Index`] with the records that were read, and the position after them.
+    pub fn handle_indexed(&mut self, name: LogName, heads: &[RecordHead], next: Position) {
+        if let Some(log) = self.logs.get_mut(&name) {
+            log.handle_indexed(heads, next);
+        }
+    }
+
+    /// Ends [`Action::Read`] with one entry for each position from `from` on.
+    pub fn handle_read(
+        &mut self,
+        now: Instant,
+        name: LogName,
+        from: Position,
+        records: Vec<Copied>,
+    ) {
+        self.context.now = now;
+        if let Some(log) = self.logs.get_mut(&name) {
+            log.copier
+                .handle_read(&mut self.context, &log.log, from, records);
+        }
+    }
+
+    /// Ends [`Action::Store`] with the new size of the copy, or with the reason of a failure.
+    pub fn handle_stored(&mut self, copy: CopyName, result: Result<CopySize, String>) {
+        self.copies
+            .handle_stored(&mut self.context, copy.id, result);
+    }
+
+    /// Ends [`Action::Adopt`] with the log, which is paused, or with `None` after a failure. This also adds a log that
+    /// the caller has got by other means.
+    pub fn handle_adopted(&mut self, copy: CopyName, log: Option<OpenLog>) {
+        self.copies.handle_adopted(copy.id);
+        if self.has_log(LogName::Adopted(copy)) {
+            return;
+        }
+        let Some(log) = log else {
+            let now = self.context.now;
+            return self
+                .context
+                .backlogs
+                .publish(now, copy.id, Outcome::Cancelled);
+        };
+        if let Some(first) = copy.first {
+            let end = first + log.end();
+            let adoption = (self.reports.announce(), copy.id, Outcome::Adopted { end });
+            self.adoptions.push(adoption);
+        }
+        self.add_log(LogName::Adopted(copy), log);
+    }
+
+    /// Ends [`Action::Probe`]. Every answer counts after which a request would not be repeated.
+    pub fn handle_probed(&mut self, now: Instant, is_answered: bool) {
+        self.health.handle_probed(now, is_answered);
+    }
+
+    /// Ends [`Action::Save`].
+    pub fn handle_saved(&mut self, is_saved: bool) {
+        self.saver.handle_saved(is_saved);
+    }
+}
+
+impl Dispatcher {
+    fn add_log(&mut self, name: LogName, log: OpenLog) {
+        let mut copier = self.closed.remove(&name).unwrap_or_default();
+        copier.handle_opened(&mut self.context, &log);
+        self.logs.insert(name, SentLog::new(name, log, copier));
+        self.reports.restart_round();
+    }
+
+    fn forget_closed(&mut self) {
+        for mut copier in std::mem::take(&mut self.closed).into_values() {
+            copier.cancel(&mut self.context);
+        }
+    }
+
+    /// Returns true if no other log is known to have an older record of the key.
+    fn is_oldest(&self, name: LogName, key: Key, stamp_ms: u64) -> bool {
+        let has_older = |(other, log): (&LogName, &SentLog)| {
+            *other != name && log.backlog().is_some_and(|log| log.precedes(key, stamp_ms))
+        };
+        !self.logs.iter().any(has_older) && self.context.backlogs.may_send(key, stamp_ms)
+    }
+
+    /// Returns true if this member can rely on its view, and knows what the other members know.
+    fn is_informed(&self) -> bool {
+        self.context.backlogs.is_ready() && !self.doubt.is_holding()
+    }
+
+    fn handle_parcel(&mut self, from: &NodeName, parcel: Parcel) {
+        let Some(from) = self.context.view.member(from).map(|from| from.node.clone()) else {
+            return;
+        };
+        // The owner hears of the adoption in a report.
+        let is_adopted =
+            |name: &LogName| matches!(name, LogName::Adopted(copy) if copy.id == parcel.id);
+        if self.logs.keys().any(is_adopted) {
+            return;
+        }
+        // The owner repeats a parcel, so one that comes during a reload is not lost.
+        if let Some(room) = self.room() {
+            self.copies
+                .handle_parcel(&mut self.context, room, from, parcel);
+        }
+    }
+
+    fn room(&self) -> Option<Room> {
+        let own = self.logs.get(&LogName::Own)?;
+        let used = self.logs.values().map(|log| log.log.wal.stats().disk_bytes);
+        Some(Room {
+            logs: self.logs.len(),
+            used_bytes: used.sum(),
+            limit_bytes: own.log.wal.stats().limit_bytes,
+            segment_bytes: self.settings.segment_bytes,
+            is_writable: !self.health.progress().is_unwritable,
+        })
+    }
+
+    /// Finds out whether the own log is behind, and whether this member is able.
+    fn follow_own_log(&mut self) {
+        let now = self.context.now;
+        let behind = self.logs.values().filter(|log| log.is_behind());
+        let newest_ms = behind.map(SentLog::newest_ms).max();
+        self.stamps
+            .follow(now, self.context.backlogs.latest_stamp(now).max(newest_ms));
+        let Some(own) = self.logs.get_mut(&LogName::Own) else {
+            return;
+        };
+        let oldest_ms = own.log.cursor().oldest_stamp_ms;
+        let lag_ms = oldest_ms.map_or(0, |oldest| self.stamps.stamp(now).saturating_sub(oldest));
+        let is_late = Duration::from_millis(lag_ms) > self.settings.batch_wait + LAG_MAX;
+        // Held records are released on all members at once, so each has to know which ones the others hold.
+        let is_held = own.gate.is_holding() || self.doubt.is_holding();
+        if is_late || is_held || self.health.progress().is_failing || self.is_handing_over {
+            own.fall_behind();
+        }
+        let watermarks = own.log.wal.watermarks();
+        self.health
+            .watch_syncs(now, watermarks, self.settings.sync_interval);
+        let work = Work {
+            has_records: !self.is_empty(),
+            is_overdue: self.logs.values().any(SentLog::is_overdue),
+            wants_probes: self.doubt.is_holding(),
+        };
+        self.health.advance(&mut self.context, &work);
+    }
+
+    fn follow_doubt(&mut self) {
+        let context = &mut self.context;
+        let has_copy = self.logs.values().any(|log| {
+            let stream = log.copier.stream();
+            stream.is_some_and(|stream| stream.has_begun()) || log.copier.awaits_outcome(context)
+        });
+        let signs = Signs {
+            has_backlogs: has_copy
+                || !self.copies.is_empty()
+                || context.backlogs.is_another_behind(),
+            failing_since: self.health.failing_since(),
+            reached_since: self.health.reached_since(),
+        };
+        let wait = context.backlogs.wait();
+        if self.doubt.advance(context.now, &context.view, &signs, wait) {
+            context.backlogs.exchange_reports(context.now);
+        }
+    }
+
+    fn advance_logs(&mut self) {
+        let is_informed = self.is_informed();
+        let is_unable = self.inability().is_some();
+        let is_compared = self
+            .logs
+            .get(&LogName::Own)
+            .is_some_and(|own| own.backlog().is_some());
+        let may_send = is_informed && is_compared && !self.is_handing_over;
+        let context = &mut self.context;
+        let adoptions = &self.adoptions;
+        self.logs.retain(|name, log| {
+            let need = match self.is_handing_over {
+                true if log.log.is_empty() => Need::None,
+                true => Need::Heir,
+                false => log.need(context, is_unable),
+            };
+            log.advance(context, need, may_send, is_informed);
+            if log.copier.take_change() {
+                self.saver.note_new_copies();
+            }
+            let LogName::Adopted(copy) = *name else {
+                return true;
+            };
+            let is_finished = log.log.is_empty()
+                && !log.is_in_use()
+                && adoptions.iter().all(|(_, id, _)| *id != copy.id);
+            if is_finished {
+                context.actions.push_back(Action::RemoveLog(copy));
+            }
+            !is_finished
+        });
+    }
+
+    fn advance_copies(&mut self) {
+        let is_informed = self.is_informed();
+        if let Some(room) = self.room().filter(|_| !self.copies.is_empty()) {
+            self.copies.advance(&mut self.context, room, is_informed);
+        }
+        let now = self.context.now;
+        let backlogs = &mut self.context.backlogs;
+        // The members stop waiting for the former owner when they hear this, so they have to know the records first.
+        self.adoptions.retain(|(announcement, id, outcome)| {
+            let is_announced = self.reports.is_announced(*announcement);
+            if is_announced {
+                backlogs.publish(now, *id, *outcome);
+            }
+            !is_announced
+        });
+        for id in backlogs.expected_copies() {
+            let is_adopted = self.adoptions.iter().any(|(_, adopted, _)| *adopted == id);
+            if is_informed && !is_adopted && !self.copies.contains(id) {
+                backlogs.publish(now, id, Outcome::Cancelled);
+            }
+        }
+    }
+
+    fn report_standing(&mut self) {
+        let now = self.context.now;
+        let standing = Standing {
+            stamp_ms: self.stamps.stamp(now),
+            read_at: now,
+            is_able: self.health.is_able(),
+            has_given_up: self.inability().is_some(),
+            successes: self.health.progress().answers,
+            is_superseded: false,
+            logs: self.logs.values().filter_map(SentLog::span).collect(),
+        };
+        self.context.backlogs.set_standing(now, standing);
+    }
+
+    fn save(&mut self) {
+        let copies = self.logs.iter().flat_map(|(name, log)| {
+            let made = log.copier.made().iter();
+            made.map(|made| (*name, made))
+        });
+        self.saver
+            .advance(&mut self.context, self.is_handing_over, copies);
+    }
+}

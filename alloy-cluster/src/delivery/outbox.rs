@@ -1,0 +1,334 @@
+//! [`Outbox`]: a [`Dispatcher`] with logs of its own. It uses the disk, but no network, no clock and no thread.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use alloy_wal::{Limit, Position};
+use bytes::Bytes;
+
+use super::departure::Departure;
+use super::dispatcher::Dispatcher;
+use super::folder::{LogFolder, Place};
+use super::health::Progress;
+use super::key_progress::{KeyEvent, KeyProgress};
+use super::logs::{self, Logs};
+use super::record;
+use super::requests::{Request, Requests};
+use super::types::{Action, DeliveryOptions, LogName, LogSettings, OpenLog};
+use crate::{Key, NodeName};
+
+/// The interval at which the delivered records of other members are freed.
+const FREE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time after which a log that has refused records counts as writable, although nothing was delivered.
+const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
+
+/// The logs of one member for one destination. Records go in for any key, and come out in the order of each key,
+/// whichever member has appended them. The [`Dispatcher`] has the promises.
+///
+/// [`Pipeline`](super::Pipeline) runs an outbox with tokio. Any other program passes views, leases and messages to the
+/// [dispatcher](Outbox::dispatcher_mut), calls [`advance`](Outbox::advance), and sends the
+/// [requests](Outbox::poll_request). It also calls its [`Syncer`] several times a second, on another thread.
+pub struct Outbox {
+    dispatcher: Dispatcher,
+    logs: Logs,
+    own: OpenLog,
+    requests: Requests,
+    progress: KeyProgress,
+    departure: Departure,
+    /// The time at which the own log has last refused records, and the position up to which it was free then.
+    refusal: Option<(Instant, Position)>,
+    is_unwritable: bool,
+    freed_at: Instant,
+}
+
+impl std::fmt::Debug for Outbox {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_tuple("Outbox")
+            .field(&self.dispatcher)
+            .finish()
+    }
+}
+
+/// Makes the records of an outbox durable, and frees those that are delivered.
+#[derive(Debug, Clone)]
+pub struct Syncer(OpenLog);
+
+impl Syncer {
+    /// Syncs once. `wall_ms` is the time of day, for the age limit of the log.
+    ///
+    /// # Errors
+    /// The disk fails. The next call tries again.
+    pub fn sync(&self, wall_ms: u64) -> alloy_wal::Result<()> {
+        let wal = &self.0.wal;
+        let watermarks = wal.watermarks();
+        let synced = match watermarks.durable < watermarks.staged {
+            true => wal.sync().map(drop),
+            false => Ok(()),
+        };
+        wal.release(wall_ms).and(synced)
+    }
+}
+
+impl Outbox {
+    /// Opens the logs in a folder. The seed has to differ between all processes.
+    ///
+    /// # Errors
+    /// The folder or one of its logs cannot be opened.
+    pub fn open(
+        now: Instant,
+        me: NodeName,
+        options: DeliveryOptions,
+        seed: u64,
+        folder: impl LogFolder,
+    ) -> io::Result<Outbox> {
+        let mut logs = Logs::new(Box::new(folder));
+        let own = logs.open(Place::Own)?;
+        let mut dispatcher = Dispatcher::new(now, me, options, seed);
+        if let Some(saved) = logs.folder.load()? {
+            // Without the state, records are at worst sent twice.
+            dispatcher.restore(now, &saved);
+        }
+        let mut adopted = Vec::new();
+        let mut copies = Vec::new();
+        for place in logs.folder.list()? {
+            match place {
+                Place::Own => {}
+                Place::Adopted(name) => adopted.push((name, logs.open(place)?)),
+                Place::Copy(name) => copies.push((name, logs.open(place)?.size())),
+            }
+        }
+        let settings = LogSettings::new(logs.folder.segment_bytes());
+        dispatcher.open(settings, own.clone(), adopted, copies);
+        Ok(Outbox {
+            dispatcher,
+            logs,
+            own,
+            requests: Requests::default(),
+            progress: KeyProgress::default(),
+            departure: Departure::Staying,
+            refusal: None,
+            is_unwritable: false,
+            freed_at: now,
+        })
+    }
+
+    /// Returns the dispatcher.
+    pub fn dispatcher(&self) -> &Dispatcher {
+        &self.dispatcher
+    }
+
+    /// Returns the dispatcher, for the inputs that concern the cluster and the clock. Its actions are for the outbox.
+    pub fn dispatcher_mut(&mut self) -> &mut Dispatcher {
+        &mut self.dispatcher
+    }
+
+    /// Returns the means to sync the own log.
+    pub fn syncer(&self) -> Syncer {
+        Syncer(self.own.clone())
+    }
+
+    /// Appends records for a key that moves between members, all or none. The `progress` of the key comes back as
+    /// [`KeyEvent::Progress`] when these records are delivered or copied.
+    ///
+    /// # Errors
+    /// The log is full or cannot be written. Nothing was appended.
+    pub fn append(
+        &mut self,
+        now: Instant,
+        key: Key,
+        records: &[Bytes],
+        progress: Option<Bytes>,
+    ) -> alloy_wal::Result<()> {
+        let end = self.append_records(now, key, true, records)?;
+        if let Some(progress) = progress {
+            self.progress.push(end, key, progress);
+        }
+        Ok(())
+    }
+
+    /// Appends records for a key that only this member uses, such as a sender that pushes to it.
+    ///
+    /// # Errors
+    /// The log is full or cannot be written. Nothing was appended.
+    pub fn append_unshared(
+        &mut self,
+        now: Instant,
+        key: Key,
+        records: &[Bytes],
+    ) -> alloy_wal::Result<()> {
+        self.append_records(now, key, false, records).map(drop)
+    }
+
+    /// Ends the work on a key after [`Event::Stop`](crate::Event::Stop). [`KeyEvent::Stopped`] follows within 5 s.
+    pub fn stop_key(&mut self, now: Instant, key: Key) {
+        let watermarks = self.own.wal.watermarks();
+        let end = if self.is_unwritable {
+            watermarks.written
+        } else {
+            watermarks.staged
+        };
+        self.progress.stop(now, key, end);
+    }
+
+    /// Forgets the progress of a key that still waits for its records, because the work on it has ended without a stop.
+    pub fn forget_key(&mut self, key: Key) {
+        self.progress.forget(key);
+    }
+
+    /// Begins to leave, after all keys have stopped. The records are sent, or given to members that stay.
+    pub fn leave(&mut self, now: Instant) {
+        if self.departure == Departure::Staying {
+            self.departure = Departure::Sending { since: now };
+        }
+    }
+
+    /// Returns true if no record is left after [`leave`](Outbox::leave), and the other members know that. This may never
+    /// happen, so the caller needs a deadline. Records that are left then are sent after the next start.
+    pub fn has_left(&self) -> bool {
+        self.departure == Departure::Done
+    }
+
+    /// Returns the next request about a key.
+    pub fn poll_event(&mut self) -> Option<KeyEvent> {
+        self.progress.poll_event()
+    }
+
+    /// Returns true if this member should own no keys, because it cannot store or deliver. Pass it on to
+    /// [`Handover::report_failure`](crate::Handover::report_failure) or
+    /// [`report_success`](crate::Handover::report_success) about once a second.
+    pub fn is_failing(&self) -> bool {
+        self.is_unwritable || self.refusal.is_some() || self.dispatcher.inability().is_some()
+    }
+
+    /// Returns the number of undelivered records that were found damaged, or that a limit has dropped.
+    pub fn lost_records(&self) -> u64 {
+        self.requests.lost_records()
+    }
+
+    /// Writes what is appended, and does all work that is due. Call it after inputs, and at the dispatcher's
+    /// [deadline](Dispatcher::poll_deadline).
+    pub fn advance(&mut self, now: Instant) {
+        let watermarks = self.own.wal.watermarks();
+        self.is_unwritable =
+            watermarks.written < watermarks.staged && self.own.wal.write().is_err();
+        self.refusal.take_if(|(at, released)| {
+            watermarks.released > *released || now >= *at + REFUSAL_MEMORY
+        });
+        let progress = Progress {
+            is_unwritable: self.is_unwritable,
+            ..self.requests.progress()
+        };
+        self.dispatcher.set_progress(now, progress);
+        self.progress.advance(now, &self.own, &mut self.dispatcher);
+        if self.departure != Departure::Staying {
+            self.departure
+                .advance(now, &mut self.dispatcher, progress.is_failing);
+        }
+        loop {
+            self.dispatcher.advance(now);
+            let mut has_acted = false;
+            while let Some(action) = self.dispatcher.poll_action() {
+                has_acted |= self.act(now, action);
+            }
+            if !has_acted {
+                break;
+            }
+        }
+        if now >= self.freed_at + FREE_INTERVAL {
+            self.freed_at = now;
+            self.logs.free();
+        }
+    }
+
+    /// Returns the next request, unless one is in flight. A request that fails is repeated.
+    pub fn poll_request(&mut self, now: Instant) -> Option<Request> {
+        self.requests.poll(now, &self.logs, &mut self.dispatcher)
+    }
+
+    /// Reports the end of a request. `is_taken` is false if it has to be repeated.
+    pub fn handle_answer(&mut self, now: Instant, id: u64, is_taken: bool) {
+        self.requests
+            .handle_answer(now, id, is_taken, &self.logs, &mut self.dispatcher);
+    }
+
+    fn append_records(
+        &mut self,
+        now: Instant,
+        key: Key,
+        is_shared: bool,
+        records: &[Bytes],
+    ) -> alloy_wal::Result<Position> {
+        let wal = &self.own.wal;
+        if self.is_unwritable {
+            let bytes = wal.stats().disk_bytes;
+            let limit = Limit::Disk;
+            return Err(alloy_wal::Error::Full { limit, bytes });
+        }
+        let encode = |content: &Bytes| record::encode(key, is_shared, content);
+        let records: Vec<Vec<u8>> = records.iter().map(encode).collect();
+        let batch: Vec<&[u8]> = records.iter().map(Vec::as_slice).collect();
+        let appended = wal.append(&batch, self.dispatcher.stamp(now));
+        if appended.as_ref().is_err_and(alloy_wal::Error::is_full) {
+            self.refusal = Some((now, wal.watermarks().released));
+        }
+        Ok(appended?.end)
+    }
+
+    /// Carries out an action. Returns false if it has failed and would be asked for again at once.
+    fn act(&mut self, now: Instant, action: Action) -> bool {
+        let dispatcher = &mut self.dispatcher;
+        match action {
+            Action::Resume(log) => self.requests.resume(log),
+            Action::Pause { log, is_urgent } => {
+                self.requests.pause(now, log, is_urgent, dispatcher)
+            }
+            Action::Probe => self.requests.probe(),
+            Action::Index { log, from } => {
+                let read = logs::read_heads(self.logs.sent(log), from);
+                let (heads, next) = read.unwrap_or((Vec::new(), from));
+                dispatcher.handle_indexed(log, &heads, next);
+                return next > from;
+            }
+            Action::Read { log, from, .. } => {
+                dispatcher.handle_read(
+                    now,
+                    log,
+                    from,
+                    logs::read_copied(self.logs.sent(log), from),
+                );
+            }
+            Action::Release { log, records } => {
+                // No record of an outbox is read again, so the other member has all.
+                let end = records.end.min(self.logs.sent(log).end());
+                logs::acknowledge_all(self.logs.sent(log), std::iter::once(0..end).collect());
+                dispatcher.handle_released(log);
+            }
+            Action::Store {
+                copy,
+                records,
+                delivered,
+            } => {
+                let stored = self
+                    .logs
+                    .store(copy, &records, delivered, dispatcher.stamp(now));
+                dispatcher.handle_stored(copy, stored.map_err(|error| error.to_string()));
+            }
+            Action::Adopt(copy) => dispatcher.handle_adopted(copy, self.logs.adopt(copy).ok()),
+            // The next start finds a log that could not be deleted, and tries again.
+            Action::RemoveCopy(copy) => _ = self.logs.remove(Place::Copy(copy)),
+            Action::RemoveLog(copy) => _ = self.logs.remove(Place::Adopted(copy)),
+            Action::Save(state) => dispatcher.handle_saved(self.logs.folder.save(&state).is_ok()),
+        }
+        true
+    }
+}
+
+impl From<LogName> for Place {
+    fn from(name: LogName) -> Place {
+        match name {
+            LogName::Own => Place::Own,
+            LogName::Adopted(copy) => Place::Adopted(copy),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! [`Requests`]: the one request that an [`Outbox`](super::Outbox) has in flight, and the wait after a failed one.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::dispatcher::Dispatcher;
+use super::health::Progress;
+use super::logs::Logs;
+use super::queue::Queue;
+use super::record::Outgoing;
+use super::types::LogName;
+
+/// The wait after the first failure. It doubles up to the second value.
+const RETRY_WAIT_MIN: Duration = Duration::from_millis(100);
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for an answer while other members wait for the log.
+const URGENT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Records for the destination. A request without records only tests whether the destination answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request {
+    /// The number with which the answer is reported. A request is given up when the next one is returned.
+    pub id: u64,
+    /// The records. Those of one key are in their order.
+    pub records: Vec<Outgoing>,
+}
+
+/// The sending of all logs, one request at a time.
+#[derive(Default)]
+pub(super) struct Requests {
+    queues: BTreeMap<LogName, Queue>,
+    /// The log of the last request. The next one in the order of names has the next turn.
+    last_log: Option<LogName>,
+    last_id: u64,
+    in_flight: Option<InFlight>,
+    wants_probe: bool,
+    retry_wait: Duration,
+    retry_at: Option<Instant>,
+    progress: Progress,
+    lost_records: u64,
+}
+
+struct InFlight {
+    /// The log and the number of its records, or `None` for a probe.
+    records: Option<(LogName, usize)>,
+    is_pausing: bool,
+    give_up_at: Option<Instant>,
+}
+
+impl Requests {
+    pub(super) fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    pub(super) fn lost_records(&self) -> u64 {
+        self.lost_records
+    }
+
+    pub(super) fn resume(&mut self, log: LogName) {
+        self.queues.insert(log, Queue::default());
+    }
+
+    pub(super) fn pause(
+        &mut self,
+        now: Instant,
+        log: LogName,
+        is_urgent: bool,
+        dispatcher: &mut Dispatcher,
+    ) {
+        match &mut self.in_flight {
+            Some(request) if request.records.is_some_and(|(name, _)| name == log) => {
+                request.is_pausing = true;
+                request.give_up_at = is_urgent.then(|| now + URGENT_PATIENCE);
+            }
+            _ => {
+                self.queues.remove(&log);
+                dispatcher.handle_paused(log);
+            }
+        }
+    }
+
+    pub(super) fn probe(&mut self) {
+        self.wants_probe = true;
+    }
+
+    pub(super) fn poll(
+        &mut self,
+        now: Instant,
+        logs: &Logs,
+        dispatcher: &mut Dispatcher,
+    ) -> Option<Request> {
+        let give_up_at = self
+            .in_flight
+            .as_ref()
+            .and_then(|request| request.give_up_at);
+        if give_up_at.is_some_and(|at| now >= at) {
+            self.handle_answer(now, self.last_id, false, logs, dispatcher);
+        }
+        if self.in_flight.is_some() {
+            return None;
+        }
+        if std::mem::take(&mut self.wants_probe) {
+            return Some(self.begin(None, Vec::new()));
+        }
+        if self.retry_at.is_some_and(|at| now < at) {
+            return None;
+        }
+        let mut names: Vec<LogName> = self.queues.keys().copied().collect();
+        names.sort_by_key(|name| Some(*name) <= self.last_log);
+        for name in names {
+            let queue = self.queues.get_mut(&name)?;
+            self.lost_records += queue.fill(name, logs.find(name.into())?, dispatcher);
+            let records = queue.request();
+            if !records.is_empty() {
+                self.last_log = Some(name);
+                return Some(self.begin(Some((name, records.len())), records));
+            }
+        }
+        None
+    }
+
+    pub(super) fn handle_answer(
+        &mut self,
+        now: Instant,
+        id: u64,
+        is_taken: bool,
+        logs: &Logs,
+        dispatcher: &mut Dispatcher,
+    ) {
+        let Some(request) = self.in_flight.take_if(|_| id == self.last_id) else {
+            return;
+        };
+        self.progress.is_failing = !is_taken;
+        self.retry_wait = match is_taken {
+            true => Duration::ZERO,
+            false => (self.retry_wait * 2).clamp(RETRY_WAIT_MIN, RETRY_WAIT_MAX),
+        };
+        self.retry_at = Some(now + self.retry_wait);
+        let Some((name, count)) = request.records else {
+            return dispatcher.handle_probed(now, is_taken);
+        };
+        if is_taken
+            && let (Some(queue), Some(log)) = (self.queues.get_mut(&name), logs.find(name.into()))
+        {
+            queue.handle_taken(log, count);
+            self.progress.answers += 1;
+        }
+        if request.is_pausing {
+            self.pause(now, name, false, dispatcher);
+        }
+    }
+
+    fn begin(&mut self, of_log: Option<(LogName, usize)>, records: Vec<Outgoing>) -> Request {
+        self.last_id += 1;
+        self.in_flight = Some(InFlight {
+            records: of_log,
+            is_pausing: false,
+            give_up_at: None,
+        });
+        Request {
+            id: self.last_id,
+            records,
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! [`Stamps`]: the clock that orders the records of all members. While there are backlogs, it follows the member whose
+//! clock is furthest ahead, so that the records of a key's new owner come after those of the last one.
+
+use std::time::{Duration, Instant};
+
+/// The difference between two clocks that is not corrected. It keeps members from driving each other's stamps forward.
+const TOLERANCE_MS: u64 = 50;
+/// The largest correction. The age of records is measured by their stamps, too.
+const LEAD_MS_MAX: u64 = 3_600_000;
+
+/// The wall clock, and the time by which stamps are ahead of it.
+pub(super) struct Stamps {
+    wall_ms: u64,
+    read_at: Instant,
+    lead_ms: u64,
+    adjusted_at: Instant,
+}
+
+impl Stamps {
+    pub(super) fn new(now: Instant) -> Self {
+        Stamps {
+            wall_ms: 0,
+            read_at: now,
+            lead_ms: 0,
+            adjusted_at: now,
+        }
+    }
+
+    pub(super) fn set_wall_clock(&mut self, now: Instant, wall_ms: u64) {
+        self.wall_ms = wall_ms;
+        self.read_at = now;
+    }
+
+    pub(super) fn lead_ms(&self) -> u64 {
+        self.lead_ms
+    }
+
+    pub(super) fn stamp(&self, now: Instant) -> u64 {
+        self.wall_at(now) + self.lead_ms
+    }
+
+    /// Follows the latest stamp of any backlog. Without one, the stamps return to the wall clock at half its speed, so
+    /// that they never go back.
+    pub(super) fn follow(&mut self, now: Instant, latest_ms: Option<u64>) {
+        let elapsed: Duration = now - std::mem::replace(&mut self.adjusted_at, now);
+        match latest_ms {
+            Some(latest_ms) if latest_ms > self.stamp(now) + TOLERANCE_MS => {
+                self.lead_ms = (latest_ms - self.wall_at(now)).min(LEAD_MS_MAX);
+            }
+            Some(_) => {}
+            None => self.lead_ms = self.lead_ms.saturating_sub(elapsed.as_millis() as u64 / 2),
+        }
+    }
+
+    fn wall_at(&self, now: Instant) -> u64 {
+        self.wall_ms + now.saturating_duration_since(self.read_at).as_millis() as u64
+    }
+}
