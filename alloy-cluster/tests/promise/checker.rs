@@ -1,0 +1,212 @@
+//! Compares the history of a simulation with the budgets of its faults.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::AddAssign;
+
+use crate::budgets::{Budget, DELAY_MS, Delay, Harm, budgets, delay};
+use crate::history::{Item, KEYS, Life, Ms, SLOT_MS, Step, TARGETS};
+use crate::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
+use crate::world::Run;
+
+/// The numbers of items, whether a budget covers them or not.
+#[derive(Debug, Default)]
+pub(crate) struct Totals {
+    items: u64,
+    refused: u64,
+    harmed: BTreeMap<Harm, u64>,
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    pub(crate) totals: Totals,
+    pub(crate) violations: Vec<String>,
+}
+
+struct Checker {
+    budgets: Vec<Budget>,
+    /// The number of times that each item was stored without an answer.
+    unanswered: BTreeMap<Item, u64>,
+    verdict: Verdict,
+}
+
+pub(crate) fn check(run: &Run) -> Verdict {
+    let mut checker = Checker {
+        budgets: run.hits.iter().flat_map(budgets).collect(),
+        unanswered: BTreeMap::new(),
+        verdict: Verdict::default(),
+    };
+    for item in &run.unanswered {
+        *checker.unanswered.entry(*item).or_default() += 1;
+    }
+    for (item, life) in &run.history.items {
+        checker.check_item(*item, life);
+    }
+    checker.check_sources(run);
+    checker.check_ages(run);
+    let damages = run
+        .hits
+        .iter()
+        .filter(|hit| hit.fault.kind == Kind::Damage)
+        .count();
+    let mut verdict = checker.verdict;
+    let reported = run.history.reported_lost;
+    if reported > damages as u64 {
+        verdict
+            .violations
+            .push(format!("{reported} records are reported as lost"));
+    }
+    verdict.violations.extend(run.leftovers.iter().cloned());
+    verdict.totals.items = run.history.items.len() as u64;
+    verdict.totals.refused = run.history.refused;
+    verdict
+}
+
+impl Checker {
+    fn check_item(&mut self, item: Item, life: &Life) {
+        if life.accepted.is_empty() {
+            return self
+                .verdict
+                .violations
+                .push(format!("{item:?} was never accepted"));
+        }
+        if life.stored.is_empty() {
+            self.charge(Harm::Lost, item, life, &life.accepted);
+        }
+        // A row that two members have read is stored twice, unless one of them is lost.
+        let readings = life.accepted.len().min(life.stored.len());
+        for _ in 1..readings {
+            self.charge(Harm::Reread, item, life, &life.accepted);
+        }
+        for _ in readings..life.stored.len() {
+            match self.unanswered.get_mut(&item).filter(|count| **count > 0) {
+                Some(count) => {
+                    *count -= 1;
+                    *self.verdict.totals.harmed.entry(Harm::Doubled).or_default() += 1;
+                }
+                None => self.charge(Harm::Doubled, item, life, &life.stored),
+            }
+        }
+    }
+
+    /// Finds the items that no member has accepted.
+    fn check_sources(&mut self, run: &Run) {
+        for key in 0..KEYS {
+            let first = match key < TARGETS {
+                true => Item::latest(key, FAULTS_BEGIN - SLOT_MS).unwrap().number,
+                false => 0,
+            };
+            for number in first..=Item::latest(key, SOURCES_END).unwrap().number {
+                let item = Item { key, number };
+                if !run.history.items.contains_key(&item) {
+                    let due = Step {
+                        at: item.due(),
+                        by: 0,
+                    };
+                    let harm = if item.is_of_target() {
+                        Harm::Missed
+                    } else {
+                        Harm::Lost
+                    };
+                    self.charge(harm, item, &Life::default(), &[due]);
+                }
+            }
+        }
+    }
+
+    /// Takes an item from a budget that covers one of its steps.
+    fn charge(&mut self, harm: Harm, item: Item, life: &Life, steps: &[Step]) {
+        *self.verdict.totals.harmed.entry(harm).or_default() += 1;
+        let covers = |budget: &&mut Budget| {
+            let covers_step = |step: &Step| {
+                let processes = budget.processes.as_ref();
+                budget.times.contains(&step.at)
+                    && processes.is_none_or(|hit| hit.contains(&step.by))
+            };
+            budget.harm == harm
+                && budget.items > 0
+                && budget
+                    .keys
+                    .as_ref()
+                    .is_none_or(|keys| keys.contains(&item.key))
+                && steps.iter().any(covers_step)
+        };
+        // Only damage may cost a row of a feed: its progress is never ahead of the rows that are safe.
+        let may_cover = |budget: &&mut Budget| {
+            !(item.is_of_feed() && harm == Harm::Lost) || budget.processes.is_none()
+        };
+        match self.budgets.iter_mut().filter(may_cover).find(covers) {
+            Some(budget) => budget.items -= 1,
+            None => self.verdict.violations.push(format!(
+                "{harm:?}: {item:?}, due at {}, {life:?}",
+                item.due()
+            )),
+        }
+    }
+
+    /// Checks the age of each target's newest stored item, at the moment before the next one is stored.
+    fn check_ages(&mut self, run: &Run) {
+        let delays: Vec<Delay> = run
+            .hits
+            .iter()
+            .filter_map(|hit| delay(hit, &run.hits))
+            .collect();
+        for key in 0..TARGETS {
+            let items = run.history.items.range(
+                Item { key, number: 0 }..Item {
+                    key: key + 1,
+                    number: 0,
+                },
+            );
+            let mut newest = None;
+            for (item, life) in items.filter(|(_, life)| !life.stored.is_empty()) {
+                let Some(before) = newest.replace(*item).filter(|_| item.due() > FAULTS_BEGIN)
+                else {
+                    continue;
+                };
+                let limit = deadline(before.due() + SLOT_MS, key, &delays);
+                let stored = life.stored[0].at;
+                if stored > limit {
+                    let late = format!(
+                        "Late: key {key} has nothing after {} until {stored}, instead of {limit}",
+                        before.due()
+                    );
+                    self.verdict.violations.push(late);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the time by which the receiver has to get fresh data of a key that is due.
+fn deadline(due: Ms, key: u64, delays: &[Delay]) -> Ms {
+    let mut until = due;
+    for delay in delays {
+        let concerns_key = delay.keys.as_ref().is_none_or(|keys| keys.contains(&key));
+        if concerns_key && *delay.times.start() <= until + DELAY_MS {
+            until = until.max(*delay.times.end());
+        }
+    }
+    until + DELAY_MS
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, other: Totals) {
+        self.items += other.items;
+        self.refused += other.refused;
+        for (harm, count) in other.harmed {
+            *self.harmed.entry(harm).or_default() += count;
+        }
+    }
+}
+
+impl fmt::Display for Totals {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "{} items, {} refused by the receiver, {:?}",
+            self.items, self.refused, self.harmed
+        )
+    }
+}

@@ -1,0 +1,108 @@
+//! [`History`]: the numbered sources, the strict receiver, and all that happens to their items.
+//!
+//! | source | items | the receiver |
+//! | --- | --- | --- |
+//! | a target | one for each slot; a slot that is over cannot be scraped | refuses an item that is not its newest, as Prometheus |
+//! | a feed | numbered rows, which the next owner reads from the last progress | stores every row that comes |
+//! | a sender | numbered items, pushed to one process | stores every item that comes |
+
+use std::collections::BTreeMap;
+
+use alloy_cluster::Key;
+use bytes::{Buf, Bytes};
+
+/// Milliseconds since the beginning of a simulation.
+pub(crate) type Ms = u64;
+/// The number of a process. A member gets a new one with each start.
+pub(crate) type Process = usize;
+
+/// The keys below `TARGETS` are targets, those from there to `KEYS` feeds, and all others senders.
+pub(crate) const TARGETS: Key = 18;
+pub(crate) const KEYS: Key = 22;
+/// The interval of a target's slots, and that of the items of a feed or a sender.
+pub(crate) const SLOT_MS: Ms = 5000;
+pub(crate) const ROW_MS: Ms = 2000;
+
+/// An item of a source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Item {
+    pub(crate) key: Key,
+    pub(crate) number: u64,
+}
+
+/// A step of an item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Step {
+    pub(crate) at: Ms,
+    pub(crate) by: Process,
+}
+
+/// The steps of one item.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Life {
+    pub(crate) accepted: Vec<Step>,
+    pub(crate) stored: Vec<Step>,
+}
+
+/// All items of a simulation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct History {
+    pub(crate) items: BTreeMap<Item, Life>,
+    /// The number of each target's newest stored item.
+    newest: BTreeMap<Key, u64>,
+    /// The number of items that the receiver has refused.
+    pub(crate) refused: u64,
+    /// The number of records that members have reported as lost.
+    pub(crate) reported_lost: u64,
+}
+
+impl Item {
+    pub(crate) fn is_of_target(self) -> bool {
+        self.key < TARGETS
+    }
+
+    pub(crate) fn is_of_feed(self) -> bool {
+        (TARGETS..KEYS).contains(&self.key)
+    }
+
+    /// Returns the time from which a target or a feed has this item.
+    pub(crate) fn due(self) -> Ms {
+        let interval = if self.is_of_target() { SLOT_MS } else { ROW_MS };
+        self.number * interval + self.key * 277 % interval
+    }
+
+    /// Returns the newest item of a target or a feed.
+    pub(crate) fn latest(key: Key, now: Ms) -> Option<Item> {
+        let first = Item { key, number: 0 };
+        let interval = Item { key, number: 1 }.due() - first.due();
+        let number = now.checked_sub(first.due())? / interval;
+        Some(Item { key, number })
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        Bytes::copy_from_slice(&self.number.to_le_bytes())
+    }
+
+    pub(crate) fn decode(key: Key, mut bytes: &[u8]) -> Item {
+        let number = bytes.get_u64_le();
+        Item { key, number }
+    }
+}
+
+impl History {
+    pub(crate) fn accept(&mut self, item: Item, step: Step) {
+        self.items.entry(item).or_default().accepted.push(step);
+    }
+
+    /// Gives an item to the receiver.
+    pub(crate) fn receive(&mut self, item: Item, step: Step) {
+        if item.is_of_target() {
+            if self.newest.get(&item.key) >= Some(&item.number) {
+                self.refused += 1;
+                return;
+            }
+            self.newest.insert(item.key, item.number);
+        }
+        self.items.entry(item).or_default().stored.push(step);
+    }
+}

@@ -1,0 +1,201 @@
+//! [`Schedule`]: the faults of one simulation, from a seed.
+//!
+//! Faults of the endpoint overlap with all others. Faults of members and of the network follow each other, with a pause
+//! in which a new copy can be made, but a member may stay down meanwhile.
+
+use std::fmt;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use crate::history::Ms;
+
+/// The time of the first fault, the end of the last one, the end of the sources, and the end of the simulation.
+pub(crate) const FAULTS_BEGIN: Ms = 15_000;
+const FAULTS_END: Ms = 240_000;
+pub(crate) const SOURCES_END: Ms = 275_000;
+pub(crate) const END: Ms = 300_000;
+/// The pause between two faults of members.
+const PAUSE_MS: Ms = 15_000;
+
+/// A fault. It hits the running member with the number `choice`, counted in a circle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub(crate) at: Ms,
+    pub(crate) lasts: Ms,
+    pub(crate) kind: Kind,
+    pub(crate) choice: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// The endpoint refuses all requests.
+    Outage,
+    /// The endpoint takes 3 s for a request.
+    SlowEndpoint,
+    /// The endpoint stores some requests without an answer.
+    LostAnswers,
+    /// A member is killed, and starts again with its disk at the end of the fault.
+    Kill,
+    PowerFailure,
+    /// A member is killed, and a bit on its disk changes.
+    Damage,
+    /// A member is killed, and starts again with an empty disk.
+    LostDisk,
+    /// A member dies with its disk. One with a new name gets its address.
+    LostNode,
+    /// A member leaves, and starts again with its disk.
+    Restart,
+    /// A member leaves with its disk, and one with a new name starts.
+    Replacement,
+    Join,
+    /// A new member finds no other until the fault ends.
+    LoneStart,
+    /// All members are killed, and start again one after the other.
+    KillAll,
+    Stall,
+    /// A member reaches neither the others nor the endpoint.
+    CutOff,
+    /// The smaller half of the members does not reach the other half.
+    Split,
+    /// The packets of one member do not reach one other.
+    OneWayLink,
+    /// A member does not reach the endpoint.
+    NoEndpoint,
+    /// Each sync of a member takes 20 s.
+    SlowDisk,
+    FullDisk,
+    /// The wall clock of a member is 30 s ahead or behind, from now on.
+    WrongClock,
+}
+
+/// The kinds of faults of members, each with its shortest and its longest duration in seconds.
+const MEMBER_FAULTS: [(Kind, Ms, Ms); 18] = [
+    (Kind::Kill, 0, 90),
+    (Kind::PowerFailure, 0, 40),
+    (Kind::Damage, 0, 20),
+    (Kind::LostDisk, 0, 20),
+    (Kind::LostNode, 0, 20),
+    (Kind::Restart, 0, 20),
+    (Kind::Replacement, 0, 20),
+    (Kind::Join, 0, 0),
+    (Kind::LoneStart, 5, 45),
+    (Kind::KillAll, 1, 10),
+    (Kind::Stall, 1, 30),
+    (Kind::CutOff, 3, 90),
+    (Kind::Split, 5, 45),
+    (Kind::OneWayLink, 5, 20),
+    (Kind::NoEndpoint, 5, 90),
+    (Kind::SlowDisk, 20, 45),
+    (Kind::FullDisk, 3, 30),
+    (Kind::WrongClock, 0, 0),
+];
+
+/// The input of a simulation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Schedule {
+    pub(crate) seed: u64,
+    pub(crate) members: usize,
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl Kind {
+    pub(crate) fn is_of_endpoint(self) -> bool {
+        self <= Kind::LostAnswers
+    }
+}
+
+impl Fault {
+    pub(crate) fn end(&self) -> Ms {
+        self.at + self.lasts
+    }
+}
+
+impl Schedule {
+    pub(crate) fn random(seed: u64) -> Schedule {
+        let mut random = StdRng::seed_from_u64(seed);
+        let members =
+            [3, 3, 3, 3, 3, 4, 4, 5, 5, random.random_range(6..=12)][random.random_range(0..10)];
+        let mut faults = Vec::new();
+        let mut at = FAULTS_BEGIN + random.random_range(0..30_000);
+        while at < FAULTS_END {
+            let kinds = [
+                Kind::Outage,
+                Kind::Outage,
+                Kind::Outage,
+                Kind::SlowEndpoint,
+                Kind::LostAnswers,
+            ];
+            let kind = kinds[random.random_range(0..kinds.len())];
+            let longest = if kind == Kind::Outage { 80_000 } else { 20_000 };
+            let lasts = random.random_range(500..longest).min(FAULTS_END - at);
+            faults.push(Fault {
+                at,
+                lasts,
+                kind,
+                choice: 0,
+            });
+            at += lasts + random.random_range(5000..50_000);
+        }
+        let mut at = FAULTS_BEGIN + random.random_range(0..20_000);
+        let mut down_until = 0;
+        while at < FAULTS_END {
+            let (kind, shortest, longest) =
+                MEMBER_FAULTS[random.random_range(0..MEMBER_FAULTS.len())];
+            let lasts = random
+                .random_range(shortest * 1000..=longest * 1000)
+                .min(FAULTS_END - at);
+            let choice = random.random_range(0..1 << 20);
+            let fault = Fault {
+                at,
+                lasts,
+                kind,
+                choice,
+            };
+            faults.push(fault);
+            // At least three members run when a fault begins.
+            let may_overlap = kind == Kind::Kill && members > 3 && down_until <= at;
+            at = if may_overlap { at } else { fault.end() }
+                + PAUSE_MS
+                + random.random_range(0..15_000);
+            if kind == Kind::Kill {
+                down_until = down_until.max(fault.end());
+            }
+        }
+        faults.sort_by_key(|fault| fault.at);
+        Schedule {
+            seed,
+            members,
+            faults,
+        }
+    }
+
+    /// Returns the schedule without the faults that `fails` does not need.
+    pub(crate) fn shrunk(mut self, fails: impl Fn(&Schedule) -> bool) -> Schedule {
+        for index in (0..self.faults.len()).rev() {
+            let mut smaller = self.clone();
+            smaller.faults.remove(index);
+            if fails(&smaller) {
+                self = smaller;
+            }
+        }
+        self
+    }
+}
+
+impl fmt::Display for Schedule {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "seed {}, {} members", self.seed, self.members)?;
+        for fault in &self.faults {
+            let Fault {
+                at, kind, choice, ..
+            } = fault;
+            writeln!(
+                formatter,
+                "  {at:>6} to {:>6} ms: {kind:?} ({choice})",
+                fault.end()
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,411 @@
+//! [`World`]: the members, the network between them and the endpoint, in one thread and in virtual time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use alloy_cluster::delivery::Request;
+use alloy_cluster::{Key, Node, NodeName};
+use alloy_wal::Crash;
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use crate::disk::Disk;
+use crate::history::{History, Item, Ms, Process, Step};
+use crate::member::{Channel, Member, Time};
+use crate::schedule::{END, Fault, Kind, SOURCES_END, Schedule};
+
+/// The number of a machine, which has a name, a disk and an address.
+pub(crate) type Host = usize;
+
+/// The result of a simulation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) history: History,
+    pub(crate) hits: Vec<Hit>,
+    /// The items of requests that were stored without an answer.
+    pub(crate) unanswered: Vec<Item>,
+    /// The problems of members that are left at the end.
+    pub(crate) leftovers: Vec<String>,
+}
+
+/// A fault, with the processes that it has hit and their keys at that time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Hit {
+    pub(crate) fault: Fault,
+    pub(crate) processes: BTreeSet<Process>,
+    pub(crate) keys: BTreeSet<Key>,
+}
+
+pub(crate) struct Machine {
+    pub(crate) name: NodeName,
+    pub(crate) address: SocketAddr,
+    pub(crate) disk: Disk,
+    pub(crate) member: Option<Member>,
+    pub(crate) clock_offset_ms: i64,
+    pub(crate) reaches_endpoint: bool,
+    /// The events that wait while the process is stalled.
+    pub(crate) stalled: Option<Vec<Event>>,
+    /// The machine that starts when this one's process has left, and the time before which it does not.
+    pub(crate) successor: Option<(Host, Ms)>,
+    wake_at: Ms,
+    rejoin_at: Ms,
+}
+
+pub(crate) enum Event {
+    Begin(Fault),
+    End(Fault, Vec<Host>),
+    Start(Host),
+    Wake(Host),
+    Packet {
+        to: Host,
+        from: SocketAddr,
+        bytes: Bytes,
+    },
+    Message {
+        to: Host,
+        process: Process,
+        from: NodeName,
+        channel: Channel,
+        bytes: Bytes,
+    },
+    Request {
+        from: Host,
+        process: Process,
+        request: Request,
+    },
+    Answer {
+        to: Host,
+        process: Process,
+        id: u64,
+        is_taken: bool,
+    },
+}
+
+pub(crate) struct World {
+    pub(crate) time: Time,
+    pub(crate) machines: Vec<Machine>,
+    /// The pairs of machines of which the second gets nothing from the first.
+    pub(crate) cuts: BTreeSet<(Host, Host)>,
+    pub(crate) endpoint_fault: Option<Kind>,
+    pub(crate) run: Run,
+    random: StdRng,
+    events: BTreeMap<(Ms, u64), Event>,
+    sequence: u64,
+    processes: usize,
+    is_traced: bool,
+}
+
+impl World {
+    pub(crate) fn simulate(schedule: &Schedule) -> Run {
+        let mut world = World {
+            time: Time {
+                start: Instant::now(),
+                ms: 0,
+            },
+            machines: Vec::new(),
+            cuts: BTreeSet::new(),
+            endpoint_fault: None,
+            run: Run::default(),
+            random: StdRng::seed_from_u64(schedule.seed),
+            events: BTreeMap::new(),
+            sequence: 0,
+            processes: 0,
+            is_traced: std::env::var_os("PROMISE_TRACE").is_some(),
+        };
+        for _ in 0..schedule.members {
+            let host = world.add_machine(None);
+            let delay = world.random.random_range(0..500);
+            world.after(delay, Event::Start(host));
+        }
+        for fault in &schedule.faults {
+            world.after(fault.at, Event::Begin(*fault));
+        }
+        while let Some(((at, _), event)) = world.events.pop_first()
+            && at < END
+        {
+            if world.is_traced && at / 1000 > world.time.ms / 1000 {
+                world.trace();
+            }
+            world.time.ms = at;
+            world.handle(event);
+        }
+        world.finish()
+    }
+
+    /// Adds a machine with a new name and an empty disk. It can take the address of another one.
+    pub(crate) fn add_machine(&mut self, address_of: Option<Host>) -> Host {
+        let host = self.machines.len();
+        let address = SocketAddr::from(([10, 0, 0, host as u8 + 1], 7946));
+        self.machines.push(Machine {
+            name: format!("m{host}").into(),
+            address: address_of.map_or(address, |other| self.machines[other].address),
+            disk: Disk::new(self.random.random_range(0..1 << 60)),
+            member: None,
+            clock_offset_ms: 0,
+            reaches_endpoint: true,
+            stalled: None,
+            successor: None,
+            wake_at: 0,
+            rejoin_at: 0,
+        });
+        host
+    }
+
+    pub(crate) fn after(&mut self, delay: Ms, event: Event) {
+        self.sequence += 1;
+        self.events
+            .insert((self.time.ms + delay, self.sequence), event);
+    }
+
+    /// Ends a process at once.
+    pub(crate) fn crash(&mut self, host: Host, crash: Crash) {
+        let machine = &mut self.machines[host];
+        machine.disk.crash(crash);
+        machine.stalled = None;
+        if let Some(member) = machine.member.take() {
+            member.save_states();
+            self.run.history.reported_lost += member.outbox.lost_records();
+        }
+    }
+
+    pub(crate) fn handle(&mut self, event: Event) {
+        let time = self.time;
+        let host = match event {
+            Event::Begin(fault) => return self.begin(fault),
+            Event::End(fault, hosts) => return self.end(fault, &hosts),
+            Event::Start(host) => return self.start(host),
+            Event::Request {
+                from,
+                process,
+                request,
+            } => return self.serve(from, process, &request),
+            Event::Wake(host) if self.machines[host].wake_at != time.ms => return,
+            Event::Wake(to)
+            | Event::Packet { to, .. }
+            | Event::Message { to, .. }
+            | Event::Answer { to, .. } => to,
+        };
+        let machine = &mut self.machines[host];
+        if let Some(waiting) = &mut machine.stalled {
+            return waiting.push(event);
+        }
+        let Some(member) = &mut machine.member else {
+            return;
+        };
+        match event {
+            Event::Packet { from, bytes, .. } => {
+                if !member.handle_packet(time, from, &bytes) {
+                    return self.send_output(host);
+                }
+            }
+            Event::Message {
+                process,
+                from,
+                channel,
+                bytes,
+                ..
+            } if process == member.process => {
+                member.handle_message(time, &from, channel, bytes);
+            }
+            Event::Answer {
+                process,
+                id,
+                is_taken,
+                ..
+            } if process == member.process => {
+                member.outbox.handle_answer(time.now(), id, is_taken);
+            }
+            _ => {}
+        }
+        self.step(host);
+    }
+
+    /// Lets a process do what is due.
+    pub(crate) fn step(&mut self, host: Host) {
+        let time = self.time;
+        self.rejoin(host);
+        let Some(member) = &mut self.machines[host].member else {
+            return;
+        };
+        member.step(time, SOURCES_END, &mut self.run.history);
+        let process = member.process;
+        let request = member.outbox.poll_request(time.now());
+        let may_exit = member.may_exit(time);
+        if may_exit {
+            member.swim.handle_leave(time.now());
+        }
+        if let Some(request) = request {
+            self.after(
+                2,
+                Event::Request {
+                    from: host,
+                    process,
+                    request,
+                },
+            );
+        }
+        self.send_output(host);
+        if may_exit {
+            self.crash(host, Crash::Process);
+            if let Some((successor, at)) = self.machines[host].successor.take() {
+                self.after(at.saturating_sub(time.ms), Event::Start(successor));
+            }
+        }
+    }
+
+    fn start(&mut self, host: Host) {
+        self.processes += 1;
+        let machine = &mut self.machines[host];
+        let node = Node {
+            name: machine.name.clone(),
+            address: machine.address,
+            incarnation: self.processes as u64,
+        };
+        let zone = ["x", "y", "z"][host % 3];
+        let seed = self.random.random();
+        let mut member = Member::start(self.time, self.processes, node, zone, &machine.disk, seed);
+        member.clock_offset_ms = machine.clock_offset_ms;
+        machine.member = Some(member);
+        machine.rejoin_at = 0;
+        self.step(host);
+    }
+
+    /// Gives a process the addresses of all others now and then, as a name in DNS would.
+    fn rejoin(&mut self, host: Host) {
+        if self.time.ms < self.machines[host].rejoin_at {
+            return;
+        }
+        let running = self
+            .machines
+            .iter()
+            .filter(|machine| machine.member.is_some());
+        let addresses: Vec<SocketAddr> = running.map(|machine| machine.address).collect();
+        let machine = &mut self.machines[host];
+        if let Some(member) = &mut machine.member {
+            member.swim.handle_join(self.time.now(), &addresses);
+            let is_alone = member.swim.view().members().len() == 1;
+            machine.rejoin_at = self.time.ms + if is_alone { 1000 } else { 5000 };
+        }
+    }
+
+    fn send_output(&mut self, host: Host) {
+        let Some(mut member) = self.machines[host].member.take() else {
+            return;
+        };
+        while let Some((address, bytes)) = member.swim.poll_packet() {
+            let is_lost = self.random.random_range(0..200) == 0;
+            if let Some(to) = self
+                .host_at(address)
+                .filter(|to| !is_lost && !self.cuts.contains(&(host, *to)))
+            {
+                let from = member.node.address;
+                let delay = self.random.random_range(1..5);
+                self.after(delay, Event::Packet { to, from, bytes });
+            }
+        }
+        while let Some((channel, (name, bytes))) = member.poll_message() {
+            let to = member
+                .swim
+                .view()
+                .address(&name)
+                .and_then(|address| self.host_at(address));
+            // A stream needs both directions, and is refused by a process with another name.
+            if let Some(to) = to
+                && !self.cuts.contains(&(host, to))
+                && !self.cuts.contains(&(to, host))
+                && let Some(receiver) = self.machines[to]
+                    .member
+                    .as_ref()
+                    .filter(|other| other.node.name == name)
+            {
+                let (process, from) = (receiver.process, member.node.name.clone());
+                self.after(
+                    3,
+                    Event::Message {
+                        to,
+                        process,
+                        from,
+                        channel,
+                        bytes,
+                    },
+                );
+            }
+        }
+        let deadline = member.deadline(self.time);
+        let machine = &mut self.machines[host];
+        machine.member = Some(member);
+        if machine.wake_at <= self.time.ms || deadline < machine.wake_at {
+            machine.wake_at = deadline;
+            self.after(deadline - self.time.ms, Event::Wake(host));
+        }
+    }
+
+    fn host_at(&self, address: SocketAddr) -> Option<Host> {
+        let mut machines = self.machines.iter();
+        machines.position(|machine| machine.address == address && machine.member.is_some())
+    }
+
+    /// Lets the endpoint answer a request.
+    fn serve(&mut self, to: Host, process: Process, request: &Request) {
+        let is_stored =
+            self.machines[to].reaches_endpoint && self.endpoint_fault != Some(Kind::Outage);
+        let is_answer_lost =
+            self.endpoint_fault == Some(Kind::LostAnswers) && self.random.random_bool(0.2);
+        for record in request.records.iter().filter(|_| is_stored) {
+            let item = Item::decode(record.key, &record.bytes);
+            let step = Step {
+                at: self.time.ms,
+                by: process,
+            };
+            self.run.history.receive(item, step);
+            self.run.unanswered.extend(is_answer_lost.then_some(item));
+        }
+        let is_slow = self.endpoint_fault == Some(Kind::SlowEndpoint);
+        let answer = Event::Answer {
+            to,
+            process,
+            id: request.id,
+            is_taken: is_stored && !is_answer_lost,
+        };
+        self.after(if is_slow { 3000 } else { 5 }, answer);
+    }
+
+    fn trace(&self) {
+        for member in self
+            .machines
+            .iter()
+            .filter_map(|machine| machine.member.as_ref())
+        {
+            let dispatcher = member.outbox.dispatcher();
+            println!(
+                "{} {} (process {}): sees {}, keys {:?}, {dispatcher:?}, {:?}",
+                self.time.ms,
+                member.node.name,
+                member.process,
+                member.swim.view().members().len(),
+                member.keys(),
+                dispatcher.status()
+            );
+        }
+    }
+
+    fn finish(mut self) -> Run {
+        for machine in &self.machines {
+            let Some(member) = &machine.member else {
+                continue;
+            };
+            self.run.history.reported_lost += member.outbox.lost_records();
+            let dispatcher = member.outbox.dispatcher();
+            if !dispatcher.is_empty() || machine.disk.foreign_logs() > 0 {
+                let status = dispatcher.status();
+                self.run.leftovers.push(format!(
+                    "{} still has records or copies: {status:?}",
+                    machine.name
+                ));
+            }
+        }
+        self.run
+    }
+}
