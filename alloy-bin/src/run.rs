@@ -110,6 +110,9 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         links,
     } = ownership::start(&cluster, &hostname, shared_port).await?;
     ownership.set_backlog_wait(more.backlog_wait);
+    if !more.backlog_copies {
+        ownership.turn_off_copies();
+    }
     ownership.set_zone_labels(zone_labels);
     if !more.balance {
         ownership.stop_balancing();

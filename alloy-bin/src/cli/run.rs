@@ -109,6 +109,9 @@ pub(crate) struct MoreFlags {
     /// The longest time that newer samples of a series wait for a member that is gone and had older ones.
     #[arg(long = "cluster.backlog-wait", value_name = "DURATION", default_value = "5m", value_parser = duration)]
     pub(crate) backlog_wait: Duration,
+    /// Whether a WAL that is behind has a copy on another member, which delivers it if this one dies.
+    #[arg(long = "cluster.backlog-copies", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub(crate) backlog_copies: bool,
     /// The time from SIGTERM in which a member sends its logs or hands them to other members.
     #[arg(long = "cluster.leave-timeout", value_name = "DURATION", default_value = "25s", value_parser = duration)]
     pub(crate) leave_timeout: Duration,
@@ -128,6 +131,7 @@ impl Default for MoreFlags {
             zone_labels: Vec::new(),
             kubernetes_zones: false,
             backlog_wait: BACKLOG_WAIT,
+            backlog_copies: true,
             leave_timeout: Duration::from_secs(25),
             memory_budget: None,
         }

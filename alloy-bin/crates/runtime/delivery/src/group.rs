@@ -238,7 +238,7 @@ impl<X> Group<X> {
                 let mut endpoint = outbox.sender.endpoint_status().subscribe();
                 let mut disk = outbox.endpoint_log.disk_trouble();
                 let mut refusal = outbox.endpoint_log.refusal();
-                let mut gone = outbox.logs.order.gone.subscribe();
+                let mut gone = outbox.logs.gone.subscribe();
                 while let Ok(()) = tokio::select! {
                     changed = endpoint.changed() => changed,
                     changed = disk.changed() => changed,

@@ -6,7 +6,7 @@
 //! | `wal/` | the WAL of an endpoint |
 //! | `sending/` | the way from the WAL to the endpoint |
 //! | `refusals/` | the handling of failed requests |
-//! | `cluster/` | order across members, and the WALs of members that leave |
+//! | `cluster/` | runs the library's dispatcher: order across members, copies, and the WALs of members that are gone |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
 //! | `sink.rs` | the shell of the components that deliver data |
@@ -62,9 +62,11 @@ pub use wal::unowned::{Unowned, UnownedLogs};
 // Released names.
 pub use wal::journal::StoredRecord as Found;
 
+use cluster::dispatching::Dispatching;
 use cluster::leaving::Leaving;
+use cluster::link::Link;
 use cluster::logs::Logs;
-use sending::sender::{Sender, Sending};
+use sending::sender::Sender;
 use wal::account;
 use wal::endpoint_log::{EndpointLog, items};
 
@@ -95,10 +97,6 @@ impl Error {
 
 /// The wait before the rest of a batch is offered again to a log that has no room.
 const FULL_WAIT: Duration = Duration::from_millis(250);
-/// The longest wait for answers after the last request was sent.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-/// The longest wait for answers of an endpoint that did not take the last request.
-const AWAY_PATIENCE: Duration = Duration::from_millis(500);
 
 /// One endpoint with its log. Cheap to clone.
 #[derive(Clone)]
@@ -150,12 +148,9 @@ impl Outbox {
         let Some(destination) = ownership.destination(name, folder.to_owned()) else {
             return;
         };
-        for log in self.logs.all() {
-            log.gate.set_destination(Some(destination.clone()));
-        }
         let relay = ownership.relay(destination.id(), Arc::downgrade(&self.logs) as _);
         self.cluster.get_or_init(|| (ownership.clone(), relay));
-        self.logs.order.destination.get_or_init(|| destination);
+        self.logs.link.get_or_init(|| Link::Cluster(destination));
     }
 
     /// Stores the pieces in the log, all or none: when this returns `Ok`, they are in the log's
@@ -269,20 +264,15 @@ impl Outbox {
     /// delivered or `patience` is over. In a cluster, the other members then know which records are left, and send no
     /// newer ones of the same shared lanes.
     pub async fn flush(&self, patience: Duration) {
-        let order = &self.logs.order;
-        if order.destination.get().is_none() {
+        let Some(link @ Link::Cluster(_)) = self.logs.link.get() else {
             self.sender.flush(patience).await;
             return;
-        }
+        };
         // Waiting for a backlog would only keep the next owner from working.
-        let is_in_vain = self.sender.endpoint_status().is_away() || order.is_behind(&self.sender);
-        if !self
-            .sender
-            .flush(if is_in_vain { Duration::ZERO } else { patience })
-            .await
-        {
-            order.fall_behind(&self.sender);
-            order.announce().await;
+        let is_in_vain = self.sender.endpoint_status().is_away() || link.lock().is_behind();
+        let patience = if is_in_vain { Duration::ZERO } else { patience };
+        if !self.sender.flush(patience).await {
+            link.announce().await;
         }
     }
 
@@ -290,65 +280,43 @@ impl Outbox {
     /// that moment. Records that are left stay in the log for the next start. A member that leaves its cluster hands
     /// them to another member.
     pub async fn run(&self, stop: CancellationToken, flush: impl FlushLimit) {
-        let work = async move {
-            let own = self.sender.start();
-            self.logs.start().await;
-            self.logs.remove_delivered_until(stop.cancelled()).await;
-            let patience = flush.limit();
-            self.stop(own, patience).await;
-        };
-        let order = async {
-            self.logs.order.run(&self.logs).await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            () = work => {}
-            () = order => {}
-        }
-        self.logs.close().await;
+        let mut dispatching = Dispatching::start(self.logs.clone());
+        dispatching.run_until(Box::pin(stop.cancelled())).await;
+        Box::pin(self.stop(dispatching, flush.limit())).await;
     }
 
-    /// Sends for at most `patience`, and ends the tasks of all logs.
-    async fn stop(&self, own: Sending, patience: Duration) {
+    /// Sends for at most `patience`, and closes all logs.
+    async fn stop(&self, mut dispatching: Dispatching, patience: Duration) {
         let stopped = Instant::now();
-        let leaving = self.leaving();
-        let mut tasks = self.logs.stop_adopting().await;
-        tasks.push(own);
-        match &leaving {
-            Some(leaving) => leaving.send(patience).await,
-            None => self.logs.flush(patience).await,
+        match self.leaving() {
+            Some(leaving) => {
+                dispatching.run_until(Box::pin(leaving.run(patience))).await;
+                dispatching.finish(leaving.deadline).await;
+            }
+            None => {
+                dispatching
+                    .run_until(Box::pin(self.logs.flush(patience)))
+                    .await;
+                let answer = self.sender.endpoint_status().answer_patience();
+                dispatching.finish(stopped + patience.max(answer)).await;
+                if let Some(Link::Cluster(destination)) = self.logs.link.get() {
+                    destination.withdraw_later();
+                }
+            }
         }
-        let answer = if self.sender.endpoint_status().is_away() {
-            AWAY_PATIENCE
-        } else {
-            ANSWER_PATIENCE
-        };
-        let deadline = match &leaving {
-            // Another member would send the data of a request that is cut off.
-            Some(leaving) => (Instant::now() + answer).min(leaving.deadline),
-            None => stopped + patience.max(answer),
-        };
-        tasks.iter().for_each(Sending::close);
-        for sending in tasks {
-            sending.finish(deadline).await;
-        }
-        if let Some(leaving) = leaving {
-            self.logs.order.fall_behind(&self.sender);
-            leaving.hand_over().await;
-            self.logs.order.announce().await;
-            leaving.destination.save().await;
-        } else if let Some(destination) = self.logs.order.destination.get() {
-            destination.withdraw_later();
-        }
+        self.logs.close().await;
     }
 
     /// Returns the last work on the logs, if this is a member that leaves its cluster.
     fn leaving(&self) -> Option<Leaving<'_>> {
         let (ownership, relay) = self.cluster.get()?;
-        let destination = self.logs.order.destination.get()?;
+        let link @ Link::Cluster(destination) = self.logs.link.get()? else {
+            return None;
+        };
         let deadline = ownership.leave_deadline()?;
         Some(Leaving {
             logs: &self.logs,
+            link,
             destination,
             relay,
             member: ownership.me(),
@@ -382,7 +350,9 @@ impl Outbox {
     pub fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
         self.endpoint_log.collect(self.log(), page, labels);
         self.sender.collect(page, labels);
-        self.logs.order.collect(&self.logs, page, labels);
+        if let Some(link @ Link::Cluster(_)) = self.logs.link.get() {
+            cluster::status::collect(&link.lock().status(), page, labels);
+        }
     }
 
     /// Writes all metrics of the endpoint with these labels: those of [`Outbox::collect`], the refused
@@ -425,7 +395,13 @@ impl Outbox {
         let delays: Vec<String> = refusal
             .into_iter()
             .chain(outage)
-            .chain(self.logs.order.describe_gone())
+            .chain(
+                self.logs
+                    .gone
+                    .borrow()
+                    .iter()
+                    .map(cluster::status::describe_gone),
+            )
             .collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))
     }

@@ -1,25 +1,25 @@
-//! The undelivered data that other members have for the same endpoint: connects [`Backlogs`] to the links between the
-//! members and to a file.
+//! [`Destination`]: connects the [`Dispatcher`] of an endpoint to the links between the members.
+
+mod released;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Backlog, BacklogStatus, Backlogs, Incoming, Phase};
+use alloy_cluster::delivery::{DeliveryOptions, Dispatcher};
+use alloy_cluster::{Backlogs, Incoming, Phase};
 use tokio::sync::Notify;
 use twox_hash::XxHash3_64;
 
 use super::service::Ownership;
-use alloy_system::storage;
+use alloy_formats::telemetry::random;
 
 /// The suffix of the channels for reports about backlogs.
 pub(super) const BACKLOGS: &str = "#backlogs";
 /// The default of `--cluster.backlog-wait`: a pod usually gets a new node, and its volume, in less time.
 pub const BACKLOG_WAIT: Duration = Duration::from_secs(300);
-/// The longest wait for members to confirm a report. A member that takes longer is probably stalled.
-const ANNOUNCE_PATIENCE: Duration = Duration::from_secs(1);
 /// The time after which the backlog of an endpoint that nothing continues is withdrawn. A reload takes less.
 const SUCCESSOR_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -27,14 +27,19 @@ const SUCCESSOR_PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Destinations {
     wait: OnceLock<Duration>,
+    lacks_copies: AtomicBool,
     by_channel: Mutex<BTreeMap<String, Arc<Core>>>,
 }
 
 struct Core {
     channel: String,
-    backlogs: Mutex<Backlogs>,
+    dispatcher: Mutex<Dispatcher>,
     /// Notified after each message.
     received: Notify,
+    /// Notified when the dispatcher has had an input.
+    changed: Notify,
+    /// True while this member should own no keys because of this endpoint.
+    is_unable: AtomicBool,
     /// The number of times that an endpoint has opened this destination.
     openings: AtomicU64,
     file: PathBuf,
@@ -57,6 +62,27 @@ impl Ownership {
         self.destinations().wait.get_or_init(|| wait);
     }
 
+    /// Makes this member neither send nor keep copies of backlogs. Call it before the first [`Ownership::destination`].
+    #[doc(hidden)]
+    pub fn turn_off_copies(&self) {
+        self.destinations()
+            .lacks_copies
+            .store(true, Ordering::Relaxed);
+    }
+
+    /// Ends the wait for a member that is gone, on all members. Returns false if no data waits for it.
+    #[doc(hidden)]
+    pub fn end_backlog_wait(&self, member: &str) -> bool {
+        let mut has_waited = false;
+        for core in self.cores() {
+            self.dispatch(&core, |dispatcher, now| {
+                has_waited |= dispatcher.end_wait(now, &member.into())
+            });
+            core.changed.notify_one();
+        }
+        has_waited
+    }
+
     /// Returns the destination with this name, or `None` without a cluster. The backlogs of other members are kept in a
     /// file in `folder`, which is read here.
     pub fn destination(&self, name: &str, folder: PathBuf) -> Option<Destination> {
@@ -64,19 +90,23 @@ impl Ownership {
         let id = format!("{:016x}", XxHash3_64::oneshot(name.as_bytes()));
         let channel = format!("{id}{BACKLOGS}");
         let file = folder.join(format!("backlogs-{id}"));
-        let saved = std::fs::read(&file).unwrap_or_default();
-        let Destinations { wait, by_channel } = self.destinations();
-        let mut by_channel = lock(by_channel);
+        let destinations = self.destinations();
+        let mut by_channel = lock(&destinations.by_channel);
         let core = by_channel.entry(channel.clone()).or_insert_with(|| {
             let now = Instant::now();
+            let mut options = DeliveryOptions::default();
+            options.backlog_wait = *destinations.wait.get_or_init(|| BACKLOG_WAIT);
+            options.copies = !destinations.lacks_copies.load(Ordering::Relaxed);
             let me = self.membership().me().clone();
-            let mut backlogs = Backlogs::new(now, me, *wait.get_or_init(|| BACKLOG_WAIT));
-            backlogs.restore(now, &saved);
+            let mut dispatcher = Dispatcher::new(now, me, options, random());
+            dispatcher.restore(now, &std::fs::read(&file).unwrap_or_default());
             Arc::new(Core {
                 channel,
-                saved: AtomicU64::new(backlogs.changes()),
-                backlogs: Mutex::new(backlogs),
+                saved: AtomicU64::new(dispatcher.backlogs().changes()),
+                dispatcher: Mutex::new(dispatcher),
                 received: Notify::new(),
+                changed: Notify::new(),
+                is_unable: AtomicBool::new(false),
                 openings: AtomicU64::new(0),
                 file,
             })
@@ -91,9 +121,14 @@ impl Ownership {
 
     /// Returns true if this member is behind with any endpoint.
     pub(super) fn has_backlog(&self) -> bool {
-        lock(&self.destinations().by_channel)
-            .values()
-            .any(|core| lock(&core.backlogs).is_behind())
+        let is_behind = |core: &Arc<Core>| lock(&core.dispatcher).backlogs().is_behind();
+        self.cores().iter().any(is_behind)
+    }
+
+    /// Returns true if this member cannot store or deliver in time for an endpoint.
+    pub(super) fn is_unable(&self) -> bool {
+        let is_unable = |core: &Arc<Core>| core.is_unable.load(Ordering::Relaxed);
+        self.cores().iter().any(is_unable)
     }
 
     /// Handles a message of another member.
@@ -102,9 +137,10 @@ impl Ownership {
             .get(&message.channel)
             .cloned();
         if let Some(core) = core {
-            self.change_backlogs(&core, |backlogs, now| {
-                backlogs.handle_message(now, &message.from, &message.payload);
+            self.dispatch(&core, |dispatcher, now| {
+                dispatcher.handle_message(now, &message.from, message.payload.clone());
             });
+            core.changed.notify_one();
             core.received.notify_waiters();
         } else if let Some(answer) = Backlogs::answer_without_destination(&message.payload)
             && let Some(peers) = self.network()
@@ -113,17 +149,23 @@ impl Ownership {
         }
     }
 
-    /// Changes the backlogs under the current view, does the work that is due, and sends the messages.
-    fn change_backlogs(&self, core: &Core, change: impl FnOnce(&mut Backlogs, Instant)) {
+    fn cores(&self) -> Vec<Arc<Core>> {
+        let by_channel = lock(&self.destinations().by_channel);
+        by_channel.values().cloned().collect()
+    }
+
+    /// Changes a dispatcher under the current view, and sends its messages.
+    fn dispatch(&self, core: &Core, change: impl FnOnce(&mut Dispatcher, Instant)) {
         let Some(peers) = self.network() else { return };
-        let mut backlogs = lock(&core.backlogs);
+        let cluster = &peers.cluster;
+        let mut dispatcher = lock(&core.dispatcher);
         let now = Instant::now();
-        backlogs.set_view(now, self.membership().view());
-        backlogs.set_lease(now, &peers.cluster.lease());
-        change(&mut backlogs, now);
-        backlogs.handle_timeout(now);
-        while let Some((to, message)) = backlogs.poll_message() {
-            peers.cluster.send(&to, &core.channel, message);
+        dispatcher.set_view(now, self.membership().view());
+        dispatcher.set_contact(now, &cluster.lease(), cluster.expects_members());
+        change(&mut dispatcher, now);
+        dispatcher.backlogs_mut().handle_timeout(now);
+        while let Some((to, message)) = dispatcher.poll_message() {
+            cluster.send(&to, &core.channel, message);
         }
     }
 }
@@ -134,57 +176,48 @@ impl Destination {
         self.core.channel.trim_end_matches(BACKLOGS)
     }
 
-    /// Follows the view, and does the work that is due. The endpoint calls this several times a second, and tells
-    /// whether its last request was taken.
-    pub fn tick(&self, is_delivering: bool) {
-        self.ownership.change_backlogs(&self.core, |backlogs, now| {
-            backlogs.set_delivering(now, is_delivering)
-        });
+    /// Gives the dispatcher an input under the current view, and sends its messages.
+    #[doc(hidden)]
+    pub fn change(&self, change: &mut dyn FnMut(&mut Dispatcher, Instant)) {
+        self.ownership.dispatch(&self.core, change);
     }
 
-    /// Sets this member's backlog.
-    pub fn set_backlog(&self, backlog: Backlog) {
-        self.ownership
-            .change_backlogs(&self.core, |backlogs, now| backlogs.set_own(now, backlog));
+    /// Returns the dispatcher, for calls that need no view and cause no message.
+    #[doc(hidden)]
+    pub fn dispatcher(&self) -> MutexGuard<'_, Dispatcher> {
+        lock(&self.core.dispatcher)
     }
 
-    /// Waits until the other members know this member's backlog, for at most a second.
-    pub async fn announce(&self) {
-        self.ownership
-            .change_backlogs(&self.core, Backlogs::announce);
-        let confirmed = async {
-            loop {
-                let received = self.core.received.notified();
-                if lock(&self.core.backlogs).is_announced() {
-                    return;
-                }
-                received.await;
-            }
-        };
-        // A member that has not confirmed gets the report again later.
-        let _ = tokio::time::timeout(ANNOUNCE_PATIENCE, confirmed).await;
+    /// Returns the signal for the task that carries out the dispatcher's actions.
+    #[doc(hidden)]
+    pub fn changed(&self) -> &Notify {
+        &self.core.changed
     }
 
-    /// Returns false while a member that has just started waits for the reports of the other members.
-    pub fn is_ready(&self) -> bool {
-        lock(&self.core.backlogs).is_ready()
+    /// Returns the file with the dispatcher's state.
+    #[doc(hidden)]
+    pub fn file(&self) -> &Path {
+        &self.core.file
     }
 
-    /// Returns true if no other member is known to have an older record of this lane.
-    pub fn may_send(&self, lane: u64, stamp_ms: u64) -> bool {
-        lock(&self.core.backlogs).may_send(lane, stamp_ms)
+    /// Sets whether the keys of this member should move to others.
+    #[doc(hidden)]
+    pub fn set_unable(&self, is_unable: bool) {
+        self.core.is_unable.store(is_unable, Ordering::Relaxed);
     }
 
-    /// Returns the other members that have a backlog.
-    pub fn statuses(&self) -> Vec<BacklogStatus> {
-        lock(&self.core.backlogs).statuses().collect()
+    /// Returns true if the cluster has other members.
+    #[doc(hidden)]
+    pub fn has_other_members(&self) -> bool {
+        self.ownership.membership().view().members().len() > 1
     }
 
     /// Returns the members that stay and could take this member's backlog, beginning with the least own backlog.
     pub fn staying_members(&self) -> Vec<String> {
         let view = self.ownership.membership().view();
         let me = self.ownership.me();
-        let backlogs = lock(&self.core.backlogs);
+        let dispatcher = lock(&self.core.dispatcher);
+        let backlogs = dispatcher.backlogs();
         let records: BTreeMap<_, _> = backlogs
             .statuses()
             .map(|status| (status.name, status.records))
@@ -202,31 +235,6 @@ impl Destination {
         staying.into_iter().map(|(_, _, name)| name).collect()
     }
 
-    /// Writes the backlogs of the other members to the file if they have changed.
-    pub async fn save(&self) {
-        let (changes, saved) = {
-            let backlogs = lock(&self.core.backlogs);
-            if backlogs.changes() == self.core.saved.load(Ordering::Relaxed) {
-                return;
-            }
-            (backlogs.changes(), backlogs.save(Instant::now()))
-        };
-        let file = self.core.file.clone();
-        let write = move || {
-            // A volume that is gone is not replaced by a folder in its place.
-            std::fs::metadata(file.parent().unwrap_or(&file))?;
-            storage::replace(&file, |file| std::io::Write::write_all(file, &saved))
-        };
-        match tokio::task::spawn_blocking(write)
-            .await
-            .unwrap_or_else(|ended| Err(ended.into()))
-        {
-            Ok(()) => self.core.saved.store(changes, Ordering::Relaxed),
-            // The log of the endpoint reports the faults of the volume. The next call tries again.
-            Err(error) => tracing::debug!(%error, "cannot save the backlogs of other members"),
-        }
-    }
-
     /// Tells the other members to wait no longer for this member's backlog, unless a reload opens the destination
     /// again.
     pub fn withdraw_later(&self) {
@@ -234,7 +242,7 @@ impl Destination {
         alloy_system::spawn(async move {
             tokio::time::sleep(SUCCESSOR_PATIENCE).await;
             if destination.core.openings.load(Ordering::Relaxed) == destination.opening {
-                destination.set_backlog(Backlog::default());
+                destination.change(&mut Dispatcher::withdraw);
                 destination.announce().await;
             }
         });

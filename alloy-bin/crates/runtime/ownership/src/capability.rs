@@ -101,15 +101,15 @@ impl Ownership {
         }
     }
 
-    /// Tells the components whose data was refused whether the logs take data again. A member that has given its keys
-    /// away writes nothing, so it would not notice. This never returns.
+    /// Tells the components whether this member stores and delivers in time, and whether the logs take data again after a
+    /// refusal. A member that has given its keys away writes nothing, so it would not notice. This never returns.
     pub(super) async fn probe_storage(&self) {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
+            let is_unable = self.is_unable();
             self.each(Sharing::Clustered, |core| {
-                if core.lock().handover.is_failing() {
-                    let has_room = self.has_storage_room();
-                    core.change(if has_room {
+                if is_unable || core.lock().handover.is_failing() {
+                    core.change(if !is_unable && self.has_storage_room() {
                         Handover::report_success
                     } else {
                         Handover::report_failure

@@ -17,7 +17,7 @@
 //! | `periods.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
 //! | `log_shard.rs` | `LogShard`: the shard of shared logs, whose positions survive a restart of all members and new labels |
 //! | `relay.rs` | passes data to the members that own it |
-//! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
+//! | `backlogs.rs` | `Destination`: connects the library's `Dispatcher` of an endpoint to the other members |
 //! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
 //! | `diagnosis.rs` | the reports of all members about their problems, and this member's standing in the cluster |
 //! | `flags.rs` | the cluster's command-line flags |
@@ -71,6 +71,12 @@ pub use service::{Ownership, Sharing};
 pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
 pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, SimulatedLoad, Simulation};
 pub use zone_labels::ZoneLabels;
+
+/// Items for the agent's own crates, which no release promises.
+#[doc(hidden)]
+pub mod internal {
+    pub use alloy_cluster::delivery;
+}
 
 // Released names.
 pub use facts::KeyFacts as Known;

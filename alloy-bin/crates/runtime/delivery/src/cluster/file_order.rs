@@ -51,10 +51,12 @@ impl FileOrder {
 
     /// Notes the next record of the log.
     pub(crate) fn read(&self, position: Position, origin: Origin) {
-        self.lock()
-            .entry(origin.key)
-            .or_default()
-            .push_back((position, origin));
+        let mut files = self.lock();
+        let records = files.entry(origin.key).or_default();
+        // After a pause the undelivered records are read again.
+        if records.back().is_none_or(|(last, _)| *last < position) {
+            records.push_back((position, origin));
+        }
     }
 
     /// Waits until it is known whether the first record of a lane may be sent.

@@ -1,94 +1,107 @@
-//! The logs of one endpoint: its own, and those that it has adopted from members that have left.
+//! The logs of one endpoint: its own, those that it has adopted from members that are gone, and the copies that it holds
+//! for members that are behind.
 //!
-//! An adopted log is a folder `adopted/ID` inside the endpoint's own log. It is sent beside the own log, counts towards
-//! the same limit, and is removed when it is delivered.
+//! The others are folders `adopted/NAME` and `copies/NAME` inside the endpoint's own log, and count towards its limit. An
+//! adopted log is sent beside the own log, and is removed when it is delivered.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use async_trait::async_trait;
-use bytes::Bytes;
-use tokio::sync::Mutex as AsyncMutex;
+use alloy_wal::Position;
+use anyhow::Context as _;
+use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::Instant;
 
-use super::order::Order;
+use super::link::Link;
 use super::parcel::Parcel;
-use crate::sending::sender::{Sender, Sending};
+use crate::sending::sender::Sender;
 use crate::wal::endpoint_log::EndpointLog;
 use crate::{LogLimits, LogState, Options};
-use alloy_ownership::Recipient;
+use alloy_ownership::BacklogStatus;
+use alloy_ownership::internal::delivery::{Copied, CopyName, CopySize, LogName};
 
-/// The name of the folder with the adopted logs.
+/// The names of the folders with the adopted logs and with the copies.
 const ADOPTED: &str = "adopted";
-/// The extension of an adopted log that is being removed.
+const COPIES: &str = "copies";
+/// The extension of a log that is being removed.
 const DELIVERED: &str = "delivered";
-/// The most adopted logs of an endpoint. Each has a thread, at least one segment, and 4 MiB in flight.
-const ADOPTED_MAX: usize = 32;
+/// The memory for the requests of an adopted log.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
 /// The longest time that a request from an adopted log waits to fill up. Newer data waits for it.
 const DEADLINE: Duration = Duration::from_millis(100);
-/// The interval at which delivered logs are removed.
-const REMOVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest wait for the disk to sync adopted records.
-const SYNC_PATIENCE: Duration = Duration::from_secs(5);
+/// The interval at which a copy is synced. Its original is on another disk.
+const COPY_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The logs of one endpoint.
 pub(crate) struct Logs {
     pub(crate) own: Arc<Sender>,
-    adopted: Mutex<Vec<Arc<Sender>>>,
-    pub(crate) order: Order,
-    /// The tasks that send the logs, or `None` while no log can be adopted. Locked while a log is adopted or removed.
-    sending: AsyncMutex<Option<Vec<Sending>>>,
+    /// Not set for an agent that has neither a cluster nor logs of other members.
+    pub(crate) link: OnceLock<Link>,
+    /// The members that are gone and have left records.
+    pub(crate) gone: watch::Sender<Vec<BacklogStatus>>,
+    /// True while logs can be adopted. Locked while an adopted log grows or is removed.
+    pub(super) is_running: AsyncMutex<bool>,
+    adopted: Mutex<BTreeMap<CopyName, Arc<Sender>>>,
+    copies: Mutex<BTreeMap<CopyName, Arc<EndpointLog>>>,
 }
 
 impl Logs {
-    /// Opens the logs that `own` has adopted before.
+    /// Opens the logs of other members that are in the folder of `own`.
     pub(crate) fn open(own: Sender) -> anyhow::Result<Self> {
-        let folder = own.options.directory.join(ADOPTED);
-        let mut adopted = Vec::new();
-        if folder.exists() {
-            let of = || format!("cannot look for logs in {}", folder.display());
-            for entry in std::fs::read_dir(&folder).with_context(of)? {
-                let path = entry.with_context(of)?.path();
-                if path
-                    .extension()
-                    .is_some_and(|extension| extension == DELIVERED)
-                {
-                    std::fs::remove_dir_all(&path).with_context(of)?;
-                } else if path.is_dir() {
-                    adopted.push(open_adopted(&own, path)?);
-                    own.gate.expect_other_logs();
-                }
-            }
+        let mut adopted = BTreeMap::new();
+        for name in list(&own.options.directory.join(ADOPTED))? {
+            adopted.insert(name, open_adopted(&own, name)?);
         }
-        let own = Arc::new(own);
-        let adopted = Mutex::new(adopted);
+        let mut copies = BTreeMap::new();
+        for name in list(&own.options.directory.join(COPIES))? {
+            copies.insert(name, open_copy(&own, name)?);
+        }
         Ok(Logs {
-            own,
-            adopted,
-            order: Order::default(),
-            sending: AsyncMutex::default(),
+            own: Arc::new(own),
+            link: OnceLock::new(),
+            gone: watch::Sender::default(),
+            is_running: AsyncMutex::new(true),
+            adopted: Mutex::new(adopted),
+            copies: Mutex::new(copies),
         })
     }
 
-    /// Returns all logs, beginning with the endpoint's own.
+    /// Returns the logs that are sent, beginning with the endpoint's own.
     pub(crate) fn all(&self) -> Vec<Arc<Sender>> {
+        let adopted = lock(&self.adopted);
         std::iter::once(&self.own)
-            .chain(self.adopted().iter())
+            .chain(adopted.values())
             .cloned()
             .collect()
     }
 
-    pub(crate) fn has_adopted(&self) -> bool {
-        !self.adopted().is_empty()
+    pub(super) fn find(&self, name: LogName) -> Option<Arc<Sender>> {
+        match name {
+            LogName::Own => Some(self.own.clone()),
+            LogName::Adopted(name) => lock(&self.adopted).get(&name).cloned(),
+        }
     }
 
-    /// Returns the sums of all logs.
+    pub(crate) fn adopted(&self) -> Vec<(CopyName, Arc<Sender>)> {
+        lock(&self.adopted).clone().into_iter().collect()
+    }
+
+    pub(crate) fn copies(&self) -> Vec<(CopyName, CopySize)> {
+        let copies = lock(&self.copies);
+        let sizes = copies
+            .iter()
+            .map(|(name, log)| (*name, log.for_dispatcher().size()));
+        sizes.collect()
+    }
+
+    /// Returns the sums of the logs that are sent.
     pub(crate) fn state(&self) -> LogState {
         let mut sum = self.own.endpoint_log.state();
-        for log in self.adopted().iter() {
+        for log in lock(&self.adopted).values() {
             let state = log.endpoint_log.state();
             sum.lag_records += state.lag_records;
             sum.lag_bytes += state.lag_bytes;
@@ -101,7 +114,10 @@ impl Logs {
 
     /// Returns the reason why the own log may take no more, if that is the space of the adopted logs.
     pub(crate) fn lack_of_room(&self) -> Option<String> {
-        let state = self.has_adopted().then(|| self.state())?;
+        if lock(&self.adopted).is_empty() {
+            return None;
+        }
+        let state = self.state();
         (state.disk_bytes > state.limit_bytes).then(|| {
             format!(
                 "the WAL and those of members that have left take {} bytes",
@@ -120,186 +136,189 @@ impl Logs {
         }
     }
 
-    /// Starts to send the adopted logs, and to adopt further ones.
-    pub(crate) async fn start(&self) {
-        let mut sending = self.sending.lock().await;
-        *sending = Some(self.adopted().iter().map(Sender::start).collect());
-    }
-
-    /// Adopts no more logs. Returns the tasks that send the adopted ones.
-    pub(crate) async fn stop_adopting(&self) -> Vec<Sending> {
-        self.sending.lock().await.take().unwrap_or_default()
-    }
-
-    /// Removes the adopted logs that are delivered, until `stop` ends.
-    pub(crate) async fn remove_delivered_until(&self, stop: impl Future<Output = ()>) {
-        let mut stop = std::pin::pin!(stop);
-        while self.has_adopted() || self.order.destination.get().is_some() {
-            if tokio::time::timeout(REMOVE_INTERVAL, &mut stop)
-                .await
-                .is_ok()
-            {
-                return;
-            }
-            let mut sending = self.sending.lock().await;
-            let Some(sending) = &mut *sending else {
-                continue;
-            };
-            while let Some(index) = sending
-                .iter()
-                .position(|sending| sending.log.endpoint_log.is_empty())
-            {
-                let log = sending.swap_remove(index).finish(Instant::now()).await;
-                self.close_adopted(log).await;
-            }
-        }
-        stop.await;
-    }
-
     /// Closes all logs after their tasks have ended.
     pub(crate) async fn close(&self) {
-        for log in self.all().into_iter().skip(1) {
-            self.close_adopted(log).await;
+        let copies = std::mem::take(&mut *lock(&self.copies));
+        for copy in copies.into_values() {
+            copy.close().await;
+        }
+        for (name, log) in self.adopted() {
+            log.endpoint_log.close().await;
+            if log.endpoint_log.is_empty() && !matches!(self.link.get(), Some(Link::Cluster(_))) {
+                self.remove_adopted(name).await;
+            }
         }
         self.own.endpoint_log.close().await;
     }
 
-    /// Closes an adopted log, and removes it if it is delivered.
-    async fn close_adopted(&self, log: Arc<Sender>) {
-        log.endpoint_log.close().await;
-        if !log.endpoint_log.is_empty() {
-            return;
+    /// Adds records to a copy, which is created if it is missing.
+    pub(super) async fn store(
+        &self,
+        name: CopyName,
+        records: Vec<Copied>,
+        delivered: Vec<Range<Position>>,
+    ) -> anyhow::Result<CopySize> {
+        let mut entries = Vec::with_capacity(records.len());
+        for record in records {
+            let Copied::Record { bytes, .. } = record else {
+                entries.push(None);
+                continue;
+            };
+            let parcel = Parcel::decode(bytes).context("it cannot read the records")?;
+            entries.push(parcel.records_for(self.own.tenant()).pop());
         }
-        self.adopted().retain(|other| !Arc::ptr_eq(other, &log));
-        let directory = log.options.directory.clone();
-        tracing::debug!(endpoint = log.name(), log = %directory.display(), "an adopted log is finished");
-        if let Err(error) = blocking(move || remove(&directory)).await {
-            tracing::warn!(endpoint = log.name(), %error, "cannot remove a delivered WAL; the next start tries again");
-        }
-    }
-
-    /// Stores the records of a leaving member. When this returns, they are synced, and newer records of their lanes
-    /// wait for them on all members.
-    async fn adopt(&self, parcel: Parcel) -> anyhow::Result<()> {
-        let mut sending = self.sending.lock().await;
-        let sending = sending.as_mut().context("its component is not running")?;
-        let directory = self
-            .own
-            .options
-            .directory
-            .join(ADOPTED)
-            .join(format!("{:016x}", parcel.log));
-        let known = sending
-            .iter()
-            .map(|sending| &sending.log)
-            .find(|log| log.options.directory == directory);
-        let known = known.cloned();
-        self.check_room(&parcel, known.is_none())?;
-        let log = match known {
-            Some(log) => log,
+        let known = lock(&self.copies).get(&name).cloned();
+        let copy = match known {
+            Some(copy) => copy,
             None => {
                 let own = self.own.clone();
-                let log = blocking(move || open_adopted(&own, directory)).await?;
-                log.gate
-                    .set_destination(self.order.destination.get().cloned());
-                self.adopted().push(log.clone());
-                sending.push(log.start());
-                tracing::info!(
-                    endpoint = log.name(),
-                    member = parcel.from,
-                    "adopting the WAL of a member that leaves"
-                );
-                log
+                let copy = blocking(move || open_copy(&own, name)).await?;
+                lock(&self.copies).insert(name, copy.clone());
+                copy
             }
         };
-        log.endpoint_log
-            .accept_stamped(&parcel.records_for(self.own.tenant()))
-            .await?;
-        tokio::time::timeout(SYNC_PATIENCE, log.endpoint_log.durable())
-            .await
-            .context("its disk does not sync")?;
-        self.order.announce().await;
-        Ok(())
-    }
-
-    fn check_room(&self, parcel: &Parcel, is_new: bool) -> anyhow::Result<()> {
-        if let Some(trouble) = self.own.endpoint_log.disk_trouble().borrow().as_ref() {
-            anyhow::bail!("its WAL cannot be written: {trouble}");
+        copy.accept_copied(&entries).await?;
+        for range in delivered {
+            copy.acknowledge_in_window(range);
         }
-        ensure!(
-            !is_new || self.adopted().len() < ADOPTED_MAX,
-            "it has adopted {ADOPTED_MAX} logs already"
-        );
-        let LogState {
-            disk_bytes,
-            limit_bytes,
-            ..
-        } = self.state();
-        let needed = parcel.bytes()
-            + if is_new {
-                self.own.options.log.segment_bytes
-            } else {
-                0
-            };
-        // A tenth stays for the member's own data.
-        ensure!(
-            disk_bytes + needed <= limit_bytes / 10 * 9,
-            "its WAL has no room"
-        );
-        Ok(())
+        copy.note().await;
+        Ok(copy.for_dispatcher().size())
     }
 
-    fn adopted(&self) -> MutexGuard<'_, Vec<Arc<Sender>>> {
-        self.adopted
-            .lock()
-            .expect("no code panics while holding it")
+    /// Makes a copy an adopted log, durably.
+    pub(super) async fn adopt(&self, name: CopyName) -> anyhow::Result<Arc<Sender>> {
+        let copy = lock(&self.copies).remove(&name);
+        let copy = copy.context("the copy is not open")?;
+        // This syncs the records. After a failure the next start finds the copy again.
+        copy.close().await;
+        let watermarks = copy.for_dispatcher().wal.watermarks();
+        anyhow::ensure!(
+            watermarks.durable == watermarks.written,
+            "the disk does not sync"
+        );
+        drop(copy);
+        let directory = self.own.options.directory.clone();
+        blocking(move || move_to_adopted(&directory, name)).await?;
+        self.open_adopted(name).await
+    }
+
+    /// Opens an adopted log, which is created if it is missing.
+    pub(super) async fn open_adopted(&self, name: CopyName) -> anyhow::Result<Arc<Sender>> {
+        let own = self.own.clone();
+        let log = blocking(move || open_adopted(&own, name)).await?;
+        lock(&self.adopted).insert(name, log.clone());
+        Ok(log)
+    }
+
+    pub(super) async fn remove_copy(&self, name: CopyName) {
+        let copy = lock(&self.copies).remove(&name);
+        if let Some(copy) = copy {
+            copy.close().await;
+        }
+        self.remove(COPIES, name).await;
+    }
+
+    pub(super) async fn remove_adopted(&self, name: CopyName) {
+        let log = lock(&self.adopted).remove(&name);
+        if let Some(log) = log {
+            log.endpoint_log.close().await;
+        }
+        self.remove(ADOPTED, name).await;
+    }
+
+    async fn remove(&self, folder: &str, name: CopyName) {
+        let directory = path_of(&self.own, folder, name);
+        match blocking(move || remove(&directory)).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(endpoint = self.own.name(), %error, "cannot remove a delivered WAL; the next start tries again");
+            }
+            _ => {}
+        }
     }
 }
 
-#[async_trait]
-impl Recipient for Logs {
-    async fn receive(&self, content: Bytes) -> Result<(), String> {
-        let parcel = Parcel::decode(content).ok_or("it cannot read the records")?;
-        self.adopt(parcel)
-            .await
-            .map_err(|error| format!("{error:#}"))
-    }
+fn path_of(own: &Sender, folder: &str, name: CopyName) -> PathBuf {
+    own.options.directory.join(folder).join(name.to_string())
 }
 
-fn open_adopted(own: &Sender, directory: PathBuf) -> anyhow::Result<Arc<Sender>> {
+/// Returns the logs in a folder, and removes the remains of others.
+fn list(folder: &Path) -> anyhow::Result<Vec<CopyName>> {
+    let mut names = Vec::new();
+    if !folder.exists() {
+        return Ok(names);
+    }
+    let of = || format!("cannot look for logs in {}", folder.display());
+    for entry in std::fs::read_dir(folder).with_context(of)? {
+        let path = entry.with_context(of)?.path();
+        if path
+            .extension()
+            .is_some_and(|extension| extension == DELIVERED)
+        {
+            std::fs::remove_dir_all(&path).with_context(of)?;
+        } else if path.is_dir() {
+            let name = path
+                .file_name()
+                .and_then(|name| CopyName::parse(name.to_str()?));
+            names.extend(name);
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the options of a log of another member.
+fn options_in(own: &Sender, folder: &str, name: CopyName, sync_interval: Duration) -> Options {
     let mut options = Options {
-        directory,
+        directory: path_of(own, folder, name),
         ..Options::clone(&own.options)
     };
-    // The leaving member waits for each sync.
-    let max_bytes = Some(own.endpoint_log.state().limit_bytes);
     options.log = LogLimits {
-        max_bytes,
-        sync_interval: Duration::ZERO,
+        max_bytes: Some(own.endpoint_log.state().limit_bytes),
+        sync_interval,
         ..options.log
     };
     options.batching.in_flight_bytes = options.batching.in_flight_bytes.min(IN_FLIGHT_BYTES);
     options.batching.deadline = options.batching.deadline.min(DEADLINE);
-    let log = own.adopted(
-        EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?,
-        options,
-    );
-    log.gate.expect_other_logs();
-    Ok(Arc::new(log))
+    options
 }
 
-/// Removes an adopted log, and the folder of all of them if it was the last. The log is renamed first, so that a crash
-/// leaves no part of it that would be opened.
-fn remove(directory: &Path) -> std::io::Result<()> {
-    let delivered = directory.with_extension(DELIVERED);
-    std::fs::rename(directory, &delivered)?;
-    std::fs::remove_dir_all(delivered)?;
-    // This fails if there are other logs.
-    let _ = directory.parent().map(std::fs::remove_dir);
+fn open_adopted(own: &Sender, name: CopyName) -> anyhow::Result<Arc<Sender>> {
+    // An older member that leaves waits for each sync.
+    let options = options_in(own, ADOPTED, name, Duration::ZERO);
+    let log = EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?;
+    Ok(Arc::new(own.adopted(log, options)))
+}
+
+fn open_copy(own: &Sender, name: CopyName) -> anyhow::Result<Arc<EndpointLog>> {
+    let options = options_in(own, COPIES, name, COPY_SYNC_INTERVAL);
+    EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments()).map(Arc::new)
+}
+
+fn move_to_adopted(directory: &Path, name: CopyName) -> io::Result<()> {
+    let adopted = directory.join(ADOPTED);
+    let copies = directory.join(COPIES);
+    std::fs::create_dir_all(&adopted)?;
+    std::fs::rename(
+        copies.join(name.to_string()),
+        adopted.join(name.to_string()),
+    )?;
+    for folder in [&adopted, &copies, directory] {
+        std::fs::File::open(folder)?.sync_all()?;
+    }
     Ok(())
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+/// Removes a log. It is renamed first, so that a crash leaves no part of it that would be opened.
+fn remove(directory: &Path) -> io::Result<()> {
+    let delivered = directory.with_extension(DELIVERED);
+    std::fs::rename(directory, &delivered)?;
+    std::fs::remove_dir_all(delivered)
+}
+
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = alloy_system::spawn_blocking(work).await;
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code panics while holding it")
 }

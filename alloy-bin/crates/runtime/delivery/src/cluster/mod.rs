@@ -1,18 +1,29 @@
-//! Delivery in a cluster: order across members, shared files, and the WALs of members that leave.
+//! Delivery in a cluster. The library's `Dispatcher` makes the decisions about order, copies and adopted logs; this folder
+//! carries them out on the agent's logs.
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `logs.rs` | the logs of one endpoint: its own, and those that it has adopted from members that have left |
-//! | `order.rs` | the order of a lane's records across members and logs |
-//! | `leaving.rs`, `parcel.rs` | a leaving member hands its logs to members that stay; the format for that |
+//! | `link.rs` | the dispatcher of an endpoint |
+//! | `dispatching.rs` | the task that gives it its inputs, and starts its actions |
+//! | `gate.rs`, `reading.rs` | the records of a log as the dispatcher sees them |
+//! | `logs.rs` | the logs of one endpoint: its own, adopted ones, and copies |
+//! | `parcel.rs` | the format of records between members |
+//! | `status.rs` | metrics, problems and log lines |
+//! | `leaving.rs` | the last work of a member that leaves |
+//! | `older_members.rs` | logs from and to members of version 0.2.0, which know no copies |
 //! | `clearance.rs` | the question whether this node has to send the lines of a shared file |
 //! | `owner_fence.rs` | the answer to that question, from the ownership module |
 //! | `file_order.rs` | reports the records of a shared file in their order |
 
 pub(crate) mod clearance;
+pub(crate) mod dispatching;
 pub(crate) mod file_order;
+pub(crate) mod gate;
 pub(crate) mod leaving;
+pub(crate) mod link;
 pub(crate) mod logs;
-pub(crate) mod order;
+pub(crate) mod older_members;
 pub(crate) mod owner_fence;
 pub(crate) mod parcel;
+pub(crate) mod reading;
+pub(crate) mod status;

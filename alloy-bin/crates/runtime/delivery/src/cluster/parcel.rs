@@ -1,4 +1,5 @@
-//! The format in which a leaving member hands records to another member. Integers are little-endian.
+//! The format in which records go to another member: one in each entry of a copy, or many in a request of a member of
+//! version 0.2.0 that leaves. Integers are little-endian.
 //!
 //! ```text
 //! | version (1) | log (u64) | member | tenant | record ... |

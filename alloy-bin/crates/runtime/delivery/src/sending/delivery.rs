@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::backoff::Backoff;
 use super::client::{Client, Outcome, Rejected};
 use super::lane::{Lane, Pending};
+use super::pause::Pause;
 use super::request::{self, Request};
 use crate::cluster::file_order::FileOrder;
 use crate::metrics::add;
@@ -50,7 +50,7 @@ pub(crate) struct Delivery {
     /// The records of shared files, if the log can have some.
     pub(crate) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
-    pub(crate) closing: CancellationToken,
+    pub(crate) closing: Pause,
     tenants: Tenants,
     requests: Semaphore,
 }
@@ -162,7 +162,7 @@ impl Delivery {
             client,
             options,
             policy,
-            closing: CancellationToken::new(),
+            closing: Pause::default(),
             tenants: Tenants::default(),
         }
     }

@@ -1,11 +1,18 @@
 //! Remembers whether an endpoint takes data, and the error text if it does not, for health, metrics
 //! and status pages.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::refusals::answer::Obstacle;
 use alloy_formats::telemetry::{Page, write_metrics};
+
+/// The longest wait for answers after the last request was sent.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+/// The longest wait for answers of an endpoint that did not take the last request.
+const AWAY_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The current state of the endpoint's answers.
 #[derive(Debug, Default)]
@@ -68,6 +75,15 @@ impl EndpointStatus {
     /// True if the endpoint did not take the last request.
     pub(crate) fn is_away(&self) -> bool {
         self.0.borrow().outage.is_some()
+    }
+
+    /// Returns how long the last requests are awaited. If they were cut off, their data might be sent twice.
+    pub(crate) fn answer_patience(&self) -> Duration {
+        if self.is_away() {
+            AWAY_PATIENCE
+        } else {
+            ANSWER_PATIENCE
+        }
     }
 
     /// A description of the refusal, with the endpoint's own error text.

@@ -7,6 +7,7 @@
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `lane.rs` | the queue of one request in flight |
 //! | `delivery.rs`, `backoff.rs` | sends a request until it is taken or refused; the back-off |
+//! | `pause.rs` | the signal that ends the requests of a log until it is sent again |
 //! | `request.rs` | joins records into the body of a request |
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
@@ -19,6 +20,7 @@ pub(crate) mod endpoint_status;
 pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
+pub(crate) mod pause;
 pub(crate) mod prepared_bases;
 pub(crate) mod reader;
 pub(crate) mod request;

@@ -14,6 +14,7 @@ use super::tenant_lanes::{Room, TenantLanes};
 use crate::Piece;
 use crate::refusals::tenants::Tenant;
 use crate::wal::record;
+use alloy_ownership::internal::delivery::Admission;
 
 /// The wait for more records after the first one, if requests wait much longer than this to fill up. Each look into
 /// the log wakes a thread, which costs as much as reading a small record.
@@ -67,9 +68,6 @@ impl Reader {
         let Sender {
             endpoint_log, gate, ..
         } = &*log;
-        while !gate.is_ready() {
-            tokio::time::sleep(HELD_INTERVAL).await;
-        }
         let mut next: Position = 0;
         let mut checked = Instant::now();
         loop {
@@ -146,12 +144,10 @@ impl Reader {
             .tenants
             .get(&flow.tenant)
             .and_then(|tenant| tenant.last(flow.lane));
-        if self
-            .log
-            .gate
-            .passes(&flow, record.position, record.stamp_ms, after)
-        {
-            self.push(record).await;
+        match self.log.gate.admit(&record, after) {
+            Admission::Send => self.push(record).await,
+            Admission::Hold => {}
+            Admission::HandedOver => self.log.release(&record),
         }
     }
 

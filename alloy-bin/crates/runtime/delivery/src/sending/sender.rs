@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use alloy_wal::Position;
-use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
+use alloy_wal::{Position, Record};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use super::client::{Client, TENANT};
 use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
 use super::reader::Reader;
-use crate::cluster::order::{Gate, Index};
+use crate::cluster::gate::Gate;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::{Clearance, Options, Piece, Policy};
 use alloy_formats::telemetry::{Page, write_metrics};
@@ -23,9 +23,9 @@ pub(crate) struct Sender {
     pub(crate) endpoint_log: Arc<EndpointLog>,
     pub(crate) options: Arc<Options>,
     /// True if the log has the records of a member that has left.
+    #[allow(dead_code)]
     pub(crate) is_adopted: bool,
     pub(crate) gate: Gate,
-    pub(crate) index: AsyncMutex<Index>,
     pub(crate) delivery: Delivery,
     /// The number of callers that wait until everything is delivered.
     pub(crate) flushes: watch::Sender<usize>,
@@ -79,7 +79,6 @@ impl Sender {
             endpoint_log,
             is_adopted: false,
             gate: Gate::default(),
-            index: AsyncMutex::default(),
             delivery,
             flushes: watch::Sender::new(0),
             hurry: Notify::new(),
@@ -135,6 +134,8 @@ impl Sender {
 
     /// Starts to send.
     pub(crate) fn start(self: &Arc<Self>) -> Sending {
+        self.delivery.closing.renew();
+        self.endpoint_log.account.read_again();
         let mut reading = JoinSet::new();
         let lanes = Arc::default();
         reading.spawn(alloy_system::essential(
@@ -161,8 +162,17 @@ impl Sender {
         delivered.is_ok()
     }
 
+    /// Acknowledges a record that another member has adopted.
+    pub(crate) fn release(&self, record: &Record) {
+        match Piece::decode(&record.payload) {
+            Some((piece, _)) => self.finish(record.position, &piece),
+            None => self.endpoint_log.acknowledge(record.position),
+        }
+    }
+
     /// Acknowledges a record that another member sends.
     pub(crate) fn finish(&self, position: Position, piece: &Piece) {
+        self.endpoint_log.account.read(piece.items.into());
         self.delivery.leave_to_other(Some(position), piece);
     }
 }
@@ -175,7 +185,7 @@ impl Sending {
 
     /// Ends the tasks. Requests in flight are awaited until `deadline`: if they were cut off, their data would be sent
     /// twice. Records that the lanes have not acknowledged are read again at the next start.
-    pub(crate) async fn finish(mut self, deadline: Instant) -> Arc<Sender> {
+    pub(crate) async fn finish(mut self, deadline: Instant) {
         self.close();
         // The tasks must end here, since each of them holds the log.
         self.reading.shutdown().await;
@@ -184,6 +194,5 @@ impl Sending {
         let answered = async { while lanes.join_next().await.is_some() {} };
         let _ = tokio::time::timeout_at(deadline, answered).await;
         lanes.shutdown().await;
-        self.log
     }
 }

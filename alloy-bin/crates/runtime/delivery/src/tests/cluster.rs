@@ -1,8 +1,10 @@
 //! Tests of outboxes on members of a cluster, which send to one endpoint.
 
 use super::*;
+use crate::cluster::link::Link;
 use alloy_formats::telemetry::shared_lane;
-use alloy_ownership::{self as ownership, ClusterFlags, Joined};
+use alloy_ownership::internal::delivery::DeliveryStatus;
+use alloy_ownership::{self as ownership, ClusterFlags, Destination, Joined};
 
 /// An outbox on a member of a cluster.
 struct Member {
@@ -13,19 +15,27 @@ struct Member {
     membership: JoinHandle<()>,
 }
 
-/// Starts a member with its own folder, which joins the cluster of `other`.
-async fn member(world: &World, name: &str, other: Option<&Member>, wait: Duration) -> Member {
-    member_with_deadline(world, name, other, wait, Duration::from_millis(10)).await
+/// The settings of a member.
+#[derive(Clone, Copy)]
+struct Setup {
+    wait: Duration,
+    /// The time for which records wait for a request to fill up.
+    deadline: Duration,
+    has_copies: bool,
 }
 
-/// Does the same as [`member`], with the time for which records wait for a request to fill up.
-async fn member_with_deadline(
-    world: &World,
-    name: &str,
-    other: Option<&Member>,
-    wait: Duration,
-    deadline: Duration,
-) -> Member {
+const DEFAULT: Setup = Setup {
+    wait: LONG,
+    deadline: Duration::from_millis(10),
+    has_copies: true,
+};
+const NO_COPIES: Setup = Setup {
+    has_copies: false,
+    ..DEFAULT
+};
+
+/// Starts a member with its own folder, which joins the cluster of `other`.
+async fn member(world: &World, name: &str, other: Option<&Member>, setup: Setup) -> Member {
     let address = ([127, 0, 0, 1], 0).into();
     let flags = ClusterFlags {
         enabled: true,
@@ -40,13 +50,16 @@ async fn member_with_deadline(
     let Joined {
         ownership, member, ..
     } = ownership::start(&flags, name, address).await.unwrap();
-    ownership.set_backlog_wait(wait);
+    ownership.set_backlog_wait(setup.wait);
+    if !setup.has_copies {
+        ownership.turn_off_copies();
+    }
     let folder = world.folder.path().join(name);
     let mut options = Options {
         directory: folder.join("log"),
         ..world.options.clone()
     };
-    options.batching.deadline = deadline;
+    options.batching.deadline = setup.deadline;
     let outbox = Outbox::open(options.clone()).unwrap();
     outbox.join_cluster(&ownership, "endpoint", &folder);
     let membership = tokio::spawn(member.run(CancellationToken::new()));
@@ -68,8 +81,53 @@ impl Member {
         self.outbox.accept(&pieces).await.unwrap();
     }
 
+    /// Accepts records whose stamps cover a minute, so that the others wait for them longer than a test takes.
+    async fn accept_long(&self, lane: u64, numbers: std::ops::Range<i64>) {
+        let begin_ms = crate::wal::endpoint_log::now_ms() - 60_000;
+        let first = [(begin_ms, record("test", lane, numbers.start))];
+        self.outbox
+            .endpoint_log
+            .accept_stamped(&first)
+            .await
+            .unwrap();
+        self.accept(lane, numbers.start + 1..numbers.end).await;
+    }
+
+    fn destination(&self) -> &Destination {
+        let Some(Link::Cluster(destination)) = self.outbox.logs.link.get() else {
+            panic!("the member is in no cluster");
+        };
+        destination
+    }
+
+    async fn has_status(&self, what: &str, is_so: impl Fn(&DeliveryStatus) -> bool) {
+        eventually(what, async || {
+            is_so(&self.destination().dispatcher().status()).then_some(())
+        })
+        .await;
+    }
+
+    async fn is_copied(&self) {
+        self.has_status("the backlog is copied", |status| {
+            status.uncopied_records == 0 && !status.holders.is_empty()
+        })
+        .await;
+    }
+
+    /// Ends the member without a word, and waits until its folder is free.
+    async fn crash(self, sending: Sending) {
+        self.membership.abort();
+        sending.crash().await;
+        let directory = self.options.directory.clone();
+        drop(self);
+        eventually("the log is free", async || {
+            (!crate::wal::open_logs::is_open(&directory)).then_some(())
+        })
+        .await;
+    }
+
     async fn sees_staying(&self, count: usize) {
-        let destination = self.outbox.logs.order.destination.get().unwrap();
+        let destination = self.destination();
         eventually("they meet", async || {
             (destination.staying_members().len() == count).then_some(())
         })
@@ -84,27 +142,17 @@ impl Member {
         self.outbox
     }
 
-    async fn holds(&self, records: usize) {
-        let held = || {
-            self.outbox
-                .logs
-                .all()
-                .iter()
-                .map(|log| log.gate.held_records())
-                .sum::<usize>()
-        };
-        eventually("records are held", async || {
-            (held() == records).then_some(())
-        })
-        .await;
+    async fn holds(&self, records: u64) {
+        self.has_status("records are held", |status| status.held_records == records)
+            .await;
     }
 }
 
 /// Starts two members while the endpoint is away.
-async fn pair(world: &World, wait: Duration) -> ([Member; 2], [Sending; 2]) {
+async fn pair(world: &World, setup: Setup) -> ([Member; 2], [Sending; 2]) {
     world.receiver.answer(Answer::Refuse(503));
-    let one = member(world, "one", None, wait).await;
-    let two = member(world, "two", Some(&one), wait).await;
+    let one = member(world, "one", None, setup).await;
+    let two = member(world, "two", Some(&one), setup).await;
     let sending = [send(&one.outbox), send(&two.outbox)];
     one.sees_staying(1).await;
     two.sees_staying(1).await;
@@ -114,7 +162,7 @@ async fn pair(world: &World, wait: Duration) -> ([Member; 2], [Sending; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn lanes_that_move_back_and_forth_during_an_outage_arrive_in_order() {
     let world = World::new().await;
-    let (members, _sending) = pair(&world, LONG).await;
+    let (members, _sending) = pair(&world, DEFAULT).await;
     let lanes = [shared_lane(1), shared_lane(2)];
     // More turns than the index has pauses. The lanes move in opposite directions.
     for turn in 0..24 {
@@ -134,9 +182,9 @@ async fn lanes_that_move_back_and_forth_during_an_outage_arrive_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     let world = World::new().await;
-    let ([one, two], [crashing, _sending]) = pair(&world, LONG).await;
+    let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
     let (moved, other, not_shared) = (shared_lane(1), shared_lane(2), 3);
-    one.accept(moved, 0..5).await;
+    one.accept_long(moved, 0..5).await;
     one.accept(not_shared, 0..5).await;
     bounded(one.outbox.flush(Duration::ZERO)).await;
     crashing.crash().await;
@@ -160,7 +208,7 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
         (!crate::wal::open_logs::is_open(&directory)).then_some(())
     })
     .await;
-    let one = member(&world, "one", Some(&two), LONG).await;
+    let one = member(&world, "one", Some(&two), NO_COPIES).await;
     let _sending = send(&one.outbox);
     world.counts(|counts| counts.samples == 25).await;
     assert_eq!(arrived(&world.receiver, moved), Vec::from_iter(0..10));
@@ -173,18 +221,27 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late() {
     let world = World::new().await;
-    let ([one, two], [crashing, _sending]) = pair(&world, LONG).await;
-    one.accept(shared_lane(1), 0..5).await;
+    let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
+    one.accept_long(shared_lane(1), 0..5).await;
     bounded(one.outbox.flush(Duration::ZERO)).await;
     crashing.crash().await;
     world.receiver.answer(Answer::Accept);
     // With this deadline, no record of the third member is late.
-    let three = member_with_deadline(&world, "three", Some(&two), LONG, LONG).await;
+    let three = member(
+        &world,
+        "three",
+        Some(&two),
+        Setup {
+            deadline: LONG,
+            ..NO_COPIES
+        },
+    )
+    .await;
     let _sending = send(&three.outbox);
     three.sees_staying(2).await;
     three.accept(shared_lane(1), 5..10).await;
     three.holds(5).await;
-    let destination = two.outbox.logs.order.destination.get().unwrap();
+    let destination = two.destination();
     let is_reported = || {
         destination
             .statuses()
@@ -201,8 +258,8 @@ async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late()
 async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_that_waited_for_it()
 {
     let world = World::new().await;
-    let ([one, two], [_sending, crashing]) = pair(&world, LONG).await;
-    one.accept(shared_lane(1), 0..5).await;
+    let ([one, two], [_sending, crashing]) = pair(&world, NO_COPIES).await;
+    one.accept_long(shared_lane(1), 0..5).await;
     bounded(one.outbox.flush(Duration::ZERO)).await;
     // The first member cannot tell this from being cut off, and gets no report of the next records.
     crashing.crash().await;
@@ -210,7 +267,8 @@ async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_
     two.accept(shared_lane(1), 5..10).await;
     one.sees_staying(0).await;
     one.accept(shared_lane(1), 10..15).await;
-    one.holds(5).await;
+    one.has_status("it sends nothing", |status| status.is_in_doubt)
+        .await;
 
     drop(two);
     let directory = world.folder.path().join("two/log");
@@ -218,7 +276,7 @@ async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_
         (!crate::wal::open_logs::is_open(&directory)).then_some(())
     })
     .await;
-    let two = member(&world, "two", Some(&one), LONG).await;
+    let two = member(&world, "two", Some(&one), NO_COPIES).await;
     let _sending = send(&two.outbox);
     two.holds(5).await;
     world.receiver.answer(Answer::Accept);
@@ -233,8 +291,17 @@ async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_
 async fn records_that_were_held_do_not_wait_for_their_request_to_fill_up() {
     let world = World::new().await;
     world.receiver.answer(Answer::Refuse(503));
-    let one = member(&world, "one", None, LONG).await;
-    let two = member_with_deadline(&world, "two", Some(&one), LONG, LONG).await;
+    let one = member(&world, "one", None, DEFAULT).await;
+    let two = member(
+        &world,
+        "two",
+        Some(&one),
+        Setup {
+            deadline: LONG,
+            ..DEFAULT
+        },
+    )
+    .await;
     let _sending = [send(&one.outbox), send(&two.outbox)];
     one.sees_staying(1).await;
     one.accept(shared_lane(1), 0..2).await;
@@ -248,8 +315,15 @@ async fn records_that_were_held_do_not_wait_for_their_request_to_fill_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_wait_for_a_dead_member_ends() {
     let world = World::new().await;
-    let ([one, two], [crashing, _sending]) = pair(&world, Duration::from_secs(1)).await;
-    one.accept(shared_lane(1), 0..5).await;
+    let ([one, two], [crashing, _sending]) = pair(
+        &world,
+        Setup {
+            wait: Duration::from_secs(1),
+            ..NO_COPIES
+        },
+    )
+    .await;
+    one.accept_long(shared_lane(1), 0..5).await;
     bounded(one.outbox.flush(Duration::ZERO)).await;
     two.accept(shared_lane(1), 5..10).await;
     two.holds(5).await;
@@ -269,7 +343,7 @@ async fn the_wait_for_a_dead_member_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
     let world = World::new().await;
-    let ([one, two], [first, second]) = pair(&world, LONG).await;
+    let ([one, two], [first, second]) = pair(&world, DEFAULT).await;
     // The second lane is that of a member that goes on with its own series after a restart.
     let lanes = [shared_lane(1), 2];
     for lane in lanes {
@@ -279,7 +353,7 @@ async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
     for lane in lanes {
         two.accept(lane, 300..600).await;
     }
-    let three = member(&world, "three", Some(&two), LONG).await;
+    let three = member(&world, "three", Some(&two), DEFAULT).await;
     let third = send(&three.outbox);
     two.sees_staying(1).await;
     assert_eq!(two.leave(second, PATIENCE).await.log().lag_records, 0);
@@ -305,7 +379,11 @@ async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
     );
     let adopted = options.directory.join("adopted");
     eventually("delivered logs are removed", async || {
-        (!adopted.exists()).then_some(())
+        std::fs::read_dir(&adopted)
+            .unwrap()
+            .next()
+            .is_none()
+            .then_some(())
     })
     .await;
 }
@@ -314,7 +392,7 @@ async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
 async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
     let mut world = World::new().await;
     world.options.log.max_bytes = Some(5 << 20);
-    let ([one, two], [leaving, _sending]) = pair(&world, LONG).await;
+    let ([one, two], [leaving, _sending]) = pair(&world, DEFAULT).await;
     let mut number = 0;
     while two.outbox.accept(&[large_record(number)]).await.is_ok() {
         number += 1;
@@ -329,7 +407,7 @@ async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
         two.outbox.delay().filter(|text| text.contains(report))
     })
     .await;
-    assert!(!two.outbox.logs.has_adopted());
+    assert!(two.outbox.logs.adopted().is_empty());
 }
 
 /// After a partition, both sides have scrapes of the same slots.
@@ -358,7 +436,7 @@ async fn a_tenant_that_is_behind_stays_in_order_when_its_lane_moves() {
     let mut world = World::new().await;
     let store = store::Store::of(&mut world).await;
     store.refuse(|sample| (sample.tenant == "limited" && sample.time == 0).then_some((429, "")));
-    let ([one, two], _sending) = pair(&world, LONG).await;
+    let ([one, two], _sending) = pair(&world, DEFAULT).await;
     let limited = |time| Piece {
         tenant: Some("limited".into()),
         ..record("test", shared_lane(1), time)
@@ -372,4 +450,106 @@ async fn a_tenant_that_is_behind_stays_in_order_when_its_lane_moves() {
     store.refuse(|_| None);
     store.has(7).await;
     store.assert_order();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copy_of_a_dead_member_is_delivered_and_is_not_repeated_when_it_returns() {
+    let world = World::new().await;
+    let ([one, two], [crashing, _sending]) = pair(&world, DEFAULT).await;
+    let lanes = [shared_lane(1), 2];
+    for lane in lanes {
+        one.accept_long(lane, 0..300).await;
+    }
+    one.is_copied().await;
+    one.crash(crashing).await;
+    two.accept(shared_lane(1), 300..310).await;
+    two.holds(10).await;
+    // A request of the dead member may still be on its way. It ends with its connection.
+    world.receiver.down().await;
+    world.receiver.answer(Answer::Accept);
+    world.receiver.up().await.unwrap();
+    world.counts(|counts| counts.samples == 610).await;
+    eventually("nothing is reported", async || {
+        two.outbox.delay().is_none().then_some(())
+    })
+    .await;
+
+    let one = member(&world, "one", Some(&two), DEFAULT).await;
+    assert_eq!(one.outbox.log().lag_records, 600);
+    let _sending = send(&one.outbox);
+    one.accept(2, 300..310).await;
+    let counts = world.counts(|counts| counts.samples == 620).await;
+    assert_eq!(
+        (counts.out_of_order_samples, counts.duplicate_samples),
+        (0, 0)
+    );
+    for lane in lanes {
+        assert_eq!(arrived(&world.receiver, lane), Vec::from_iter(0..310));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_is_removed_when_its_owner_has_caught_up() {
+    let world = World::new().await;
+    let ([one, two], _sending) = pair(&world, DEFAULT).await;
+    one.accept(shared_lane(1), 0..5).await;
+    one.is_copied().await;
+    assert_eq!(two.outbox.logs.copies().len(), 1);
+    assert_eq!(two.outbox.log().lag_records, 0, "a copy is no backlog");
+    world.receiver.answer(Answer::Accept);
+    let copies = two.options.directory.join("copies");
+    eventually("the copy is removed", async || {
+        std::fs::read_dir(&copies)
+            .unwrap()
+            .next()
+            .is_none()
+            .then_some(())
+    })
+    .await;
+    assert_eq!(
+        arrived(&world.receiver, shared_lane(1)),
+        Vec::from_iter(0..5)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_gives_way_to_the_data_of_its_holder() {
+    let mut world = World::new().await;
+    world.options.log.max_bytes = Some(16 << 20);
+    let ([one, two], _sending) = pair(&world, DEFAULT).await;
+    one.accept(shared_lane(1), 0..5).await;
+    one.is_copied().await;
+    let mut number = 0;
+    while two.outbox.accept(&[large_record(number)]).await.is_ok() {
+        number += 1;
+    }
+    one.has_status("the backlog has no copy", |status| {
+        status.uncopied_records == 5
+            && status.lack_of_copy.as_deref() == Some("two: its WAL has no room")
+    })
+    .await;
+    two.has_status("the copy is gone", |status| status.copy_bytes == 0)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_ends_the_wait_for_a_dead_member() {
+    let world = World::new().await;
+    let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
+    one.accept_long(shared_lane(1), 0..5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    assert!(!two.ownership.end_backlog_wait("one"), "it is alive");
+    one.crash(crashing).await;
+    two.accept(shared_lane(1), 5..10).await;
+    two.holds(5).await;
+    two.sees_staying(0).await;
+    world.receiver.down().await;
+    world.receiver.answer(Answer::Accept);
+    world.receiver.up().await.unwrap();
+    assert!(two.ownership.end_backlog_wait("one"));
+    world.counts(|counts| counts.samples == 5).await;
+    assert_eq!(
+        arrived(&world.receiver, shared_lane(1)),
+        Vec::from_iter(5..10)
+    );
 }

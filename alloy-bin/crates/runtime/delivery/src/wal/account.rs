@@ -73,6 +73,11 @@ impl WalAccount {
         self.read.fetch_add(items, SeqCst);
     }
 
+    /// Notes that a new reader begins with the first undelivered record.
+    pub(crate) fn read_again(&self) {
+        self.read.store(self.settled.load(SeqCst), SeqCst);
+    }
+
     /// Returns how many of the first `stored` items the reader has not seen.
     pub(crate) fn unread(&self, stored: u64) -> u64 {
         stored.saturating_sub(self.read.load(SeqCst))

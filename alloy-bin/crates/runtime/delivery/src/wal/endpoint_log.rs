@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -34,6 +34,7 @@ use crate::metrics::EndpointMetrics;
 use crate::settings::options::WithPoints;
 use crate::{LogLimits, LogState, Options};
 use alloy_formats::telemetry::{Page, write_metrics};
+use alloy_ownership::internal::delivery::OpenLog;
 use alloy_system::Account;
 
 /// The name of the consumer that stands for the endpoint.
@@ -83,12 +84,18 @@ pub(crate) struct EndpointLog {
     note: AsyncMutex<Option<tokio::task::JoinHandle<()>>>,
     flusher: Flusher,
     flusher_thread: Mutex<Option<JoinHandle<()>>>,
+    /// Locked while another thread writes in place of that one.
+    late_write: Arc<AsyncMutex<()>>,
     /// Cancelled when the thread has ended: records that are only staged will then never be
     /// written.
     ended: CancellationToken,
     pub(crate) account: WalAccount,
     /// The records before this position are from an earlier run.
     opened_at: Position,
+    /// The position up to which they are in the account.
+    found_end: AtomicU64,
+    /// The time by which stamps are ahead of the wall clock, because the clock of another member is.
+    stamp_lead_ms: AtomicU64,
     /// True if the reader has passed damaged records whose items are not counted as lost yet.
     has_damage: AtomicBool,
     /// The time and the reason of the last refusal, until the log takes data again.
@@ -200,6 +207,8 @@ impl EndpointLog {
         })?;
         Ok(EndpointLog {
             opened_at: wal.watermarks().written,
+            found_end: AtomicU64::new(0),
+            stamp_lead_ms: AtomicU64::new(0),
             wal,
             acknowledged: watch::Sender::default(),
             note: AsyncMutex::default(),
@@ -211,6 +220,7 @@ impl EndpointLog {
             dropped_before,
             flusher,
             flusher_thread: Mutex::new(Some(handle)),
+            late_write: Arc::default(),
             ended,
             account: WalAccount::new(name),
             has_damage: AtomicBool::new(false),
@@ -236,6 +246,22 @@ impl EndpointLog {
 
     pub(crate) fn metrics(&self) -> &EndpointMetrics {
         &self.metrics
+    }
+
+    /// Returns the log for the dispatcher, which has to drop it before the log is closed.
+    pub(crate) fn for_dispatcher(&self) -> OpenLog {
+        OpenLog {
+            wal: self.wal.clone(),
+            consumer: self.consumer,
+        }
+    }
+
+    pub(crate) fn set_stamp_lead(&self, lead_ms: u64) {
+        self.stamp_lead_ms.store(lead_ms, Ordering::Relaxed);
+    }
+
+    fn stamp_ms(&self) -> u64 {
+        now_ms() + self.stamp_lead_ms.load(Ordering::Relaxed)
     }
 
     /// Waits until all accepted records are synced. If they cannot be synced, because the log has
@@ -340,6 +366,14 @@ impl EndpointLog {
         finished(&mut *self.note.lock().await).await;
     }
 
+    /// Acknowledges records unless they are too far from the oldest one. The reader finds them again.
+    pub(crate) fn acknowledge_in_window(&self, positions: Range<Position>) {
+        let oldest = self.next_to_send(0);
+        if positions.start <= oldest || positions.end <= oldest + self.wal.options().window {
+            self.acknowledge_all(positions);
+        }
+    }
+
     pub(crate) fn acknowledge_all(&self, positions: Range<Position>) {
         if let Err(error) = self.wal.acknowledge(self.consumer, positions.clone()) {
             tracing::error!(endpoint = self.flusher.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
@@ -374,7 +408,7 @@ impl EndpointLog {
         let cursor = self.wal.cursor(self.consumer).unwrap_or_default();
         let lag = cursor
             .oldest_stamp_ms
-            .map_or(0, |stamp| now_ms().saturating_sub(stamp));
+            .map_or(0, |stamp| self.stamp_ms().saturating_sub(stamp));
         LogState {
             lag_records: cursor.lag_records,
             lag_bytes: cursor.lag_bytes,

@@ -31,6 +31,8 @@ const STAGED_PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Flusher {
     stop: Arc<AtomicBool>,
+    /// True while the thread syncs or tidies a log whose disk can be written.
+    is_syncing: Arc<AtomicBool>,
     /// Locked while records are staged, so that nothing is staged during a withdrawal.
     round: Arc<Mutex<Arc<Round>>>,
     /// The reason why the disk cannot be written.
@@ -66,6 +68,7 @@ impl Flusher {
     pub(crate) fn new(endpoint: &str, sync_interval: Duration) -> Self {
         Flusher {
             stop: Arc::default(),
+            is_syncing: Arc::default(),
             round: Arc::default(),
             trouble: Arc::default(),
             sync_interval,
@@ -84,6 +87,10 @@ impl Flusher {
 
     pub(crate) fn troubles(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
+    }
+
+    pub(crate) fn is_syncing(&self) -> bool {
+        self.is_syncing.load(Ordering::Relaxed)
     }
 
     /// Tells the thread to end after a last sync. The caller may have to wake the thread.
@@ -120,6 +127,8 @@ impl Flusher {
             let written_before = log.watermarks().written;
             let mut done = write(log);
             let mut seen = log.watermarks();
+            let is_well = done.is_ok() && failing.is_none() && !stop;
+            self.is_syncing.store(is_well, Ordering::Relaxed);
             if done.is_ok()
                 && seen.durable < seen.written
                 && (stop || synced.elapsed() >= self.sync_interval)
@@ -132,6 +141,7 @@ impl Flusher {
                 tidied = Instant::now();
                 seen = log.watermarks();
             }
+            self.is_syncing.store(false, Ordering::Relaxed);
             if stop {
                 let done = done.and_then(|()| log.finish());
                 return self.note(done);

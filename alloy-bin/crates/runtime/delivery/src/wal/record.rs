@@ -216,6 +216,20 @@ pub(crate) fn flow(record: &[u8]) -> Option<Flow> {
     })
 }
 
+/// Returns true if the record has lines of a shared file.
+pub(crate) fn has_origin(record: &[u8]) -> bool {
+    match record {
+        [
+            VERSION_WITH_ORIGIN..=VERSION_WITH_DIFFERENCE,
+            _,
+            low,
+            high,
+            ..,
+        ] => [*low, *high] != [0, 0],
+        _ => false,
+    }
+}
+
 /// Returns the body of the record `base`, and the points that `record` has for its series. A copy can stand for the base.
 /// `None`: one of them is damaged.
 pub(crate) fn body_and_points(base: &Bytes, record: &Bytes) -> Option<(Bytes, Bytes)> {

@@ -1,5 +1,7 @@
 //! Stores records in a log, and counts those that it refuses.
 
+use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,6 +18,8 @@ use alloy_component::Attempt;
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
 /// accepts data in turns.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
+/// The time for which staged records wait for a sync that is running.
+const WRITE_PATIENCE: Duration = Duration::from_millis(50);
 /// The part of a log's limit that is its reserve, which has at least one segment. Of 4 GiB these are 64 MiB.
 const RESERVE_PART: u64 = 64;
 /// The error text of a log that has failed.
@@ -81,6 +85,32 @@ impl EndpointLog {
             self.account.store(piece.items.into());
         }
         Ok(())
+    }
+
+    /// Stores one record for each entry in a copy, and waits until they are in the file. An entry without a piece becomes
+    /// an empty record. The items count only when the copy is adopted.
+    pub(crate) async fn accept_copied(
+        &self,
+        entries: &[Option<(u64, Piece)>],
+    ) -> Result<(), Error> {
+        let mut last = None;
+        for entry in entries {
+            let (end, round) = match entry {
+                Some((stamp_ms, piece)) => {
+                    self.append_at(std::slice::from_ref(piece), *stamp_ms)?
+                }
+                None => self.append_with(|_| self.wal.append(&[&[]], now_ms()))?,
+            };
+            // After a withdrawal the positions would differ from those of the original.
+            if last.is_some_and(|(_, earlier)| !Arc::ptr_eq(&earlier, &round)) {
+                return Err(Error::Full("the disk cannot be written".to_owned()));
+            }
+            last = Some((end, round));
+        }
+        match last {
+            Some((end, round)) => self.written(end, &round).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns an error if the pieces would take space of the reserve. That space is for batches that another
@@ -155,16 +185,21 @@ impl EndpointLog {
     /// Stages the pieces. Returns the position after the last one, and the round that knows whether
     /// they are withdrawn.
     pub(crate) fn append(&self, pieces: &[Piece]) -> Result<(Position, Arc<Round>), Error> {
-        self.append_at(pieces, now_ms())
+        self.append_at(pieces, self.stamp_ms())
     }
 
     fn append_at(&self, pieces: &[Piece], stamp_ms: u64) -> Result<(Position, Arc<Round>), Error> {
+        self.append_with(|round| self.stage(pieces, round, stamp_ms))
+    }
+
+    fn append_with(
+        &self,
+        stage: impl FnOnce(&Arc<Round>) -> alloy_wal::Result<Range<Position>>,
+    ) -> Result<(Position, Arc<Round>), Error> {
         if self.ended.is_cancelled() {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
-        let staged = self
-            .flusher
-            .stage(|round| self.stage(pieces, round, stamp_ms));
+        let staged = self.flusher.stage(stage);
         match staged
             .inspect_err(|_| self.make_room())
             .map_err(Error::Full)?
@@ -189,6 +224,7 @@ impl EndpointLog {
                 true => Ok(()),
                 false => Err(Error::Failed(FAILED.to_owned())),
             },
+            never = self.write_if_late() => match never {},
             () = self.ended.cancelled() => match self.wal.watermarks().written {
                 written if written >= end => Ok(()),
                 _ => Err(Error::Failed(CLOSED.to_owned())),
@@ -198,6 +234,21 @@ impl EndpointLog {
         round
             .refusal(end)
             .map_or(written, |reason| Err(Error::Full(reason)))
+    }
+
+    /// Writes the staged records on another thread while the log's own one waits for a sync.
+    async fn write_if_late(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(WRITE_PATIENCE).await;
+            let Ok(turn) = self.late_write.clone().try_lock_owned() else {
+                continue;
+            };
+            if self.flusher.is_syncing() {
+                let wal = self.wal.clone();
+                // The log's thread finds and reports the faults of the disk.
+                tokio::task::spawn_blocking(move || drop((wal.write(), turn)));
+            }
+        }
     }
 }
 

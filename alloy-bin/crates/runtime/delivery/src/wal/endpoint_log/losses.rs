@@ -10,9 +10,12 @@ use crate::wal::account::{DAMAGED, TOO_OLD};
 use crate::{Piece, Rejection};
 
 impl EndpointLog {
-    /// Enters a record in the account if it is from an earlier run. Called when the record is read for the first time.
+    /// Enters a record in the account if it is from an earlier run. Records are read in their order, and
+    /// each counts once.
     pub(crate) fn found(&self, record: &Record) {
-        if record.position < self.opened_at {
+        let position = record.position;
+        let is_new = || self.found_end.fetch_max(position + 1, Ordering::Relaxed) <= position;
+        if position < self.opened_at && !record.payload.is_empty() && is_new() {
             self.account
                 .store(Piece::decode(&record.payload).map_or(1, |(piece, _)| piece.items.into()));
         }

@@ -101,6 +101,11 @@ impl EndpointLog {
 
     /// Does the same. A piece that was made from a base has its points, and the base's position as their fingerprint.
     pub(crate) async fn piece_with_series(&self, record: &Record) -> Option<Piece> {
+        if record.payload.is_empty() {
+            // In a copy, it stands for a record that needs no delivery.
+            self.acknowledge_in_window(record.position..record.position + 1);
+            return None;
+        }
         let Some((piece, refers)) = Piece::decode(&record.payload) else {
             self.undecodable(
                 record.position,
