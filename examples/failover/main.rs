@@ -1,5 +1,5 @@
 //! `cargo run -p examples --example failover`: three agents share targets and log files. One is
-//! killed, one is restarted, and one leaves for good while the receiver is down. Then both ends are
+//! restarted, and one dies with its disk while the receiver is down. Then both ends are
 //! compared. With `-- --stay`, the agents keep running after that.
 //!
 //! | file | what |
@@ -126,7 +126,7 @@ impl Run {
         }
     }
 
-    /// Starts the member that has left again, and waits for Ctrl-C.
+    /// Starts the member that has died again, and waits for Ctrl-C.
     fn stay(&mut self) -> anyhow::Result<()> {
         self.cluster.agent("carl").start_again()?;
         self.until("the members share the work", |run| {
@@ -162,22 +162,20 @@ impl Run {
         let begin = now();
         self.step("all three run", &NAMES)?;
 
-        let kill = now();
-        self.cluster.agent("bert").kill()?;
-        self.step("bert is killed (SIGKILL)", &["anna", "carl"])?;
-        self.cluster.agent("bert").start_again()?;
-        self.step("bert starts again", &NAMES)?;
-
         self.stop("anna")?;
         self.cluster.agent("anna").start_again()?;
         self.step("anna is restarted (SIGTERM)", &NAMES)?;
 
         self.world.receiver.answer(Answer::Refuse(503));
         self.step("the receiver is down, so the agents' WALs grow", &NAMES)?;
-        self.stop("carl")?;
+        self.stop("bert")?;
+        self.cluster.agent("bert").start_again()?;
+        self.step("bert is restarted, and hands over its backlog", &NAMES)?;
+        let kill = now();
+        self.cluster.agent("carl").kill()?;
         self.cluster.remove_storage("carl")?;
         self.step(
-            "carl leaves for good, and its folder is removed",
+            "carl is killed (SIGKILL), and its disk is lost",
             &["anna", "bert"],
         )?;
         self.world.receiver.answer(Answer::Accept);

@@ -2,7 +2,7 @@
 """Drills for examples/feeds, a program on both libraries: jobs that hang, two of three members killed, all restarted, a full disk.
 
 By default the example that `cargo test --workspace` has built is run. With `--source package` or `--source git`, the program is built in a folder
-outside the checkout: from the archives of `cargo package`, whose documentation tests are run too, or from the git URL of the last commit.
+outside the checkout: from the archives of `cargo package`, or from the git URL of the last commit.
 """
 
 import collections
@@ -13,23 +13,16 @@ import re
 import shutil
 import signal
 import socketserver
-import subprocess
-import tarfile
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import ClassVar
 
-from lib import CACHE, FOLDER, OPTIONS, ROOT, Program, fail, main, run, say, wait_until
+from lib import FOLDER, Program, embedded, fail, main, run, say, wait_until
 
-SOURCE = ROOT / "examples/feeds/main.rs"
 # The entries of one feed that a crash may double: those of two seconds.
 DOUBLED_MAX = 10
-LIBRARIES = ("alloy-cluster", "alloy-wal")
-# The target folder of the builds outside the checkout.
-BUILT = CACHE / "feeds"
 FEEDS = [f"127.0.0.1:9000/{index}" for index in range(18)]
 ADDRESSES = {"a": "127.0.0.1:7001", "b": "127.0.0.1:7002", "c": "127.0.0.1:7003"}
 MEMBERS: dict[str, Program] = {}
@@ -50,46 +43,8 @@ class Feeds(socketserver.StreamRequestHandler):
             self.wfile.write(f"entry {request[0]} {request[1]} {'x' * 60}".encode())
 
 
-def build() -> None:
-    """Builds the program outside the checkout, if that is asked for."""
-    if OPTIONS.source == "workspace":
-        return
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(BUILT), "CARGO_PROFILE_DEV_DEBUG": "false"}
-
-    def cargo(folder: pathlib.Path, *arguments: str) -> None:
-        subprocess.run(["cargo", *arguments], cwd=folder, env=environment, check=True)
-
-    with tempfile.TemporaryDirectory() as name:
-        outside = pathlib.Path(name)
-        places = dict.fromkeys(LIBRARIES, f'git = "{ROOT.as_uri()}"')
-        if OPTIONS.source == "package":
-            for library in LIBRARIES:
-                cargo(ROOT, "package", "--quiet", "--no-verify", "--allow-dirty", "-p", library)
-                with tarfile.open(
-                    max(BUILT.glob(f"package/{library}-*.crate"), key=os.path.getmtime)
-                ) as archive:
-                    archive.extractall(outside)
-                package = next(outside.glob(f"{library}-*"))
-                cargo(package, "test", "--quiet", "--doc")
-                places[library] = f'path = "{package}"'
-        elif OPTIONS.source != "git":
-            fail("--source is workspace, package or git")
-        program = outside / "feeds"
-        (program / "src").mkdir(parents=True)
-        shutil.copy(SOURCE, program / "src")
-        manifest = '[package]\nname = "feeds"\nedition = "2024"\n\n[dependencies]\n'
-        manifest += "".join(f"{library} = {{ {place} }}\n" for library, place in places.items())
-        manifest += 'tokio = { version = "1", features = ["io-util", "macros", "net", "rt-multi-thread", "signal"] }\n'
-        (program / "Cargo.toml").write_text(manifest)
-        cargo(program, "build")
-
-
 def start(*names: str) -> None:
-    program = (
-        pathlib.Path(OPTIONS.alloy).parent / "examples/feeds"
-        if OPTIONS.source == "workspace"
-        else BUILT / "debug/feeds"
-    )
+    program = embedded.program("feeds")
     for name in names:
         join = ",".join(ADDRESSES.values()) if MEMBERS else ADDRESSES[name]
         MEMBERS[name] = Program(name, [program, name, ADDRESSES[name], join, FOLDER / name, *FEEDS])
@@ -245,6 +200,6 @@ if __name__ == "__main__":
     main(
         test,
         "OK: the program on both libraries has passed its drills.",
-        fetch=build,
+        fetch=lambda: embedded.build("feeds"),
         source="workspace",
     )

@@ -8,6 +8,7 @@
 | `servers.py` | HTTP servers of a test, certificates |
 | `pages.py` | pages of metrics, and how two of them differ |
 | `otlp.py` | messages of OTLP |
+| `embedded.py` | examples that are built outside the checkout |
 | `podman.py` | the command of Podman |
 | `tools.py` | packages from registries |
 | `kubernetes.py` | an API server with etcd, and objects for it |
