@@ -27,7 +27,7 @@
 //! | `snappy.rs` | piece -> compressed block; many blocks -> one request body |
 //! | `compression.rs` | compressed bodies -> plain ones, within a size limit |
 //! | `elements.rs` | counts the elements of a message, to know its memory before it is decoded |
-//! | `series_list.rs` | choosing some series of a request |
+//! | `series_list.rs`, `line_list.rs` | choosing some series or lines of a request |
 //! | `series_table.rs` | the labels of a group of series, each of them once |
 //! | `split.rs` | splitting a request body, for endpoints that refuse all of it because of one part |
 //!
@@ -53,6 +53,7 @@ mod go_json;
 mod hex;
 mod json_text;
 mod label_float;
+mod line_list;
 mod loki_json;
 mod loki_labels;
 mod loki_push;
@@ -84,6 +85,8 @@ pub use exposition_protobuf::{
 pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
 pub use json_text::{lenient_json, mended_json};
+#[doc(hidden)]
+pub use line_list::{LineList, join_streams};
 pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};

@@ -23,12 +23,24 @@ pub struct SeriesKey {
 impl SeriesKey {
     /// Returns true if the series belongs to the metric with this name.
     pub fn is_of(self, metric: &str) -> bool {
-        self.metric == XxHash64::oneshot(0, metric.as_bytes())
+        self.metric == SeriesKey::hash_metric(metric)
     }
 
     /// Returns a hash of the metric's name.
     pub fn metric(self) -> u64 {
         self.metric
+    }
+
+    /// Returns the result of [`SeriesKey::metric`] for the metric with this name.
+    #[doc(hidden)]
+    pub fn hash_metric(name: &str) -> u64 {
+        XxHash64::oneshot(0, name.as_bytes())
+    }
+
+    /// Returns a hash of all labels.
+    #[doc(hidden)]
+    pub fn labels(self) -> u64 {
+        self.labels
     }
 
     /// Makes the key of a series of version 1.0, whose labels are its first fields.

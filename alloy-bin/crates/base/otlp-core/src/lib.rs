@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `item.rs`, `edit.rs`, `attributes.rs`, `value.rs` | the items of a message and their attributes, read and changed |
 //! | `build.rs`, `records.rs` | new messages |
-//! | `part.rs`, `packing.rs`, `group.rs` | splits, joins and compresses messages |
+//! | `part.rs`, `packing.rs`, `group.rs`, `item_list.rs` | splits, joins and compresses messages |
 //! | `json.rs`, `to_json.rs`, `print.rs` | the JSON form, and text for people |
 //! | `prometheus.rs`, `from_prometheus.rs`, `loki.rs`, `from_loki.rs` | samples and log lines |
 //! | `expansion.rs` | the memory that components need for a message |
@@ -26,6 +26,7 @@ mod from_loki;
 mod from_prometheus;
 mod group;
 mod item;
+mod item_list;
 mod json;
 mod loki;
 mod mend;
@@ -59,6 +60,8 @@ pub use from_loki::loki_to_otlp;
 pub use from_prometheus::prometheus_to_otlp;
 pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};
 pub use item::OtlpItem;
+#[doc(hidden)]
+pub use item_list::{ItemKey, ItemList};
 pub use json::{OtlpJsonError, otlp_from_json};
 pub use loki::otlp_to_loki;
 pub use packing::{PackedRequest, Packing, join_packed, packed_plain_bytes, split_packed};

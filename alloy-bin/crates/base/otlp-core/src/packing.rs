@@ -24,7 +24,7 @@ use flate2::{Compress, Compression as Level, FlushCompress};
 
 use super::{check_otlp, otlp_part};
 use alloy_formats::Part;
-use alloy_formats::telemetry::Signal;
+use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::{Compression, unpack};
 use alloy_formats::{Splice, SpliceError, compress};
 
@@ -129,6 +129,19 @@ pub fn packed_plain_bytes(piece: &Bytes) -> usize {
 /// Splits a piece into two halves between two of its items. Returns `None` if it has only one item
 /// or is damaged.
 pub fn split_packed(piece: &[u8]) -> Option<[Part; 2]> {
+    let (packing, whole) = unpack_piece(piece).filter(|(_, whole)| whole.items > 1)?;
+    let halves = [(0, whole.items / 2), (whole.items / 2, whole.items)];
+    Some(halves.map(|(from, to)| {
+        let half = otlp_part(&whole, from, to);
+        Part {
+            body: packing.pack(whole.signal, &half.body),
+            items: half.items,
+        }
+    }))
+}
+
+/// Returns the compression and the message of a piece, or `None` if it is damaged.
+pub(super) fn unpack_piece(piece: &[u8]) -> Option<(Packing, OtlpBatch)> {
     let packing = match piece.first()? {
         0 => Packing::None,
         1 => Packing::Gzip(1),
@@ -142,17 +155,7 @@ pub fn split_packed(piece: &[u8]) -> Option<[Part; 2]> {
     let request = PackedRequest::of(&join_packed(std::slice::from_ref(&piece)).ok()?);
     let compression = Compression::named(request.encoding.unwrap_or_default())?;
     let plain = unpack(request.http, compression, packed_plain_bytes(&piece)).ok()?;
-    let whole = check_otlp(signal, plain)
-        .ok()
-        .filter(|whole| whole.items > 1)?;
-    let halves = [(0, whole.items / 2), (whole.items / 2, whole.items)];
-    Some(halves.map(|(from, to)| {
-        let half = otlp_part(&whole, from, to);
-        Part {
-            body: packing.pack(signal, &half.body),
-            items: half.items,
-        }
-    }))
+    Some((packing, check_otlp(signal, plain).ok()?))
 }
 
 /// Joins several pieces to one request. Pieces with different compressions can't be joined, but

@@ -32,13 +32,23 @@ pub fn join_otlp(batches: &[OtlpBatch]) -> Option<OtlpBatch> {
 pub fn otlp_part(batch: &OtlpBatch, from: u32, to: u32) -> OtlpBatch {
     let part = f64::from(to.min(batch.items).saturating_sub(from)) / f64::from(batch.items.max(1));
     let mut out = Vec::with_capacity((batch.body.len() as f64 * part) as usize + ROOM_BYTES);
-    let mut window = Window { from, to, at: 0 };
+    let wanted = &|first: u32, last: u32| last.min(to).saturating_sub(first.max(from));
+    let mut window = Window { wanted, at: 0 };
     window.copy(schema::request(batch.signal), &batch.body, &mut out);
     OtlpBatch::new(
         batch.signal,
         Bytes::from(out),
         to.min(batch.items).saturating_sub(from),
     )
+}
+
+/// Returns the message with the items at these places, which are in ascending order.
+pub(super) fn chosen_items(batch: &OtlpBatch, places: &[u32]) -> Vec<u8> {
+    let before = |end: u32| places.partition_point(|place| *place < end) as u32;
+    let wanted = &|first, last| before(last) - before(first);
+    let mut out = Vec::new();
+    Window { wanted, at: 0 }.copy(schema::request(batch.signal), &batch.body, &mut out);
+    out
 }
 
 /// Returns the number of items in a message that was checked before.
@@ -56,15 +66,15 @@ pub fn first_resource(batch: &OtlpBatch) -> &[u8] {
         .unwrap_or_default()
 }
 
-/// The range of wanted items, and the number of items that were passed so far.
-struct Window {
-    from: u32,
-    to: u32,
+/// The wanted items, and the number of items that were passed so far.
+struct Window<'w> {
+    /// Returns the number of wanted items in a range.
+    wanted: &'w dyn Fn(u32, u32) -> u32,
     at: u32,
 }
 
-impl Window {
-    /// Copies a message that was checked before, without the items outside the range.
+impl Window<'_> {
+    /// Copies a message that was checked before, with only the wanted items.
     fn copy(&mut self, message: &'static Message, bytes: &[u8], out: &mut Vec<u8>) {
         // Errors are impossible here: the message was checked when it was received.
         for WholeField {
@@ -77,10 +87,11 @@ impl Window {
                 (Some(Kind::Message(inner)), Field::Bytes(inside)) => {
                     let count = items_in(inner, inside);
                     let (first, last) = (self.at, self.at + count);
-                    if count == 0 || (first >= self.from && last <= self.to) {
+                    let wanted = (self.wanted)(first, last);
+                    if wanted == count {
                         out.extend_from_slice(whole);
                         self.at = last;
-                    } else if last <= self.from || first >= self.to {
+                    } else if wanted == 0 {
                         self.at = last;
                     } else {
                         // The numbers of messages with items are below 16.
