@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alloy_system::internal::BoxFuture;
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
@@ -128,10 +128,15 @@ impl HttpClient {
             if redirects > 0 {
                 response.extensions_mut().insert(Redirected);
             }
-            if let Some(credentials) =
-                credentials.filter(|_| response.status() == StatusCode::UNAUTHORIZED)
-            {
-                client.authorizer.refused(&credentials).await;
+            if let Some(value) = credentials {
+                let client = self.clone();
+                let used = UsedCredentials { client, value };
+                if response.status() == StatusCode::UNAUTHORIZED {
+                    used.refused().await;
+                } else if parts.version == Version::HTTP_2 {
+                    // gRPC refuses credentials at the end of the response.
+                    response.extensions_mut().insert(used);
+                }
             }
             if let Some(signer) = signer.filter(|_| response.status() == StatusCode::FORBIDDEN) {
                 signer.refused().await;
@@ -144,6 +149,20 @@ impl HttpClient {
             }
         }
         bail!("stopped after {REDIRECTS_MAX} redirects")
+    }
+}
+
+/// The `Authorization` header of a request, and the client that has sent it.
+#[derive(Clone)]
+pub(super) struct UsedCredentials {
+    client: HttpClient,
+    value: HeaderValue,
+}
+
+impl UsedCredentials {
+    /// Reports that the server has refused them, so that a token is renewed.
+    pub(super) async fn refused(&self) {
+        self.client.0.authorizer.refused(&self.value).await;
     }
 }
 

@@ -5,12 +5,14 @@
 //!
 //! Source: <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, Version, header, response};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -18,6 +20,10 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
+use super::client::UsedCredentials;
+
+/// The status code for credentials that are refused.
+const UNAUTHENTICATED: u32 = 16;
 /// The prefix of a message: one byte that marks compression, and four with the length.
 const PREFIX_BYTES: usize = 5;
 
@@ -43,6 +49,20 @@ pub fn prepare(request: &mut Request<Bytes>, encoding: Option<&'static str>) {
         HeaderValue::from_static("application/grpc"),
     );
     headers.insert(header::TE, HeaderValue::from_static("trailers"));
+}
+
+/// Tells the server after which time the client gives up, so that it stops its work too.
+#[doc(hidden)]
+pub fn set_timeout(request: &mut Request<Bytes>, timeout: Duration) {
+    // The number has at most eight digits.
+    const NUMBER_MAX: u128 = 99_999_999;
+    let text = match timeout.as_millis() {
+        millis @ ..=NUMBER_MAX => format!("{}m", millis.max(1)),
+        millis => format!("{}S", (millis / 1000).min(NUMBER_MAX)),
+    };
+    if let Ok(value) = HeaderValue::try_from(text) {
+        request.headers_mut().insert("grpc-timeout", value);
+    }
 }
 
 /// Makes one call on a new connection, and closes it. There is no timeout. Fails if the HTTP status is not a success,
@@ -80,20 +100,57 @@ pub struct Reply {
     trailers: HeaderMap,
 }
 
+/// The treatment of the bytes of a body that exceed the limit.
+#[derive(PartialEq)]
+enum Excess {
+    Fails,
+    IsSkipped,
+}
+
 impl Reply {
     /// Reads a response up to its trailers. Fails if its body has more than `bytes_max` bytes.
     pub async fn read(response: Response<Incoming>, bytes_max: usize) -> anyhow::Result<Reply> {
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, bytes_max)
-            .collect()
-            .await
-            .map_err(anyhow::Error::from_boxed)?;
-        let trailers = body.trailers().cloned().unwrap_or_default();
-        Ok(Reply {
+        Reply::collect(response, bytes_max, Excess::Fails).await
+    }
+
+    /// Reads a response up to its trailers, and keeps the first `bytes_max` bytes of its body.
+    #[doc(hidden)]
+    pub async fn read_beginning(
+        response: Response<Incoming>,
+        bytes_max: usize,
+    ) -> anyhow::Result<Reply> {
+        Reply::collect(response, bytes_max, Excess::IsSkipped).await
+    }
+
+    async fn collect(
+        response: Response<Incoming>,
+        bytes_max: usize,
+        excess: Excess,
+    ) -> anyhow::Result<Reply> {
+        let (mut head, mut frames) = response.into_parts();
+        let mut body = Vec::new();
+        let mut trailers = HeaderMap::new();
+        while let Some(frame) = frames.frame().await {
+            match frame?.into_data() {
+                Ok(data) => {
+                    let room = bytes_max - body.len();
+                    let is_allowed = data.len() <= room || excess == Excess::IsSkipped;
+                    ensure!(is_allowed, "length limit exceeded");
+                    body.extend_from_slice(&data[..data.len().min(room)]);
+                }
+                Err(frame) => trailers.extend(frame.into_trailers().unwrap_or_default()),
+            }
+        }
+        let credentials = head.extensions.remove::<UsedCredentials>();
+        let reply = Reply {
             head,
-            body: body.to_bytes(),
+            body: body.into(),
             trailers,
-        })
+        };
+        if let Some(credentials) = credentials.filter(|_| reply.code() == Some(UNAUTHENTICATED)) {
+            credentials.refused().await;
+        }
+        Ok(reply)
     }
 
     /// Returns the HTTP status and the headers.
@@ -217,6 +274,15 @@ mod tests {
             call_server(Response::builder(), b"").await.unwrap().code(),
             None
         );
+    }
+
+    #[test]
+    fn a_timeout_has_at_most_eight_digits() {
+        for (millis, expected) in [(0, "1m"), (5000, "5000m"), (100_000_000, "100000S")] {
+            let mut request = Request::new(Bytes::new());
+            set_timeout(&mut request, Duration::from_millis(millis));
+            assert_eq!(request.headers()["grpc-timeout"], expected);
+        }
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! OAuth 2 tokens by client credentials (RFC 6749, section 4.4), kept until shortly before they expire.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use super::client::{USER_AGENT, escape, read};
 use super::credentials::{basic, sensitive};

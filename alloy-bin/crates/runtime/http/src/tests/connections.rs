@@ -318,6 +318,45 @@ async fn a_token_is_fetched_once_and_again_when_it_expires() {
 }
 
 #[tokio::test]
+async fn a_token_that_grpc_refuses_is_renewed_and_a_long_reply_has_its_status() {
+    let (tokens, server) = (Server::start(None).await, Server::start(None).await);
+    let oauth2 = format!(
+        "oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = \"{}\"\n}}",
+        tokens.http()
+    );
+    let mut options = options(&oauth2).unwrap();
+    options.connection.only_http2 = true;
+    let client = HttpClient::new(&options);
+    for token in ["t1", "t2"] {
+        tokens.json(
+            200,
+            &format!(r#"{{"access_token": "{token}", "expires_in": 3600}}"#),
+        );
+    }
+    for (code, expected) in [
+        (14, "Bearer t1"),
+        (14, "Bearer t1"),
+        (16, "Bearer t1"),
+        (0, "Bearer t2"),
+    ] {
+        *server.script.lock().unwrap() = VecDeque::new();
+        let response = Response::builder().header("grpc-status", code);
+        server.answer(response.body(Full::from(vec![0; 100_000])).unwrap());
+        let response = client
+            .send(grpc::request(&server.http(), b"").unwrap())
+            .await
+            .unwrap();
+        let reply = grpc::Reply::read_beginning(response, 10).await.unwrap();
+        assert_eq!((reply.code(), reply.body().len()), (Some(code), 10));
+        assert_eq!(server.last().header("authorization"), expected);
+        // A new token is not renewed.
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(30)).await;
+        tokio::time::resume();
+    }
+}
+
+#[tokio::test]
 async fn a_token_comes_in_a_form_with_any_good_status_and_for_any_grant() {
     let (tokens, server) = (Server::start(None).await, Server::start(None).await);
     let client = client(&format!(
