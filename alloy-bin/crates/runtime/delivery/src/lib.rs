@@ -59,6 +59,13 @@ pub use wal::record::{Piece, Series};
 pub use wal::stored::read_bodies;
 pub use wal::unowned::{Unowned, UnownedLogs};
 
+/// Items for the agent's own crates, which no release promises.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::refusals::store::{Entry, RefusedFolder, Selection};
+    pub use crate::settings::policy::Protocol;
+}
+
 // Released names.
 pub use wal::journal::StoredRecord as Found;
 

@@ -10,6 +10,7 @@ mod cluster;
 mod failing;
 mod group;
 mod journal;
+mod kept;
 mod killed;
 mod newer;
 mod outage;
@@ -370,13 +371,14 @@ async fn an_endpoint_that_fails_is_asked_until_it_takes_the_data() {
     let outbox = world.open().await;
     accept(&outbox, 0..10).await;
     let sending = send(&outbox);
-    let counts = world.counts(|counts| counts.samples > 0).await;
+    let counts = world.counts(|counts| counts.samples >= 10).await;
     assert_eq!(
         (counts.requests, counts.samples, counts.duplicate_samples),
-        (26, 10, 0)
+        (25 + 2, 10, 0),
+        "a single item, and then all others"
     );
     sending.stop().await;
-    assert_eq!(count(&outbox.figures().retried_items), 250);
+    assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10));
     assert_eq!(count(&outbox.figures().rejected_items), 0);
 }
 

@@ -1,11 +1,13 @@
-//! Decides what happens to the data of a request that was not successful. There is one rule for all
-//! endpoints: data is dropped only if it was refused for its content; after any other answer, the
-//! data stays in the log and is sent again. `known_answers.rs` has the answers that mean more than their status.
+//! Decides what an answer that is no success says about the data. `known_answers.rs` has the answers that mean more than
+//! their status. A verdict only saves requests: `search.rs` makes progress after any answer.
 
 use http::StatusCode;
 
 use super::known_answers;
 use crate::Rejection;
+
+/// The status with which Loki discards the lines of a tenant that is blocked.
+pub(crate) const BLOCKED: u16 = 260;
 
 /// The decision about the data of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,23 +45,25 @@ impl Count {
     }
 }
 
-/// The reason why an endpoint does not take a request although nothing is wrong with the data.
+/// The reason why an endpoint does not take a request, if the answer does not blame the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     /// The endpoint refuses the credentials.
     Credentials,
     /// Nothing at this URL accepts such requests.
     Address,
+    /// The endpoint cannot decode the request, so it probably expects another protocol.
+    Format,
     /// Another 4xx status, which an operator has to look at.
     Request,
     /// Too much data was sent in too short a time.
     TooManyRequests,
     /// There was no answer, or the server had an error.
     Unavailable,
-    /// Status 500, which servers give both when they fail and for data that they can never take.
-    Unclear,
-    /// The server cannot be reached, or says that a part of it is down. The data is certainly not the reason.
+    /// The server says that a part of it is down. No item is the reason.
     Outage,
+    /// The server has not seen the request.
+    Unreachable,
 }
 
 impl Obstacle {
@@ -87,8 +91,16 @@ impl Obstacle {
     pub(crate) fn lasting(self) -> Option<&'static str> {
         Obstacle::LASTING
             .iter()
-            .find(|(obstacle, ..)| *obstacle == self)
+            .find(|(obstacle, ..)| *obstacle == self.reported())
             .map(|(.., words)| *words)
+    }
+
+    /// Returns the obstacle that operators see.
+    pub(crate) fn reported(self) -> Obstacle {
+        match self {
+            Obstacle::Format => Obstacle::Address,
+            other => other,
+        }
     }
 }
 
@@ -100,7 +112,7 @@ impl Verdict {
             400 | 409 | 422 => Verdict::Split(Rejection::of_content(&text)),
             413 => Verdict::Split(Rejection::TooLarge),
             429 => Verdict::Keep(Obstacle::TooManyRequests),
-            500 => Verdict::Keep(Obstacle::Unclear),
+            BLOCKED => Verdict::Partial(Rejection::Tenant, Count::Exactly(u64::MAX)),
             401 | 403 | 407 | 511 => Verdict::Keep(Obstacle::Credentials),
             300..=399 | 404 | 405 | 406 | 410 | 415 | 421 | 426 | 501 | 505 => {
                 Verdict::Keep(Obstacle::Address)
@@ -146,8 +158,7 @@ mod tests {
         );
         check(&[402, 417, 431, 451], Obstacle::Request);
         check(&[429], Obstacle::TooManyRequests);
-        check(&[500], Obstacle::Unclear);
-        check(&[408, 425, 502, 503, 504, 599], Obstacle::Unavailable);
+        check(&[408, 425, 500, 502, 503, 504, 599], Obstacle::Unavailable);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The answers of known backends that mean more than their status: what the backend has stored of the request, and
-//! what to do with it. The first row that matches counts.
+//! what to do with it. They save requests, and no delivery depends on them. The first row that matches counts.
 
 use super::answer::Obstacle::{
-    self, Address, Credentials, Outage, Request, TooManyRequests, Unavailable,
+    self, Address, Credentials, Format, Outage, Request, TooManyRequests, Unavailable,
 };
 use super::answer::{Count, Verdict};
 use crate::Rejection::{self, Invalid, OutOfOrder, StreamLimit, TooLarge};
@@ -52,7 +52,7 @@ const ROWS: &[Row] = &[
 
     // Loki: `pkg/distributor/distributor.go`, `pkg/validation/validate.go`, `pkg/ingester/{instance,stream}.go`. It stores
     // the valid lines, unless the request is too large for the messages to its ingesters.
-    (&[400, 500], &["received message larger than max"], Split(TooLarge)),
+    (&[400, 500, 503], &["received message larger than max"], Split(TooLarge)),
     (&[429], &["active stream limit exceeded"], Partial(StreamLimit, at_least_one)),
     (&[400], &["total ignored: ", "entry too far behind", "entry out of order"], Partial(OutOfOrder, ignored_lines)),
     (&[400], &["max entry size"], Partial(TooLarge, grouped_errors)),
@@ -68,6 +68,7 @@ const ROWS: &[Row] = &[
     // Prometheus: `storage/remote/write_handler.go`. After an error it stores nothing of a request in version 1.0; in 2.0 a
     // header has the number of stored samples. Version 2.42 answers 500 to samples before its out-of-order window.
     (&[500], &["=too old sample"], Split(OutOfOrder)),
+    (&[500], &["invalid temporality"], Split(Invalid)),
 
     // VictoriaMetrics, and uploads to any server in Go that broke off.
     (&[400], &["too big packed request", "too big unpacked request"], Split(TooLarge)),
@@ -77,6 +78,9 @@ const ROWS: &[Row] = &[
     // A part of a distributed backend is down. It takes some requests meanwhile, but nothing is wrong with the others.
     (SERVER_ERRORS, &["live replicas required", "unhealthy instances", "empty ring", "quorum", "err-mimir-"], Keep(Outage)),
     (SERVER_ERRORS, &["code = unavailable", "deadline exceeded", "connection refused"], Keep(Outage)),
+
+    // Decoders of protobuf and snappy in Go, when the URL is that of another protocol.
+    (&[400], &["illegal wiretype", "wrong wiretype", "invalid wire-format", "snappy: corrupt input", "s2: corrupt input"], Keep(Format)),
 
     // Go, nginx and Apache, about the connection.
     (&[400], &["http request to an https server", "http request was sent to https port", "speaking plain http to"], Keep(Address)),
@@ -312,6 +316,7 @@ mod tests {
         check(400, "duplicate sample for timestamp", Rejection::Duplicate);
         check(400, "invalid label", Invalid);
         check(413, "", TooLarge);
+        check(503, "grpc: received message larger than max", TooLarge);
         check(
             500,
             "grpc: received message larger than max (5270056 vs. 4194304)\n",
@@ -387,7 +392,8 @@ mod tests {
             TooManyRequests,
         );
         check(429, "tenant is above active series limit", Request);
-        check(500, "out of order sample", Obstacle::Unclear);
+        check(500, "out of order sample", Unavailable);
+        check(400, "proto: illegal wireType 6", Format);
         check(
             500,
             "at least 2 live replicas required, could only find 1",
@@ -395,10 +401,5 @@ mod tests {
         );
         check(503, "(err-mimir-ingester-max-series)", Outage);
         check(503, "too old sample", Unavailable);
-        check(
-            503,
-            "grpc: received message larger than max (5270056 vs. 4194304)\n",
-            Unavailable,
-        );
     }
 }

@@ -2,19 +2,23 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `bisection.rs` | halves a request that is refused or always fails, until only the bad items are left |
-//! | `by_series.rs`, `quarantine.rs` | the same for remote write, by target and metric; the bad series that were found |
-//! | `probe.rs`, `success_feed.rs` | the proof that the endpoint takes other data while a request fails |
-//! | `answer.rs`, `known_answers.rs` | which answers drop data, and which keep it; what each backend has stored |
-//! | `tenants.rs` | tenants whose data the endpoint refuses while it takes data of others |
+//! | `search.rs` | sends a request in ever smaller parts, until only the items are left that the endpoint does not take |
+//! | `items.rs` | the items of records, in one form for all protocols |
+//! | `proof.rs` | tells an item that always fails from an outage |
+//! | `overtaken.rs` | gives up scrapes that are late as a whole |
+//! | `quarantine.rs` | the series and kinds of items that were given up |
+//! | `answer.rs`, `known_answers.rs` | what an answer says about the data; what each backend has stored |
+//! | `tenants.rs` | when the endpoint has last taken and refused data of each tenant |
 //! | `rejection.rs` | the reasons why an endpoint refuses data permanently |
+//! | `store.rs` | keeps the data that was given up |
 
 pub(crate) mod answer;
-pub(crate) mod bisection;
-pub(crate) mod by_series;
+pub(crate) mod items;
 pub(crate) mod known_answers;
-pub(crate) mod probe;
+mod overtaken;
+mod proof;
 pub(crate) mod quarantine;
 pub(crate) mod rejection;
-pub(crate) mod success_feed;
+pub(crate) mod search;
+pub(crate) mod store;
 pub(crate) mod tenants;

@@ -1,12 +1,13 @@
-//! Remembers the series and sources whose data an endpoint has refused, so that each request does not have to be split
-//! again to find them. Each of them is called a culprit.
+//! Remembers the items that were given up, so that each request does not have to be split again to find their like. A
+//! series or stream that is expected to be refused is called a culprit.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use alloy_formats::SeriesKey;
+use super::items::{Item, Order};
+use super::overtaken::Overtaken;
 
 /// The shortest and the longest time until a culprit is tested alone again. In between, the time is as long as it has
 /// been refused.
@@ -14,15 +15,14 @@ const KNOWN_MIN: Duration = Duration::from_secs(60);
 const KNOWN_MAX: Duration = Duration::from_secs(600);
 /// The time after which a culprit that is no longer sent is forgotten.
 const MEMORY: Duration = Duration::from_secs(1800);
-/// The most culprits of a lane, each with about 100 bytes. Further ones are searched in each request.
-const CULPRITS_MAX: usize = 65_536;
+/// The most culprits, kinds and sources of a lane, each with about 100 bytes. Further ones are searched in each request.
+const ENTRIES_MAX: usize = 65_536;
+/// The number of lines or spans in a row from which their stream or service is a culprit.
+const STREAK_OF_CULPRIT: u32 = 64;
 
-/// A series of a target, or with `None` all data of a source.
-pub(crate) type Culprit = (u64, Option<SeriesKey>);
-
-/// The knowledge about a series or a source.
+/// The knowledge about a series or a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Suspicion {
+pub(super) enum Suspicion {
     /// The endpoint has not refused it.
     None,
     /// The endpoint has refused it only once, or long ago. It has to be tested alone before it is dropped.
@@ -31,31 +31,34 @@ pub(crate) enum Suspicion {
     Known,
 }
 
-/// The culprits of one lane, by the lane keys of their records.
+/// The refusals of one lane.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
-    sources: HashMap<u64, HashMap<Option<SeriesKey>, Refusals>>,
-    count: usize,
+    sources: HashMap<u64, Refusals>,
+    kinds: HashMap<u64, Refusals>,
+    culprits: HashMap<u64, Refusals>,
+    /// The status with which an item was last proven to fail.
+    proven: Option<String>,
+    pub(super) overtaken: Overtaken,
     swept: Option<Instant>,
 }
 
-/// The times of the first and the last search that have found a culprit.
+/// The items that were given up since one was taken, and the times of the first and the last search that found one.
 #[derive(Debug)]
 struct Refusals {
+    items: u32,
     first: Instant,
     last: Instant,
 }
 
 impl Quarantine {
-    /// Returns true if the source or one of its series is a culprit.
+    /// Returns true if the records of this source have to be read before they are sent.
     pub(crate) fn has(&self, source: u64) -> bool {
-        self.sources.contains_key(&source)
+        self.sources.contains_key(&source) || self.overtaken.contains(source)
     }
 
-    pub(crate) fn suspicion(&self, (source, series): Culprit, now: Instant) -> Suspicion {
-        let Some(Refusals { first, last }) =
-            self.sources.get(&source).and_then(|all| all.get(&series))
-        else {
+    pub(super) fn suspicion(&self, series: u64, now: Instant) -> Suspicion {
+        let Some(Refusals { first, last, .. }) = self.culprits.get(&series) else {
             return Suspicion::None;
         };
         let is_recent =
@@ -67,50 +70,58 @@ impl Quarantine {
         }
     }
 
-    /// Notes that the search that began at this time has found the culprit.
-    pub(crate) fn refused(&mut self, (source, series): Culprit, began: Instant) {
-        if let Some(refusals) = self
-            .sources
-            .get_mut(&source)
-            .and_then(|all| all.get_mut(&series))
-        {
-            refusals.last = began;
-        } else if self.count < CULPRITS_MAX {
-            self.sources.entry(source).or_default().insert(
-                series,
-                Refusals {
-                    first: began,
-                    last: began,
-                },
-            );
-            self.count += 1;
+    /// Returns the number of items of the kind that were given up since one was taken.
+    pub(super) fn streak(&self, kind: u64) -> u32 {
+        self.kinds.get(&kind).map_or(0, |refusals| refusals.items)
+    }
+
+    pub(super) fn is_proven(&self, status: &str) -> bool {
+        self.proven.as_deref() == Some(status)
+    }
+
+    pub(super) fn set_proven(&mut self, status: &str) {
+        self.proven = Some(status.to_owned());
+    }
+
+    /// Notes that the search that began at this time has given up the item.
+    pub(super) fn given_up(&mut self, item: &Item, began: Instant) {
+        note(&mut self.sources, item.source, began);
+        note(&mut self.kinds, item.kind, began);
+        if item.order == Order::Strict || self.streak(item.kind) >= STREAK_OF_CULPRIT {
+            note(&mut self.culprits, item.series, began);
         }
     }
 
-    pub(crate) fn forget(&mut self, (source, series): Culprit) {
-        let Some(all) = self.sources.get_mut(&source) else {
-            return;
-        };
-        self.count -= usize::from(all.remove(&series).is_some());
-        if all.is_empty() {
-            self.sources.remove(&source);
+    pub(super) fn taken<'i>(&mut self, items: impl Iterator<Item = &'i Item>) {
+        for item in items {
+            self.kinds.remove(&item.kind);
+            self.culprits.remove(&item.series);
+        }
+        if self.kinds.is_empty() && self.culprits.is_empty() {
+            self.sources.clear();
         }
     }
 
     /// Forgets the culprits that are no longer sent, from time to time.
-    pub(crate) fn sweep(&mut self, now: Instant) {
-        if self
-            .swept
-            .is_some_and(|swept| now.duration_since(swept) < KNOWN_MIN)
-        {
-            return;
+    pub(super) fn sweep(&mut self, now: Instant) {
+        if self.swept.is_none_or(|swept| now >= swept + KNOWN_MIN) {
+            self.swept = Some(now);
+            for all in [&mut self.sources, &mut self.kinds, &mut self.culprits] {
+                all.retain(|_, refusals| now.duration_since(refusals.last) < MEMORY);
+            }
         }
-        self.swept = Some(now);
-        self.sources.retain(|_, all| {
-            all.retain(|_, refusals| now.duration_since(refusals.last) < MEMORY);
-            !all.is_empty()
+    }
+}
+
+fn note(all: &mut HashMap<u64, Refusals>, key: u64, began: Instant) {
+    if all.len() < ENTRIES_MAX || all.contains_key(&key) {
+        let refusals = all.entry(key).or_insert(Refusals {
+            items: 0,
+            first: began,
+            last: began,
         });
-        self.count = self.sources.values().map(HashMap::len).sum();
+        refusals.items = refusals.items.saturating_add(1);
+        refusals.last = began;
     }
 }
 
@@ -120,34 +131,24 @@ mod tests {
 
     #[test]
     fn a_culprit_is_known_after_two_searches_for_as_long_as_it_was_refused() {
-        let (mut quarantine, start, culprit) = (Quarantine::default(), Instant::now(), (7, None));
+        let (mut quarantine, start) = (Quarantine::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        quarantine.refused(culprit, at(0));
-        quarantine.refused(culprit, at(0));
-        assert_eq!(quarantine.suspicion(culprit, at(1)), Suspicion::Suspected);
-        for (refused, known_until) in [(15, 75), (75, 150), (1000, 1600)] {
-            quarantine.refused(culprit, at(refused));
-            assert_eq!(
-                quarantine.suspicion(culprit, at(known_until - 1)),
-                Suspicion::Known
-            );
-            assert_eq!(
-                quarantine.suspicion(culprit, at(known_until)),
-                Suspicion::Suspected
-            );
+        note(&mut quarantine.culprits, 7, at(0));
+        note(&mut quarantine.culprits, 7, at(0));
+        assert_eq!(quarantine.suspicion(7, at(1)), Suspicion::Suspected);
+        for (refused, until) in [(15, 75), (75, 150), (1000, 1600)] {
+            note(&mut quarantine.culprits, 7, at(refused));
+            assert_eq!(quarantine.suspicion(7, at(until - 1)), Suspicion::Known);
+            assert_eq!(quarantine.suspicion(7, at(until)), Suspicion::Suspected);
         }
         quarantine.sweep(at(2800));
-        assert_eq!(quarantine.suspicion(culprit, at(2800)), Suspicion::None);
+        assert_eq!(quarantine.suspicion(7, at(2800)), Suspicion::None);
     }
 
     #[test]
     fn the_number_of_culprits_is_limited() {
-        let (mut quarantine, now) = (Quarantine::default(), Instant::now());
-        let last = CULPRITS_MAX as u64;
-        (0..=last).for_each(|source| quarantine.refused((source, None), now));
-        assert!(quarantine.has(last - 1) && !quarantine.has(last));
-        quarantine.forget((0, None));
-        quarantine.refused((last, None), now);
-        assert!(quarantine.has(last) && !quarantine.has(0));
+        let (mut all, now) = (HashMap::new(), Instant::now());
+        (0..=ENTRIES_MAX as u64).for_each(|series| note(&mut all, series, now));
+        assert_eq!(all.len(), ENTRIES_MAX);
     }
 }

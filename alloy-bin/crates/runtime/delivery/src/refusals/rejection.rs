@@ -81,7 +81,8 @@ impl Rejection {
             Rejection::Unsupported => "Let the endpoint accept the newer protocol.",
             Rejection::Tenant => "Allow the tenant at the endpoint, or correct its name.",
             Rejection::Invalid | Rejection::Other | Rejection::Partial => {
-                "Correct or drop the data that the answer names, or change the endpoint's limits."
+                "Correct or drop the data that the answer names, or change the endpoint's limits. \
+                 `alloy tools refused` shows the data, and sends it again."
             }
         };
         Reason::lost(
@@ -114,18 +115,8 @@ impl Rejection {
 
     /// True if some of the records may be taken when they are sent one by one.
     pub(crate) fn is_about_content(self) -> bool {
-        match self {
-            Rejection::OutOfOrder
-            | Rejection::Duplicate
-            | Rejection::TooLarge
-            | Rejection::StreamLimit
-            | Rejection::Invalid
-            | Rejection::Other => true,
-            Rejection::TooManyRequests
-            | Rejection::Unsupported
-            | Rejection::Partial
-            | Rejection::Tenant => false,
-        }
+        use Rejection::{Partial, Tenant, TooManyRequests, Unsupported};
+        !matches!(self, TooManyRequests | Unsupported | Partial | Tenant)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::Policy;
 use crate::settings::options::Retry;
 
@@ -9,18 +11,65 @@ use crate::settings::options::Retry;
 /// value must not stop delivery until the log is full.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
+/// The failed tries of a lane since it has last settled a request.
+pub(crate) struct Tries {
+    backoff: Backoff,
+    /// The time of the first failure.
+    began: Option<Instant>,
+    /// The wait before the next try.
+    wait: Duration,
+}
+
+impl Tries {
+    pub(crate) fn new(retry: Retry, policy: Policy) -> Self {
+        Tries {
+            backoff: Backoff::new(retry, policy),
+            began: None,
+            wait: Duration::ZERO,
+        }
+    }
+
+    /// Sets the wait before the next try. `after` is the endpoint's `Retry-After`.
+    pub(crate) fn back_off(&mut self, after: Option<Duration>) {
+        self.began.get_or_insert_with(Instant::now);
+        self.wait = self.wait.max(self.backoff.next(after));
+    }
+
+    /// Begins again with the shortest back-off. A wait that is set already is still observed.
+    pub(crate) fn reset(&mut self) {
+        self.backoff = Backoff::new(self.backoff.retry, self.backoff.policy);
+        self.began = None;
+    }
+
+    /// Returns the number of back-offs.
+    pub(crate) fn failures(&self) -> u32 {
+        self.backoff.failures
+    }
+
+    pub(crate) fn is_beyond_limit(&self) -> bool {
+        let elapsed = self.began.map(|began| began.elapsed());
+        let limit = self.backoff.policy.retry_limit;
+        limit.is_reached(self.failures(), elapsed.unwrap_or_default())
+    }
+
+    /// Returns the wait before the next try, which the caller then has to observe.
+    pub(crate) fn take_wait(&mut self) -> Duration {
+        std::mem::take(&mut self.wait)
+    }
+}
+
 /// Waits that grow after each try. Each wait is shortened at random, so that many agents do not return at the same
 /// moment.
-pub(crate) struct Backoff {
+struct Backoff {
     retry: Retry,
     policy: Policy,
     wait: Duration,
     /// Number of failed tries.
-    pub(crate) failures: u32,
+    failures: u32,
 }
 
 impl Backoff {
-    pub(crate) fn new(retry: Retry, policy: Policy) -> Self {
+    fn new(retry: Retry, policy: Policy) -> Self {
         Backoff {
             retry,
             policy,
@@ -31,7 +80,7 @@ impl Backoff {
 
     /// Notes a failed try and returns the wait before the next one. `after` is the endpoint's
     /// `Retry-After`.
-    pub(crate) fn next(&mut self, after: Option<Duration>) -> Duration {
+    fn next(&mut self, after: Option<Duration>) -> Duration {
         self.failures += 1;
         let wait = self.wait;
         let longer = Duration::try_from_secs_f64(wait.as_secs_f64() * self.policy.backoff_factor);

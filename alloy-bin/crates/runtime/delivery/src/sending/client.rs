@@ -1,5 +1,6 @@
 //! Sends one POST and interprets its answer.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
@@ -10,8 +11,9 @@ use hyper::body::Incoming;
 
 use super::endpoint_status::EndpointStatus;
 use crate::Rejection;
-use crate::refusals::answer::{Count, Obstacle, Verdict};
-use crate::refusals::success_feed::SuccessFeed;
+use crate::refusals::answer::{BLOCKED, Count, Obstacle, Verdict};
+use crate::refusals::store::Store;
+use crate::refusals::tenants::Tenants;
 #[cfg(feature = "otelcol")]
 use crate::settings::options::Dialect;
 use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests};
@@ -130,20 +132,27 @@ pub(crate) struct Client {
     on_too_many_requests: OnTooManyRequests,
     /// Remembers whether the endpoint refuses every request now.
     pub(crate) endpoint_status: EndpointStatus,
-    pub(crate) successes: SuccessFeed,
+    pub(crate) tenants: Tenants,
+    /// The data that was given up, also that of adopted logs.
+    pub(crate) store: Arc<Store>,
     /// Items that count as sent, although the endpoint may have refused them.
     pub(crate) uncertain_items: AtomicU64,
 }
 
 impl Client {
-    pub(crate) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
+    pub(crate) fn new(
+        endpoint: Endpoint,
+        on_too_many_requests: OnTooManyRequests,
+        store: Store,
+    ) -> Self {
         let http = HttpClient::new(&endpoint.http);
         Client {
             http,
             endpoint,
             on_too_many_requests,
             endpoint_status: EndpointStatus::default(),
-            successes: SuccessFeed::default(),
+            tenants: Tenants::default(),
+            store: Arc::new(store),
             uncertain_items: Default::default(),
         }
     }
@@ -163,7 +172,7 @@ impl Client {
         };
         let Some(url) = url else {
             return Outcome::Later {
-                obstacle: Obstacle::Outage,
+                obstacle: Obstacle::Unreachable,
                 why: "no backend is known".to_owned(),
                 after: None,
             };
@@ -180,7 +189,7 @@ impl Client {
         }
         #[cfg(feature = "otelcol")]
         if self.endpoint.dialect != Dialect::Push {
-            super::otlp::prepare(self.endpoint.dialect, &mut request);
+            super::otlp::prepare(&self.endpoint, &mut request);
         }
         if let Some(tenant) = tenant.and_then(|tenant| HeaderValue::from_str(tenant).ok()) {
             request.headers_mut().insert(TENANT, tenant);
@@ -197,7 +206,7 @@ impl Client {
             Ok(Err(error)) => {
                 let obstacle = match Failure::of(&error) {
                     Failure::Credentials => Obstacle::Credentials,
-                    Failure::Unreachable => Obstacle::Outage,
+                    Failure::Unreachable => Obstacle::Unreachable,
                     _ => Obstacle::Unavailable,
                 };
                 // hyper puts the important part of an error into its source.
@@ -245,11 +254,14 @@ impl Client {
                 after,
             };
         }
+        let is_success = status.is_success() && status.as_u16() != BLOCKED;
         #[cfg(feature = "otelcol")]
-        if self.endpoint.dialect == Dialect::OtlpHttp && status.is_success() {
-            return super::otlp::taken(&text);
-        }
-        if status.is_success() {
+        let text = match self.endpoint.dialect {
+            Dialect::OtlpHttp if is_success => return super::otlp::taken(&text),
+            Dialect::OtlpHttp => super::otlp::error_text(text),
+            _ => text,
+        };
+        if is_success {
             return match (newer, written) {
                 // An endpoint of the older protocol finds nothing that it knows in the request, and
                 // still answers with success.
@@ -262,7 +274,10 @@ impl Client {
                 },
             };
         }
-        let why = format!("status {status}: {}", shown(&text));
+        let why = match status.canonical_reason() {
+            Some(_) => format!("status {status}: {}", shown(&text)),
+            None => format!("status {}: {}", status.as_u16(), shown(&text)),
+        };
         if newer.is_some() && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             return Outcome::NotUnderstood { why };
         }

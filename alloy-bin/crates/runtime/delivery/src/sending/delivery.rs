@@ -1,45 +1,38 @@
-//! Sends one request until the endpoint has taken or refused it, and counts the result.
+//! Sends a batch as one request, counts the result, and begins a search if the endpoint does not take it.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::backoff::Backoff;
+use super::backoff::Tries;
 use super::client::{Client, Outcome, Rejected};
 use super::lane::{Lane, Pending};
 use super::request::{self, Request};
+use super::request_size::RequestSize;
+pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
 use crate::metrics::add;
 use crate::refusals::answer::Obstacle;
-use crate::refusals::success_feed::Subscription;
-use crate::refusals::tenants::Tenants;
+use crate::refusals::search::Search;
+use crate::refusals::store::Entry;
+use crate::refusals::tenants::Route;
 use crate::settings::options::{Form, Options};
+use crate::settings::policy::Protocol;
 use crate::wal::account::SENT_ELSEWHERE;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
-use crate::{Clear, Piece, Policy, Rejection};
+use crate::{Clear, Piece, Policy, Rejection, RetryLimit};
 use alloy_formats::compress;
 
-/// Number of consecutive failures after which a large request with the answer 429 is sent in
-/// halves: it may exceed the endpoint's burst limit, and no wait can change that.
-const TRIES_OF_LARGE_REQUEST: u32 = 4;
-/// Number of consecutive failures after which a single item of more than [`LARGE_ITEM_BYTES`] with
-/// the answer 429 is dropped. With the usual back-off this takes two minutes.
-const TRIES_OF_LARGE_ITEM: u32 = 10;
-/// Size of an item that may exceed a burst limit. Loki's limit is 6 MiB by default, and is
-/// configured in whole MiB.
-const LARGE_ITEM_BYTES: usize = 1 << 20;
-/// Requests up to this number of bytes fit into any burst limit.
-const SMALL_BYTES: usize = 64 << 10;
-/// Requests up to this number of items fit into the burst limit of endpoints that count samples.
-const SMALL_ITEMS: u64 = 1000;
-/// The number of failures from which those of a part of a request are logged. A search causes many that mean nothing.
-const QUIET_FAILURES: u32 = 16;
 /// The most requests of a log at the same time, for each lane that is configured. Tenants have their own lanes.
 const REQUESTS_PER_LANE: usize = 8;
+/// The interval at which a search checks whether its back-off may end early.
+const NEWS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state that all lanes of one log share.
 pub(crate) struct Delivery {
@@ -51,98 +44,9 @@ pub(crate) struct Delivery {
     pub(crate) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
     pub(crate) closing: CancellationToken,
-    tenants: Tenants,
+    pub(crate) protocol: Protocol,
+    pub(crate) size: RequestSize,
     requests: Semaphore,
-}
-
-/// There is no time for another try. The records stay in the log.
-pub(crate) struct Closing;
-
-/// The result of sending a request.
-pub(crate) enum Sent {
-    /// The records are counted and acknowledged.
-    Done,
-    /// The endpoint will never take the request.
-    Refused(Refused),
-    /// The request has reached the retry limit, and its data may be the reason.
-    Failing(Refused),
-}
-
-/// The reason why the endpoint does not take a request.
-pub(crate) struct Refused {
-    why: String,
-    pub(crate) reason: Rejection,
-    /// Number of items that the endpoint has written although it refused the request.
-    written: u64,
-}
-
-impl Refused {
-    fn new(why: String, reason: Rejection) -> Self {
-        Refused {
-            why,
-            reason,
-            written: 0,
-        }
-    }
-
-    /// True if parts of the request may be taken when they are sent alone. This is false if the
-    /// endpoint has already written a part.
-    pub(crate) fn is_worth_splitting(&self) -> bool {
-        self.reason.is_about_content() && self.written == 0
-    }
-}
-
-/// Tells whether a batch is a whole request or a part of a request that was refused.
-#[derive(Clone, Copy)]
-pub(crate) enum Extent<'a> {
-    /// The oldest records of this lane.
-    Whole(&'a Lane),
-    Part,
-}
-
-/// The failed tries of one request.
-pub(crate) struct Tries {
-    backoff: Backoff,
-    began: Instant,
-    /// The wait before the next try.
-    wait: Duration,
-    repeat: Repeat,
-}
-
-/// The failures after which a request is repeated.
-#[derive(Clone, Copy, PartialEq)]
-enum Repeat {
-    UpToLimit,
-    /// Only those to which the retry limit does not apply.
-    InOutage,
-    Never,
-}
-
-impl Tries {
-    /// Counts the retry limit as reached, for data that has failed before.
-    pub(crate) fn beyond_limit(self) -> Self {
-        Tries {
-            repeat: Repeat::InOutage,
-            ..self
-        }
-    }
-
-    /// Allows only one try.
-    pub(crate) fn once(self) -> Self {
-        Tries {
-            repeat: Repeat::Never,
-            ..self
-        }
-    }
-
-    pub(crate) fn failures(&self) -> u32 {
-        self.backoff.failures
-    }
-
-    /// Returns the wait before the next try, which the caller then has to observe.
-    pub(crate) fn take_wait(&mut self) -> Duration {
-        std::mem::take(&mut self.wait)
-    }
 }
 
 impl Delivery {
@@ -158,67 +62,160 @@ impl Delivery {
                 .clone()
                 .map(|clearance| FileOrder::new(clearance, endpoint_log.clone())),
             requests: Semaphore::new(options.batching.lanes.max(1) * REQUESTS_PER_LANE),
+            protocol: Protocol::of(&policy, options.endpoint.dialect),
+            size: RequestSize::default(),
             endpoint_log,
             client,
             options,
             policy,
             closing: CancellationToken::new(),
-            tenants: Tenants::default(),
         }
     }
 
-    /// Begins the tries of a new request.
-    pub(crate) fn tries(&self) -> Tries {
-        let backoff = Backoff::new(self.options.retry, self.policy);
-        Tries {
-            backoff,
-            began: Instant::now(),
-            wait: Duration::ZERO,
-            repeat: Repeat::UpToLimit,
-        }
+    /// Sends the oldest records of a lane until each is taken or given up, or has gone back to the lane.
+    pub(crate) async fn deliver(
+        &self,
+        lane: &Lane,
+        mut batch: Vec<Pending>,
+        tries: &mut Tries,
+    ) -> Result<(), Closing> {
+        let answer = loop {
+            self.prepare(&mut batch, lane, tries).await?;
+            if batch.iter().all(Pending::is_sent) {
+                self.all_done(&batch);
+                return Ok(());
+            }
+            let count = items(&batch) as usize;
+            let is_suspected =
+                |pending: &Pending| lane.quarantine().has(self.protocol.source(&pending.piece));
+            if count > self.size.items_max() || batch.iter().any(is_suspected) {
+                break None;
+            }
+            let is_first_try = tries.failures() == 0 && !self.size.is_on_trial(count);
+            match self.send(&batch).await? {
+                Sent::Taken { .. } => {
+                    self.size.taken(count);
+                    self.reset(tries, tries.failures());
+                    self.all_done(&batch);
+                    self.endpoint_log.note().await;
+                    return Ok(());
+                }
+                // Most failures pass by themselves.
+                Sent::Failed(failure) if is_first_try || !failure.may_be_size() => {
+                    self.back_off(tries, &failure);
+                }
+                answer => break Some(answer),
+            }
+        };
+        // The box keeps the future of a lane small.
+        Box::pin(Search::run(self, lane, tries, batch, answer)).await
     }
 
-    /// Subscribes to the successful requests that begin from now on, and that go where this piece goes.
-    pub(crate) fn successes(&self, piece: &Piece) -> Subscription {
-        self.client
-            .successes
-            .subscribe(piece.tenant.clone(), self.backend(piece.lane))
-    }
-
-    fn backend(&self, lane: u64) -> Option<http::Uri> {
-        self.options.endpoint.backends.as_ref()?.url(lane)
-    }
-
-    /// Drops the items that the endpoint has refused for good.
-    pub(crate) fn give_up(&self, batch: &[Pending], refused: &Refused) {
-        let written = refused.written.min(items(batch));
-        let items = items(batch) - written;
-        let metrics = self.endpoint_log.metrics();
-        self.endpoint_log.sent(written);
-        self.reject(batch, items, refused.reason, &refused.why);
-        if written == 0 {
-            add(
-                &metrics.rejected_bytes,
-                bytes(batch, &self.options.batching.form) as u64,
+    /// Sets the wait before the next try, and logs the failure from time to time.
+    pub(crate) fn back_off(&self, tries: &mut Tries, failure: &Failure) {
+        tries.back_off(failure.after);
+        let failures = tries.failures();
+        if failures.is_power_of_two() {
+            tracing::warn!(
+                problem = false,
+                endpoint = self.options.endpoint.name,
+                tenant = failure.tenant.as_deref(),
+                reason = failure.obstacle.lasting(),
+                why = failure.why,
+                failures,
+                "endpoint does not take data; it stays in the WAL and is tried again"
             );
         }
-        self.all_done(batch);
     }
 
-    fn reject(&self, batch: &[Pending], items: u64, reason: Rejection, why: &str) {
-        match batch
-            .first()
-            .and_then(|pending| pending.piece.tenant.as_deref())
-        {
+    /// Ends the back-off after a request is settled. `failures` is the number of its own tries that had failed, if it
+    /// is taken.
+    pub(crate) fn reset(&self, tries: &mut Tries, failures: u32) {
+        if failures > 0 {
+            self.client.tenants.recovers();
+        }
+        if failures > 0 && tries.failures() > 0 {
+            let endpoint = self.options.endpoint.name.as_str();
+            tracing::info!(
+                endpoint,
+                failures = tries.failures(),
+                "endpoint takes data again"
+            );
+        }
+        tries.reset();
+    }
+
+    /// Waits for this time, or until `has_news` returns true.
+    pub(crate) async fn sleep(
+        &self,
+        time: Duration,
+        has_news: impl Fn() -> bool,
+    ) -> Result<(), Closing> {
+        let news = async {
+            tokio::time::sleep(NEWS_INTERVAL).await;
+            while !has_news() {
+                tokio::time::sleep(NEWS_INTERVAL).await;
+            }
+        };
+        let waiting = tokio::time::timeout(time, news);
+        let waited = self.closing.run_until_cancelled(waiting).await;
+        waited.map(drop).ok_or(Closing)
+    }
+
+    /// Returns true if an item may be given up for this failure while the endpoint takes others.
+    pub(crate) fn may_blame_item(&self, failure: &Failure) -> bool {
+        failure.may_be_content() && self.policy.retry_limit != RetryLimit::Never
+    }
+
+    /// Returns true if a request was stored that began after this time, and went where this piece goes.
+    pub(crate) fn has_taken_since(&self, piece: &Piece, time: Instant) -> bool {
+        self.client
+            .tenants
+            .has_taken_since(&self.route(piece), time)
+    }
+
+    fn route(&self, piece: &Piece) -> Route {
+        let backends = self.options.endpoint.backends.as_ref();
+        let backend = backends.and_then(|backends| backends.url(piece.lane));
+        (piece.tenant.clone(), backend)
+    }
+
+    /// Counts and keeps the items that the endpoint has refused for good. The caller acknowledges them.
+    pub(crate) async fn give_up(&self, batch: &[Pending], refused: &Refused) {
+        let written = refused.written.min(items(batch));
+        self.endpoint_log.sent(written);
+        self.reject(batch, items(batch) - written, refused.reason, &refused.why)
+            .await;
+    }
+
+    /// Counts this number of the items as refused, and puts the batch into the store.
+    async fn reject(&self, batch: &[Pending], refused: u64, reason: Rejection, why: &str) {
+        match batch[0].piece.tenant.as_deref() {
             Some(tenant) => {
                 self.endpoint_log
-                    .rejected(items, reason, &format!("{why} (tenant {tenant})"))
+                    .rejected(refused, reason, &format!("{why} (tenant {tenant})"))
             }
-            None => self.endpoint_log.rejected(items, reason, why),
+            None => self.endpoint_log.rejected(refused, reason, why),
+        }
+        if refused == items(batch) {
+            let bytes = bytes(batch, &self.options.batching.form) as u64;
+            add(&self.endpoint_log.metrics().rejected_bytes, bytes);
+        }
+        if refused > 0 {
+            let with_items = batch.iter().filter(|pending| pending.piece.items > 0);
+            let entry = Entry {
+                time_ms: now_ms(),
+                protocol: self.protocol,
+                reason,
+                why: why.to_owned(),
+                is_stored_in_part: refused < items(batch),
+                pieces: with_items.map(|pending| pending.piece.clone()).collect(),
+            };
+            self.client.store.keep(entry).await;
         }
     }
 
-    pub(crate) fn all_done(&self, batch: &[Pending]) {
+    fn all_done(&self, batch: &[Pending]) {
         batch.iter().for_each(|pending| self.done(pending));
     }
 
@@ -255,30 +252,26 @@ impl Delivery {
         }
     }
 
-    /// Removes the records that are too old to be sent.
-    fn expire(&self, batch: &mut Vec<Pending>) {
-        let Some(limit) = self.options.retry.age_limit else {
-            return;
+    /// Returns true if the piece is young enough, and this node is known to be the one that sends it.
+    pub(crate) fn may_send(&self, piece: &Piece) -> bool {
+        !self.is_expired(piece) && self.try_clear(piece) == Some(Clear::Send)
+    }
+
+    fn is_expired(&self, piece: &Piece) -> bool {
+        // Records without items, such as metadata, have no age.
+        let Some(limit) = self.options.retry.age_limit.filter(|_| piece.items > 0) else {
+            return false;
         };
         let limit_ms = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
-        let oldest_ms = (now_ms() as i64).saturating_sub(limit_ms);
-        batch.retain(|pending| {
-            // Records without items, such as metadata, have no age.
-            let is_fresh = pending.piece.items == 0 || pending.piece.newest_ms >= oldest_ms;
-            if !is_fresh {
-                self.endpoint_log.expired(pending.piece.items.into());
-                self.done(pending);
-            }
-            is_fresh
-        });
+        piece.newest_ms < (now_ms() as i64).saturating_sub(limit_ms)
     }
 
     /// Waits until the next try, and removes the records that may not be sent at that moment: those that are too old, and
-    /// in a whole request those whose file has another owner.
+    /// those whose file has another owner.
     async fn prepare(
         &self,
         batch: &mut Vec<Pending>,
-        extent: Extent<'_>,
+        lane: &Lane,
         tries: &mut Tries,
     ) -> Result<(), Closing> {
         let wait = tries.take_wait();
@@ -288,7 +281,7 @@ impl Delivery {
                 .await
                 .ok_or(Closing)?;
         }
-        if let (Extent::Whole(lane), Some(files)) = (extent, &self.files) {
+        if let Some(files) = &self.files {
             let cleared = lane.clear(std::mem::take(batch), files, self);
             *batch = self
                 .closing
@@ -296,63 +289,79 @@ impl Delivery {
                 .await
                 .ok_or(Closing)?;
         }
-        self.expire(batch);
+        for pending in batch.extract_if(.., |pending| self.is_expired(&pending.piece)) {
+            self.endpoint_log.expired(pending.piece.items.into());
+            self.done(&pending);
+        }
         Ok(())
     }
 
-    /// Sends the records as one request until it is taken, is permanently refused, or has reached the retry limit.
-    pub(crate) async fn send(
-        &self,
-        batch: &mut Vec<Pending>,
-        extent: Extent<'_>,
-        tries: &mut Tries,
-    ) -> Result<Sent, Closing> {
-        let metrics = self.endpoint_log.metrics();
-        let form = &self.options.batching.form;
-        let mut ready: Option<(usize, Request)> = None;
+    /// Sends the requests at the same time, each of them once. Returns the results in their order.
+    pub(crate) async fn send_all(&self, requests: Vec<Vec<Pending>>) -> Result<Vec<Sent>, Closing> {
+        let begin = |batch| (Box::pin(self.send(batch)), None);
+        let mut sending: Vec<(Pin<Box<_>>, Option<_>)> =
+            requests.iter().map(Vec::as_slice).map(begin).collect();
+        std::future::poll_fn(|context| {
+            for (future, result) in sending.iter_mut().filter(|(_, result)| result.is_none()) {
+                if let Poll::Ready(sent) = future.as_mut().poll(context) {
+                    *result = Some(sent);
+                }
+            }
+            match sending.iter().all(|(_, result)| result.is_some()) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
+        sending.into_iter().flat_map(|(_, result)| result).collect()
+    }
+
+    /// Sends the records as one request, once. A failure is reported.
+    async fn send(&self, batch: &[Pending]) -> Result<Sent, Closing> {
+        let failure = match self.probe(batch).await? {
+            Sent::Failed(failure) => failure,
+            sent => return Ok(sent),
+        };
+        let status = &self.client.endpoint_status;
+        status.refuses(failure.obstacle, &failure.why);
+        add(&self.endpoint_log.metrics().retried_items, items(batch));
+        if self.refuses_tenant_alone(batch, failure.obstacle).await {
+            return Ok(Sent::Refused(Refused::new(failure.why, Rejection::Tenant)));
+        }
+        Ok(Sent::Failed(failure))
+    }
+
+    /// Sends the records as one request, once, and counts them if they are taken. The caller acknowledges them.
+    pub(crate) async fn probe(&self, batch: &[Pending]) -> Result<Sent, Closing> {
         // True if the endpoint has refused this request in the newer form, and its answer did not
         // show that it knows the form.
         let mut suspects_newer = false;
         loop {
-            self.prepare(batch, extent, tries).await?;
-            if batch.iter().all(Pending::is_sent) {
-                self.all_done(batch);
-                return Ok(Sent::Done);
-            }
-            let request = match ready.take() {
-                Some((records, request)) if records == batch.len() => request,
-                _ => match request::join(
-                    batch,
-                    !suspects_newer && self.takes_newer(),
-                    &self.endpoint_log,
-                    form,
-                ) {
-                    Ok(request) => request,
-                    Err(error) => {
-                        let why = format!("records cannot be joined: {error}");
-                        return Ok(Sent::Refused(Refused::new(why, Rejection::Invalid)));
-                    }
-                },
+            let takes_newer = !suspects_newer && self.takes_newer();
+            let request = match request::join(batch, takes_newer, &self.options.batching.form) {
+                Ok(request) => request,
+                Err(error) => {
+                    let why = format!("records cannot be joined: {error}");
+                    return Ok(Sent::Refused(Refused::new(why, Rejection::Invalid)));
+                }
             };
-            match self.post(&request, batch).await? {
+            let began = Instant::now();
+            match self.post(&request, &batch[0].piece).await? {
                 Outcome::Taken { written, rejected } => {
-                    if tries.failures() > 0 && tries.repeat == Repeat::UpToLimit {
-                        let endpoint = self.options.endpoint.name.as_str();
-                        let failures = tries.failures();
-                        tracing::info!(endpoint, failures, "endpoint takes data again");
-                    }
                     if suspects_newer {
                         self.refuses_newer(
                             "it has refused a request that it takes in the older form",
                         );
                     }
-                    add(&metrics.sent_bytes, request.body.len() as u64);
-                    metrics
-                        .request_bytes
-                        .observe(Duration::from_secs(request.body.len() as u64));
-                    self.taken(batch, written, rejected);
-                    self.endpoint_log.note().await;
-                    return Ok(Sent::Done);
+                    // A backend that finds no valid item in a request answers without its storage.
+                    let is_stored = rejected.is_none() || request.items > 1;
+                    if is_stored {
+                        self.client
+                            .tenants
+                            .takes(self.route(&batch[0].piece), began);
+                    }
+                    self.taken(batch, &request, written, rejected).await;
+                    return Ok(Sent::Taken { is_stored });
                 }
                 // Receivers of the older protocol may answer 400 to a request that they cannot
                 // read. Receivers of the newer protocol report how much they have written.
@@ -360,9 +369,11 @@ impl Delivery {
                     reason: Rejection::Invalid,
                     written: None,
                     ..
-                } if request.newer.is_some() && !suspects_newer => {
-                    suspects_newer = true;
                 }
+                | Outcome::Later {
+                    obstacle: Obstacle::Format,
+                    ..
+                } if request.newer.is_some() => suspects_newer = true,
                 Outcome::Never {
                     why,
                     reason,
@@ -380,23 +391,19 @@ impl Delivery {
                     why,
                     after,
                 } => {
-                    tries.wait = tries.backoff.next(after);
-                    // An endpoint that names a time for the next try finds nothing wrong with the data.
-                    let may_be_data =
-                        after.is_none() && self.policy.retry_limit.applies_to(obstacle);
-                    if let Some(sent) = self.failed(batch, obstacle, why, tries, may_be_data).await
-                    {
-                        return Ok(sent);
-                    }
-                    ready = Some((batch.len(), request));
+                    return Ok(Sent::Failed(Failure {
+                        obstacle,
+                        why,
+                        after,
+                        tenant: batch[0].piece.tenant.clone(),
+                    }));
                 }
             }
         }
     }
 
-    /// Sends the request of a batch once.
-    async fn post(&self, request: &Request, batch: &[Pending]) -> Result<Outcome, Closing> {
-        let piece = &batch[0].piece;
+    /// Sends a request that begins with this piece.
+    async fn post(&self, request: &Request, piece: &Piece) -> Result<Outcome, Closing> {
         let _permit = self
             .closing
             .run_until_cancelled(self.requests.acquire())
@@ -405,7 +412,6 @@ impl Delivery {
         self.endpoint_log.noted().await;
         let metrics = self.endpoint_log.metrics();
         let began = Instant::now();
-        let backend = self.backend(piece.lane);
         let post = self.client.post(
             request.body.clone(),
             request.newer.as_ref(),
@@ -415,59 +421,7 @@ impl Delivery {
         let outcome = post.await;
         metrics.request_seconds.observe(began.elapsed());
         add(&metrics.requests, 1);
-        if let Outcome::Taken { rejected, .. } = &outcome {
-            self.client.endpoint_status.takes();
-            self.tenants.takes(&piece.tenant, began);
-            // A backend that finds no valid item in a request answers without its storage.
-            if rejected.is_none() || items(batch) > 1 {
-                self.client
-                    .successes
-                    .publish(piece.tenant.clone(), backend, began);
-            }
-        }
         Ok(outcome)
-    }
-
-    /// Notes a failed try. Returns the result of the request if it is not repeated.
-    async fn failed(
-        &self,
-        batch: &[Pending],
-        obstacle: Obstacle,
-        why: String,
-        tries: &Tries,
-        may_be_data: bool,
-    ) -> Option<Sent> {
-        if tries.repeat == Repeat::Never {
-            return Some(Sent::Failing(Refused::new(why, Rejection::Other)));
-        }
-        self.client.endpoint_status.refuses(obstacle, &why);
-        add(&self.endpoint_log.metrics().retried_items, items(batch));
-        let failures = tries.failures();
-        if failures.is_power_of_two()
-            && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES)
-        {
-            tracing::warn!(
-                problem = false,
-                endpoint = self.options.endpoint.name,
-                tenant = batch[0].piece.tenant.as_deref(),
-                reason = obstacle.lasting(),
-                why,
-                failures,
-                "endpoint does not take data; it stays in the WAL and is tried again"
-            );
-        }
-        if obstacle == Obstacle::TooManyRequests && self.exceeds_burst(batch, failures) {
-            return Some(Sent::Refused(Refused::new(why, Rejection::TooLarge)));
-        }
-        if self.refuses_tenant_alone(batch, obstacle).await {
-            return Some(Sent::Refused(Refused::new(why, Rejection::Tenant)));
-        }
-        let is_at_limit = tries.repeat == Repeat::InOutage
-            || self
-                .policy
-                .retry_limit
-                .is_reached(failures, tries.began.elapsed());
-        (may_be_data && is_at_limit).then(|| Sent::Failing(Refused::new(why, Rejection::Other)))
     }
 
     /// True if the endpoint has refused the tenant of the batch for a long time, and takes data of other tenants. An empty
@@ -476,15 +430,15 @@ impl Delivery {
     async fn refuses_tenant_alone(&self, batch: &[Pending], obstacle: Obstacle) -> bool {
         let tenant = &batch[0].piece.tenant;
         let now = Instant::now();
-        let since = self.tenants.refuses(tenant, now);
+        let since = self.client.tenants.refuses(tenant, now);
         if now.duration_since(since) < self.options.tenant_patience {
             return false;
         }
-        let other = match self.tenants.last_taken() {
+        let other = match self.client.tenants.last_taken() {
             last if tenant.is_some() && obstacle.lasting().is_some() => {
                 last.and_then(|(other, _)| other)
             }
-            Some((other, began)) if began > since && self.is_in_the_way(batch) => other,
+            Some((other, began)) if began > since && self.is_in_the_way() => other,
             _ => return false,
         };
         let answer = self
@@ -495,62 +449,54 @@ impl Delivery {
     }
 
     /// True if later records will soon be refused or not be sent, because the log cannot free or acknowledge them.
-    fn is_in_the_way(&self, batch: &[Pending]) -> bool {
+    fn is_in_the_way(&self) -> bool {
         let state = self.endpoint_log.state();
         let end = self.endpoint_log.written_end();
-        let behind = batch
-            .iter()
-            .find_map(|pending| pending.position)
-            .map_or(0, |first| end.saturating_sub(first));
+        let behind = end.saturating_sub(self.endpoint_log.next_to_send(0));
         behind > alloy_wal::Options::default().window / 2
             || state.disk_bytes > state.limit_bytes / 4 * 3
             || self.endpoint_log.refusal().borrow().is_some()
     }
 
-    /// True if a request that got the answer 429 is probably larger than the endpoint's burst limit.
-    fn exceeds_burst(&self, batch: &[Pending], failures: u32) -> bool {
-        let bytes = bytes(batch, &self.options.batching.form);
-        match items(batch) {
-            0 | 1 => failures >= TRIES_OF_LARGE_ITEM && bytes > LARGE_ITEM_BYTES,
-            items => {
-                failures >= TRIES_OF_LARGE_REQUEST && (items > SMALL_ITEMS || bytes > SMALL_BYTES)
-            }
-        }
-    }
-
-    /// Counts and acknowledges the records of a request that the endpoint has stored, wholly or in part.
-    fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<Rejected>) {
+    /// Counts the records of a request that the endpoint has stored, wholly or in part.
+    async fn taken(
+        &self,
+        batch: &[Pending],
+        request: &Request,
+        written: Option<u64>,
+        rejected: Option<Rejected>,
+    ) {
+        self.client.endpoint_status.takes();
         let metrics = self.endpoint_log.metrics();
-        let items = items(batch);
+        let bytes = request.body.len() as u64;
+        add(&metrics.sent_bytes, bytes);
+        metrics.request_bytes.observe(Duration::from_secs(bytes));
+        let unsupported = items(batch).saturating_sub(request.items);
+        if unsupported > 0 {
+            let why = "the older protocol cannot hold it";
+            self.reject(batch, unsupported, Rejection::Unsupported, why)
+                .await;
+        }
+        let items = request.items;
         let (refused, uncertain) = match (written, &rejected) {
             (Some(written), _) => (items.saturating_sub(written), 0),
             (None, Some(rejected)) => rejected.count.among(items),
             (None, None) => (0, 0),
         };
-        if refused == items && rejected.is_some() {
-            add(
-                &metrics.rejected_bytes,
-                bytes(batch, &self.options.batching.form) as u64,
-            );
-        }
         add(&self.client.uncertain_items, uncertain);
-        match rejected {
+        let refusal = match rejected {
             Some(Rejected { reason, why, .. }) if uncertain > 0 => {
-                self.reject(
-                    batch,
-                    refused,
-                    reason,
-                    &format!("{why} (perhaps {uncertain} more items)"),
-                );
+                Some((reason, format!("{why} (perhaps {uncertain} more items)")))
             }
-            Some(Rejected { reason, why, .. }) => self.reject(batch, refused, reason, &why),
-            None if refused > 0 => self.reject(
-                batch,
-                refused,
-                Rejection::Other,
-                "it has written fewer items than it got",
-            ),
-            None => {}
+            Some(Rejected { reason, why, .. }) => Some((reason, why)),
+            None if refused > 0 => {
+                let why = "it has written fewer items than it got";
+                Some((Rejection::Other, why.to_owned()))
+            }
+            None => None,
+        };
+        if let Some((reason, why)) = refusal {
+            self.reject(batch, refused, reason, &why).await;
         }
         self.endpoint_log.sent(items - refused);
         let now_ms = now_ms() as i64;
@@ -563,7 +509,6 @@ impl Delivery {
                 late_ms.try_into().unwrap_or_default(),
             ));
         }
-        self.all_done(batch);
     }
 
     fn takes_newer(&self) -> bool {
@@ -592,7 +537,7 @@ impl Delivery {
     }
 }
 
-pub(crate) fn items(batch: &[Pending]) -> u64 {
+fn items(batch: &[Pending]) -> u64 {
     batch
         .iter()
         .map(|pending| u64::from(pending.piece.items))

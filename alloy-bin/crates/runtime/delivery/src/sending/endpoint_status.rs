@@ -99,7 +99,7 @@ impl EndpointStatus {
             .borrow()
             .refusal
             .as_ref()
-            .map(|(obstacle, _)| *obstacle);
+            .map(|(obstacle, _)| obstacle.reported());
         for (obstacle, name, _) in Obstacle::LASTING {
             page.labelled(labels, |page| {
                 write_metrics! { page,

@@ -9,11 +9,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::backoff::Tries;
 use super::delivery::Delivery;
 use crate::cluster::file_order::FileOrder;
-use crate::refusals::bisection::Bisection;
 use crate::refusals::quarantine::Quarantine;
-use crate::settings::options::Options;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
 
@@ -41,6 +40,13 @@ impl Pending {
             },
             since: self.since,
             _room: None,
+        }
+    }
+
+    pub(crate) fn content(&self) -> Part {
+        Part {
+            body: self.piece.body.clone(),
+            items: self.piece.items,
         }
     }
 
@@ -86,9 +92,21 @@ impl Lane {
         }
     }
 
-    /// Removes all queued records. Only the lane's own task may call this.
-    pub(crate) fn take_all(&self) -> Vec<Pending> {
-        std::mem::take(&mut self.queue().records).into()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queue().records.is_empty()
+    }
+
+    /// Removes the first records, until they have this number of items. Only the lane's own task may call this.
+    pub(crate) fn take_items(&self, items: usize) -> Vec<Pending> {
+        let records = &mut self.queue().records;
+        let mut taken = 0;
+        let is_needed = |pending: &&Pending| {
+            let before = taken;
+            taken += pending.piece.items as usize;
+            before < items.max(1)
+        };
+        let count = records.iter().take_while(is_needed).count();
+        records.drain(..count).collect()
     }
 
     /// Returns records to the front of the queue.
@@ -114,11 +132,14 @@ impl Lane {
         mut flushes: watch::Receiver<usize>,
         ended: CancellationToken,
     ) {
+        let mut tries = Tries::new(delivery.options.retry, delivery.policy);
         while let Some(batch) = ended
-            .run_until_cancelled(self.next_batch(&delivery.options, &mut flushes))
+            .run_until_cancelled(self.next_batch(delivery, &mut flushes))
             .await
         {
-            Bisection::deliver(delivery, self, batch).await;
+            if delivery.deliver(self, batch, &mut tries).await.is_err() {
+                return;
+            }
         }
     }
 
@@ -159,12 +180,12 @@ impl Lane {
     /// Waits until there is a full request, or until the oldest record has waited long enough.
     async fn next_batch(
         &self,
-        options: &Options,
+        delivery: &Delivery,
         flushes: &mut watch::Receiver<usize>,
     ) -> Vec<Pending> {
         loop {
             let hurry = *flushes.borrow_and_update() > 0;
-            match self.take(options, hurry) {
+            match self.take(delivery, hurry) {
                 Taken::Batch(batch) => return batch,
                 Taken::Until(None) => self.changed.notified().await,
                 Taken::Until(Some(deadline)) => tokio::select! {
@@ -180,8 +201,9 @@ impl Lane {
         self.queue.lock().expect("no code panics while holding it")
     }
 
-    fn take(&self, options: &Options, hurry: bool) -> Taken {
-        let batching = &options.batching;
+    fn take(&self, delivery: &Delivery, hurry: bool) -> Taken {
+        let batching = &delivery.options.batching;
+        let items_max = batching.max_items.min(delivery.size.items_max());
         let Queue {
             records: queue,
             is_due,
@@ -195,11 +217,11 @@ impl Lane {
         for (count, pending) in queue.iter().enumerate() {
             items += pending.piece.items as usize;
             bytes += (batching.form.weigh)(&pending.piece.body);
-            if count > 0 && (items > batching.max_items || bytes > batching.max_bytes) {
+            if count > 0 && (items > items_max || bytes > batching.max_bytes) {
                 return Taken::Batch(queue.drain(..count).collect());
             }
         }
-        let full = items >= batching.max_items || bytes >= batching.max_bytes;
+        let full = items >= items_max || bytes >= batching.max_bytes;
         if std::mem::take(is_due) || full || hurry || Instant::now() >= deadline {
             // This also gives the queue's memory away: after a burst of small records it would be large for ever.
             return Taken::Batch(std::mem::take(&mut *queue).into());

@@ -6,8 +6,8 @@
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `lane.rs` | the queue of one request in flight |
-//! | `delivery.rs`, `backoff.rs` | sends a request until it is taken or refused; the back-off |
-//! | `request.rs` | joins records into the body of a request |
+//! | `delivery.rs`, `sent.rs`, `backoff.rs` | sends a request and counts the result; the result; the back-off |
+//! | `request.rs`, `request_size.rs` | joins records into the body of a request; the size that the endpoint takes |
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
 //! | `endpoint_status.rs` | whether an endpoint takes data, for health and metrics |
@@ -22,5 +22,7 @@ pub(crate) mod otlp;
 pub(crate) mod prepared_bases;
 pub(crate) mod reader;
 pub(crate) mod request;
+pub(crate) mod request_size;
 pub(crate) mod sender;
+pub(crate) mod sent;
 pub(crate) mod tenant_lanes;

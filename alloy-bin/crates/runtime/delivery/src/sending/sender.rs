@@ -14,6 +14,7 @@ use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
 use super::reader::Reader;
 use crate::cluster::order::{Gate, Index};
+use crate::refusals::store::Store;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::{Clearance, Options, Piece, Policy};
 use alloy_formats::telemetry::{Page, write_metrics};
@@ -48,7 +49,9 @@ impl Sender {
         options: Arc<Options>,
         policy: Policy,
     ) -> Self {
-        let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
+        let store = Store::new(&options, &endpoint_log.state());
+        let on_too_many_requests = options.retry.on_too_many_requests;
+        let client = Client::new(options.endpoint.clone(), on_too_many_requests, store);
         Sender::of(Delivery::new(
             endpoint_log,
             Arc::new(client),
@@ -140,6 +143,11 @@ impl Sender {
         reading.spawn(alloy_system::essential(
             Reader::new(self.clone(), Arc::clone(&lanes)).run(),
         ));
+        if !self.is_adopted {
+            let store = self.delivery.client.store.clone();
+            let endpoint_log = self.endpoint_log.clone();
+            reading.spawn(alloy_system::essential(store.maintain(endpoint_log)));
+        }
         Sending {
             log: self.clone(),
             reading,

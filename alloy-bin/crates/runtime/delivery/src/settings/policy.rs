@@ -4,18 +4,16 @@
 use std::time::Duration;
 
 use super::block::WalSettings;
-use crate::refusals::answer::Obstacle;
+use super::options::Dialect;
+use crate::Piece;
 use crate::wal::endpoint_log::Segments;
 use alloy_config::Body;
-
-/// The number of retries of [`RetryLimit::Unset`], which is Alloy's default for logs and profiles.
-const RETRIES: u32 = 10;
 
 /// The rules for requests that an endpoint does not take, and the facts about the records that they need.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub struct Policy {
-    /// The time or the number of retries after which an item that always fails is given up.
+    /// The time or the number of retries after which an item that fails is given up with less evidence.
     pub retry_limit: RetryLimit,
     /// The factor by which the wait between two tries grows. It is at least 1.
     pub backoff_factor: f64,
@@ -26,6 +24,51 @@ pub struct Policy {
     /// True if records name their tenants. The log is then read past the records of a tenant that is behind.
     pub has_tenants: bool,
     pub(crate) segments: Segments,
+    /// True if the records are pushes of Loki.
+    pub(crate) has_lines: bool,
+}
+
+/// The encoding of the records of a log. The store of refused data has the number.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// Profiles, or the records of a program that uses this crate.
+    Other = 0,
+    /// Remote write 1.0 or 2.0.
+    RemoteWrite = 1,
+    /// Pushes of Loki.
+    Loki = 2,
+    /// Packed messages of OTLP.
+    Otlp = 3,
+}
+
+impl Protocol {
+    pub(crate) const ALL: [Protocol; 4] = [
+        Protocol::Other,
+        Protocol::RemoteWrite,
+        Protocol::Loki,
+        Protocol::Otlp,
+    ];
+
+    pub(crate) fn of(policy: &Policy, dialect: Dialect) -> Self {
+        if policy.has_series {
+            Protocol::RemoteWrite
+        } else if policy.has_lines {
+            Protocol::Loki
+        } else if dialect == Dialect::Push {
+            Protocol::Other
+        } else {
+            Protocol::Otlp
+        }
+    }
+
+    /// Returns the target of a piece of remote write. In other protocols a lane can have several sources, and this is 0.
+    pub(crate) fn source(self, piece: &Piece) -> u64 {
+        match self {
+            Protocol::RemoteWrite => piece.lane,
+            _ => 0,
+        }
+    }
 }
 
 impl Default for Policy {
@@ -37,6 +80,7 @@ impl Default for Policy {
             has_series: false,
             has_tenants: false,
             segments: Segments::Plain,
+            has_lines: false,
         }
     }
 }
@@ -70,6 +114,15 @@ impl Policy {
         }
     }
 
+    /// Declares that the records are pushes of Loki.
+    #[doc(hidden)]
+    pub fn with_lines(self) -> Self {
+        Policy {
+            has_lines: true,
+            ..self
+        }
+    }
+
     /// Sets [`Policy::has_tenants`].
     pub fn with_tenants(self) -> Self {
         Policy {
@@ -79,18 +132,18 @@ impl Policy {
     }
 }
 
-/// The point from which the agent tests whether a request fails because of its data. Only items that go on failing
-/// while the endpoint takes others are given up, so an outage drops nothing.
+/// The point from which three successes of other items are enough to give up an item that fails. Before it, four are needed.
+/// So an outage drops nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetryLimit {
-    /// Ten retries, and only after status 500, which servers also use for data that they cannot handle.
+    /// There is no such point.
     Unset,
     /// This number of retries.
     Retries(u32),
     /// This time since the first try.
     Elapsed(Duration),
-    /// Requests are repeated without an end.
+    /// An item that fails is never given up.
     Never,
 }
 
@@ -104,21 +157,11 @@ impl RetryLimit {
         }
     }
 
-    /// Returns true if the data may be the reason for this obstacle.
-    pub(crate) fn applies_to(self, obstacle: Obstacle) -> bool {
-        match self {
-            RetryLimit::Unset => obstacle == Obstacle::Unclear,
-            RetryLimit::Never => false,
-            _ => !matches!(obstacle, Obstacle::TooManyRequests | Obstacle::Outage),
-        }
-    }
-
     pub(crate) fn is_reached(self, failures: u32, elapsed: Duration) -> bool {
         match self {
-            RetryLimit::Unset => failures > RETRIES,
             RetryLimit::Retries(retries) => failures > retries,
             RetryLimit::Elapsed(limit) => elapsed >= limit,
-            RetryLimit::Never => false,
+            RetryLimit::Unset | RetryLimit::Never => false,
         }
     }
 }

@@ -12,21 +12,25 @@ struct Setup {
     store: Store,
     outbox: Outbox,
     _sending: Sending,
-    _world: World,
+    world: World,
 }
 
 impl Setup {
     async fn new() -> Self {
+        Setup::with_requests_of(10_000).await
+    }
+
+    async fn with_requests_of(items: usize) -> Self {
         let mut world = World::new().await;
         world.policy = Policy::default().with_series();
-        world.options.batching.max_items = 10_000;
+        world.options.batching.max_items = items;
         let store = Store::of(&mut world).await;
         let outbox = world.open().await;
         Setup {
             store,
             _sending: send(&outbox),
             outbox,
-            _world: world,
+            world,
         }
     }
 
@@ -151,6 +155,72 @@ async fn a_scrape_that_another_member_has_overtaken_is_not_searched() {
         .store
         .refuse(|sample| (sample.metric != "up" && sample.index != 101).then_some(LATE));
     assert_eq!(setup.deliver(&scrape(2)).await.1, 3);
+}
+
+/// A member returns with 24 scrapes of 47 targets, and goes on after a pause.
+#[tokio::test]
+async fn an_overtaken_backlog_is_given_up_after_few_probes_and_kept() {
+    const REPORT: [&str; 2] = ["up", "scrape_duration_seconds"];
+    let setup = Setup::with_requests_of(2000).await;
+    setup
+        .store
+        .refuse(|sample| (sample.time < 1000).then_some(LATE));
+    let mut pieces = Vec::new();
+    for time in (0..24).chain(300..303).map(|slot| 5 * slot) {
+        for target in (0..47).map(shared_lane) {
+            pieces.extend([
+                page(target, time, &["a", "b"], 11),
+                page(target, time, &REPORT, 1),
+            ]);
+        }
+    }
+    let (requests, stored) = setup.deliver(&pieces).await;
+    assert_eq!(stored, 3 * 47 * 24);
+    assert!(
+        requests < 24 * 47,
+        "{requests} is not less than one for each scrape"
+    );
+    let folder = crate::internal::RefusedFolder::of_log(&setup.world.options.directory);
+    let entries = folder
+        .numbers()
+        .unwrap()
+        .into_iter()
+        .flat_map(|number| folder.read(number).unwrap());
+    assert_eq!(
+        entries.map(|entry| entry.items()).sum::<u64>(),
+        24 * 47 * 24
+    );
+    setup.store.assert_order();
+}
+
+/// The late scrapes are a request that is repeated after a crash, or the part of a backlog that is too old.
+#[tokio::test]
+async fn the_end_of_late_scrapes_without_a_pause_costs_at_most_one_series() {
+    for (late, lost_max) in [(20, 0), (120, 50)] {
+        let setup = Setup::with_requests_of(200).await;
+        let mut has_newer = false;
+        setup.store.refuse(move |sample| {
+            let is_probe = sample.metric == "scrape_duration_seconds";
+            let is_late = sample.time < late || is_probe && has_newer && sample.time < 149;
+            has_newer |= is_probe && sample.time == 149;
+            is_late.then_some((400, "too old sample"))
+        });
+        let metrics = ["up", "a", "b", "scrape_duration_seconds"];
+        let pieces = Vec::from_iter((0..200).map(|time| page(7, time, &metrics, 1)));
+        let (_, stored) = setup.deliver(&pieces).await;
+        let good = 4 * (200 - late as usize);
+        assert!(
+            (good - lost_max..=good).contains(&stored),
+            "{late}: {stored}"
+        );
+        let ups = setup
+            .store
+            .stored()
+            .iter()
+            .filter(|sample| sample.metric == "up")
+            .count();
+        assert_eq!(ups, good / 4);
+    }
 }
 
 #[tokio::test]

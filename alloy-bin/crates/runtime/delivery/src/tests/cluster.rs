@@ -292,11 +292,11 @@ async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
     third.crash().await;
     let options = three.options.clone();
     drop(three);
-    world.receiver.answer(Answer::Accept);
     let outbox = eventually("the log is free", async || {
         Outbox::open(options.clone()).ok()
     })
     .await;
+    world.receiver.answer(Answer::Accept);
     let _sending = send(&outbox);
     let counts = world.counts(|counts| counts.samples == 1800).await;
     assert_eq!(
@@ -350,7 +350,7 @@ async fn records_that_another_member_has_sent_cost_no_others() {
     let _sending = send(&outbox);
     world.counts(|counts| counts.samples == 1).await;
     assert_eq!(arrived(&world.receiver, shared_lane(299)), [1]);
-    assert_eq!(count(&outbox.figures().rejected_items), 299);
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 299).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

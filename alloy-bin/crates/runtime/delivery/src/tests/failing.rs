@@ -17,6 +17,8 @@ async fn start(limit: RetryLimit) -> (World, Store, Outbox) {
 async fn bad_items_are_given_up_wherever_they_are() {
     let limits = [
         (RetryLimit::Unset, 500),
+        (RetryLimit::Unset, 503),
+        (RetryLimit::Unset, 429),
         (RetryLimit::Retries(2), 502),
         (RetryLimit::Elapsed(Duration::ZERO), 403),
     ];
@@ -29,7 +31,7 @@ async fn bad_items_are_given_up_wherever_they_are() {
                     .contains(&(5 * sample.time + sample.index as i64))
                     .then_some((status, ""))
             });
-            let pieces: Vec<Piece> = (0..12).map(|time| page(7, time, &["a"], 5)).collect();
+            let pieces: Vec<Piece> = (0..24).map(|time| page(7, time, &["a"], 5)).collect();
             outbox.accept(&pieces).await.unwrap();
             let sending = send(&outbox);
             bounded(outbox.flush(PATIENCE)).await;
@@ -40,7 +42,7 @@ async fn bad_items_are_given_up_wherever_they_are() {
                 count(&metrics.sent_items),
                 count(&metrics.rejected_items),
             );
-            assert_eq!(counts, (60 - lost, 60 - lost, lost), "{limit:?} {bad:?}");
+            assert_eq!(counts, (120 - lost, 120 - lost, lost), "{limit:?} {bad:?}");
             assert_eq!(outbox.log().lag_records, 0);
         }
     }
@@ -74,8 +76,6 @@ async fn an_item_stays_if_the_answer_is_not_about_it_or_there_is_no_limit() {
     let shard = "at least 2 live replicas required";
     let cases = [
         (RetryLimit::Never, 500, ""),
-        (RetryLimit::Unset, 503, ""),
-        (RetryLimit::Retries(1), 429, ""),
         (RetryLimit::Retries(1), 500, shard),
     ];
     for (limit, status, text) in cases {
@@ -93,6 +93,21 @@ async fn an_item_stays_if_the_answer_is_not_about_it_or_there_is_no_limit() {
             "{limit:?} {status}"
         );
         sending.crash().await;
+    }
+}
+
+/// With a fixed number of tries before each probe, the probes could get all requests that the limit lets pass.
+#[tokio::test]
+async fn a_rate_limit_with_any_period_drops_nothing() {
+    for period in 2..16 {
+        let (_world, store, outbox) = start(RetryLimit::Unset).await;
+        store.take_every(period);
+        let pieces: Vec<Piece> = (0..2).map(|time| page(7, time, &["a"], 8)).collect();
+        outbox.accept(&pieces).await.unwrap();
+        let sending = send(&outbox);
+        bounded(outbox.flush(PATIENCE)).await;
+        sending.stop().await;
+        assert_eq!(store.stored().len(), 16, "{period}");
     }
 }
 

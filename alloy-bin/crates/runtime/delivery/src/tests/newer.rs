@@ -177,8 +177,8 @@ async fn an_endpoint_that_says_400_to_2_0_gets_1_0_if_it_takes_that() {
 async fn an_endpoint_that_refuses_bad_data_in_both_forms_still_gets_2_0() {
     let world = world().await;
     let bad = Answer::RefuseSaying(400, "invalid");
-    // The refused requests are the one in 2.0, the one in 1.0, and one for each of the two series.
-    world.receiver.answer_next(vec![bad; 4]);
+    // The refused requests are the whole and each of the two series, in 2.0 and in 1.0.
+    world.receiver.answer_next(vec![bad; 6]);
     let outbox = world.open().await;
     accept_newer(&outbox, 0..1).await;
     let sending = send(&outbox);

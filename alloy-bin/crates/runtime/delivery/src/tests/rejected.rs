@@ -94,8 +94,9 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
         let counts = world.counts(|counts| counts.samples == 10).await;
         sending.stop().await;
         assert_eq!(
-            counts.requests, 4,
-            "{status}: the same request again, with a wait before it"
+            counts.requests,
+            3 + 3,
+            "{status}: the whole twice and its half; then two quarters and the other half"
         );
         assert_eq!(
             arrived(&world.receiver, 7),
@@ -108,7 +109,7 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
                 count(&metrics.rejected_items),
                 count(&metrics.retried_items)
             ),
-            (0, 30),
+            (0, 25),
             "{status}"
         );
     }
@@ -260,8 +261,8 @@ async fn what_is_taken_in_parts_is_taken_as_a_whole() {
 async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
     let world = World::new().await;
     let limit = Answer::RefuseSaying(429, "Ingestion rate limit exceeded for user a");
-    // The refused requests are the whole, and then its first half.
-    world.receiver.answer_next(vec![limit; 8]);
+    // The refused requests are the whole, and then its first half, twice each.
+    world.receiver.answer_next(vec![limit; 4]);
     let outbox = world.open().await;
     outbox
         .accept(&[bisection::scrape(7, 1, 4000, &[])])
@@ -282,36 +283,10 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
     );
     assert_eq!(
         counts.requests,
-        8 + 3 + 1,
-        "two quarters and a half, and what was behind them"
+        4 + 4 + 1,
+        "four quarters, and what was behind them"
     );
     assert_eq!(count(&outbox.figures().rejected_items), 0);
-}
-
-/// A single item that is larger than the burst limit cannot be split.
-#[tokio::test]
-async fn an_item_that_exceeds_the_burst_is_dropped_and_counted_as_too_large() {
-    let mut world = World::new().await;
-    world.options.log.segment_bytes = 8 << 20;
-    world.receiver.answer_next(vec![Answer::Refuse(429); 10]);
-    let outbox = world.open().await;
-    let word = |seed: u64| format!("{:016x}", twox_hash::XxHash64::oneshot(seed, b"large"));
-    let large: String = (0..200_000).map(word).collect();
-    let mut batch = SampleBatch::new(7);
-    batch.push([("__name__", "large"), ("text", &large)], 1, 1.0);
-    outbox.accept(&[piece(&batch, 1)]).await.unwrap();
-    accept(&outbox, 2..3).await;
-    let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
-    sending.stop().await;
-    assert_eq!(arrived(&world.receiver, 7), [2]);
-    assert_eq!(
-        (
-            by_reason(&outbox, Rejection::TooLarge),
-            outbox.log().lag_records
-        ),
-        (1, 0)
-    );
 }
 
 /// The component that replaces this one continues with the log at once.

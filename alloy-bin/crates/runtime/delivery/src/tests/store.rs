@@ -30,6 +30,8 @@ type Rule = Box<dyn FnMut(&Sample) -> Option<(u16, &'static str)> + Send>;
 #[derive(Default)]
 struct State {
     rule: Option<Rule>,
+    /// Only one of this number of requests is taken, if it is not 0.
+    period: usize,
     requests: usize,
     stored: Vec<Sample>,
 }
@@ -54,6 +56,10 @@ impl Store {
         rule: impl FnMut(&Sample) -> Option<(u16, &'static str)> + Send + 'static,
     ) {
         self.0.handler().0.lock().unwrap().rule = Some(Box::new(rule));
+    }
+
+    pub(super) fn take_every(&self, period: usize) {
+        self.0.handler().0.lock().unwrap().period = period;
     }
 
     pub(super) fn requests(&self) -> usize {
@@ -133,6 +139,9 @@ impl Handler for Shared {
         }
         let mut state = self.0.lock().unwrap();
         state.requests += 1;
+        if !state.requests.is_multiple_of(state.period.max(1)) {
+            return Ok(answer(503, ""));
+        }
         if let Some((status, text)) = state
             .rule
             .as_mut()

@@ -130,9 +130,7 @@ impl EndpointLog {
         let share = budget::join(&wal, limits)?;
         let mut endpoint_log = EndpointLog::start(wal, directory, name, limits, with_points)?;
         endpoint_log._share = Some(share);
-        if with_points.is_some() {
-            endpoint_log.upgraded_at = upgrade::position(directory, endpoint_log.written_end());
-        }
+        endpoint_log.upgraded_at = upgrade::position(directory, endpoint_log.written_end());
         Ok(endpoint_log)
     }
 

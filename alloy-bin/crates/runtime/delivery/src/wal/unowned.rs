@@ -24,6 +24,8 @@ const UNOWNED: Fault = Fault::warning(
 
 /// A file that marks the folder of a log that was assigned to no endpoint.
 pub(crate) const MARK: &str = "unowned";
+/// The files and folders beside the segments of a log that hold no undelivered data.
+const KNOWN_FILES: [&str; 3] = [MARK, "lanes", crate::refusals::store::FOLDER];
 /// The interval of the checks. A log is reported when two consecutive checks find it without an
 /// endpoint: an endpoint that is being recreated does not have its log for a moment.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -129,7 +131,10 @@ pub(crate) fn content(directory: &Path) -> Content {
     };
     let is_clean = log.cursors == CursorsState::Saved
         && log.segments.iter().all(is_whole)
-        && log.others.iter().all(|name| name == MARK);
+        && log
+            .others
+            .iter()
+            .all(|name| KNOWN_FILES.contains(&name.as_str()));
     let good: Vec<&SegmentEntry> = log
         .segments
         .iter()

@@ -1,4 +1,4 @@
-//! Keeps series in order across an upgrade. Release 0.1.0 takes the lane of a scrape from the target's key, later
+//! Keeps series and streams in order across an upgrade. Earlier releases take the lane of a record from its source, later
 //! ones take it from its labels. So a series can have two lanes in one log, and the old records have to be delivered first.
 
 use std::path::Path;

@@ -1,0 +1,152 @@
+//! Gives up the scrapes of a target that are late as a whole, because another member has sent newer ones, or because they
+//! are older than the endpoint allows. A few samples are probes for all others, each of which would cost two requests.
+
+use std::collections::HashMap;
+
+use super::search::Search;
+use crate::Rejection;
+use crate::sending::delivery::{Closing, Refused, Sent};
+use crate::settings::policy::Protocol;
+use alloy_formats::SeriesKey;
+use alloy_formats::telemetry::is_shared_lane;
+
+/// The probes from all over a scrape: beside `up` in the first late scrape, and in a part of a scrape that has no `up`.
+const PROBES_BESIDE_UP: usize = 3;
+const PROBES_WITHOUT_UP: usize = 16;
+/// The most targets of a lane that are remembered.
+const TARGETS_MAX: usize = 16_384;
+
+/// The targets of one lane whose last scrape was late.
+#[derive(Debug, Default)]
+pub(crate) struct Overtaken {
+    targets: HashMap<u64, LateScrape>,
+    /// The late samples since a probe was last taken.
+    samples: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LateScrape {
+    time_ms: i64,
+    /// The time since the scrape before it, or 0.
+    interval_ms: i64,
+}
+
+impl Overtaken {
+    pub(super) fn contains(&self, target: u64) -> bool {
+        self.targets.contains_key(&target)
+    }
+}
+
+impl Search<'_> {
+    pub(super) fn may_be_overtaken(&self, ids: &[usize], refused: &Refused) -> bool {
+        let target = self.items.all[ids[0]].source;
+        self.delivery.protocol == Protocol::RemoteWrite
+            && refused.reason == Rejection::OutOfOrder
+            && (is_shared_lane(target) || refused.is_about_age())
+            && ids.iter().all(|id| self.items.all[*id].source == target)
+    }
+
+    /// Gives up the first scrapes among these items of one target, as far as they are late.
+    pub(super) async fn give_up_late_scrapes(&mut self, ids: &[usize]) -> Result<(), Closing> {
+        let all = &self.items.all;
+        let target = all[ids[0]].source;
+        let mut ids = ids.to_vec();
+        ids.retain(|id| !all[*id].is_settled);
+        let scrapes = ids.chunk_by(|one, other| all[*one].time_ms == all[*other].time_ms);
+        let scrapes: Vec<(i64, &[usize])> = scrapes.map(|ids| (all[ids[0]].time_ms, ids)).collect();
+        let mut rest = scrapes.as_slice();
+        let mut last = self.lane.quarantine().overtaken.targets.remove(&target);
+        while let Some((_, first)) = rest.first() {
+            let (count, probes) = match self.probe_for_run(rest, last) {
+                Some((count, probe)) => (count, vec![probe]),
+                None => (1, self.probes_for_scrape(first, last.is_some())),
+            };
+            let Some(refused) = self.are_late(&probes).await? else {
+                if count > 1 {
+                    // The end of the late scrapes is in this run, so they are tested one by one.
+                    self.lane.quarantine().overtaken.samples = 0;
+                    return Box::pin(self.give_up_late_scrapes(&ids)).await;
+                }
+                return Ok(());
+            };
+            let (late, later) = rest.split_at(count);
+            for (time_ms, ids) in late {
+                self.give_up(ids, &refused).await;
+                self.lane.quarantine().overtaken.samples += ids.len();
+                let interval_ms = last.map_or(0, |last| time_ms.saturating_sub(last.time_ms));
+                let time_ms = *time_ms;
+                last = Some(LateScrape {
+                    time_ms,
+                    interval_ms,
+                });
+            }
+            rest = later;
+        }
+        let targets = &mut self.lane.quarantine().overtaken.targets;
+        if targets.len() >= TARGETS_MAX {
+            targets.clear();
+        }
+        targets.extend(last.map(|last| (target, last)));
+        Ok(())
+    }
+
+    /// Returns the number of scrapes that follow the last late one without a pause, and a probe from the last of them. If
+    /// the endpoint takes it, the earlier samples of its series are lost. So it is of the least useful series, and
+    /// there is none as long as the late samples may be one request that is repeated after a crash.
+    fn probe_for_run(
+        &self,
+        scrapes: &[(i64, &[usize])],
+        last: Option<LateScrape>,
+    ) -> Option<(usize, usize)> {
+        let LateScrape {
+            mut time_ms,
+            interval_ms,
+        } = last?;
+        if self.lane.quarantine().overtaken.samples < self.delivery.options.batching.max_items {
+            return None;
+        }
+        let follows = |(next_ms, _): &&(i64, &[usize])| {
+            let pause_ms = next_ms.saturating_sub(std::mem::replace(&mut time_ms, *next_ms));
+            (0..=interval_ms.saturating_add(interval_ms / 2)).contains(&pause_ms)
+        };
+        let count = scrapes.iter().take_while(follows).count();
+        let (_, newest) = scrapes[..count].last().filter(|_| count > 1)?;
+        Some((count, self.only_sample(newest, "scrape_duration_seconds")?))
+    }
+
+    /// Returns the probes for one scrape. Other series than `up` can be late because a page has old timestamps.
+    fn probes_for_scrape(&self, ids: &[usize], is_after_late_one: bool) -> Vec<usize> {
+        let up = self.only_sample(ids, "up");
+        let count = match up {
+            Some(_) if is_after_late_one => 0,
+            Some(_) => PROBES_BESIDE_UP,
+            None => PROBES_WITHOUT_UP,
+        };
+        let spread = ids
+            .iter()
+            .step_by(ids.len().div_ceil(count.max(1)))
+            .take(count);
+        let spread = spread.copied().filter(|id| Some(*id) != up);
+        up.into_iter().chain(spread).collect()
+    }
+
+    fn only_sample(&self, ids: &[usize], metric: &str) -> Option<usize> {
+        let kind = SeriesKey::hash_metric(metric);
+        let mut samples = ids.iter().filter(|id| self.items.all[**id].kind == kind);
+        samples.next().filter(|_| samples.next().is_none()).copied()
+    }
+
+    /// Sends the probes one by one, and returns the last answer if all are late.
+    async fn are_late(&mut self, probes: &[usize]) -> Result<Option<Refused>, Closing> {
+        let mut last = None;
+        for probe in probes {
+            match self.probe(*probe).await? {
+                Sent::Refused(refused) if refused.reason == Rejection::OutOfOrder => {
+                    last = Some(refused)
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(last)
+    }
+}

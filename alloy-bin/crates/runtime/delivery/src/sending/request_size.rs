@@ -1,0 +1,100 @@
+//! The number of items in a request that the endpoint is known to take. It is learned from requests whose halves are
+//! taken, and grows back.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The most successful requests between two attempts to grow. A failed attempt costs one request, or one timeout.
+const PATIENCE_MAX: u32 = 64;
+
+/// The limit of the requests of one log.
+pub(crate) struct RequestSize(Mutex<State>);
+
+struct State {
+    items_max: usize,
+    /// True if no request of the new size has been taken since the limit has grown.
+    is_on_trial: bool,
+    /// The large requests that were taken at this limit, and the number after which it doubles.
+    successes: u32,
+    patience: u32,
+}
+
+impl Default for RequestSize {
+    fn default() -> Self {
+        RequestSize(Mutex::new(State {
+            items_max: usize::MAX,
+            is_on_trial: false,
+            successes: 0,
+            patience: 2,
+        }))
+    }
+}
+
+impl RequestSize {
+    pub(crate) fn items_max(&self) -> usize {
+        self.lock().items_max
+    }
+
+    /// Returns true if a request with these items is larger than those that were taken since the limit was learned.
+    pub(crate) fn is_on_trial(&self, items: usize) -> bool {
+        let state = self.lock();
+        state.is_on_trial && items > state.items_max / 2
+    }
+
+    /// Notes that requests of this size were taken after a larger one had failed.
+    pub(crate) fn shrink_to(&self, items: usize) {
+        let mut state = self.lock();
+        if items >= state.items_max {
+            return;
+        }
+        if std::mem::take(&mut state.is_on_trial) {
+            state.patience = (4 * state.patience).min(PATIENCE_MAX);
+        }
+        state.items_max = items.max(1);
+        state.successes = 0;
+    }
+
+    /// Notes that a request with these items was taken.
+    pub(crate) fn taken(&self, items: usize) {
+        let mut state = self.lock();
+        if items <= state.items_max / 2 {
+            return;
+        }
+        if std::mem::take(&mut state.is_on_trial) {
+            state.patience = (state.patience / 2).max(1);
+        }
+        state.successes += 1;
+        if state.successes >= state.patience {
+            state.items_max = state.items_max.saturating_mul(2);
+            state.is_on_trial = true;
+            state.successes = 0;
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_rarely_exceeded_and_grows_back_when_it_is_gone() {
+        let size = RequestSize::default();
+        size.shrink_to(512);
+        let mut failures = 0;
+        for _ in 0..1000 {
+            match size.items_max() {
+                items @ ..=1000 => size.taken(items),
+                items => {
+                    failures += 1;
+                    size.shrink_to(items / 2);
+                }
+            }
+        }
+        assert!((1..20).contains(&failures), "{failures}");
+        (0..200).for_each(|_| size.taken(size.items_max().min(8192)));
+        assert!(size.items_max() >= 8192);
+    }
+}

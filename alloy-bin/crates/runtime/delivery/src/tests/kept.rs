@@ -1,0 +1,115 @@
+//! Tests of the store of refused data.
+
+use super::store::{Store, page};
+use super::*;
+use crate::internal::{Entry, RefusedFolder, Selection};
+
+fn entries(folder: &RefusedFolder) -> Vec<Entry> {
+    let numbers = folder.numbers().unwrap().into_iter();
+    numbers
+        .flat_map(|number| folder.read(number).unwrap())
+        .collect()
+}
+
+#[tokio::test]
+async fn refused_items_are_kept_with_the_answer_and_sent_again_after_a_restart() {
+    let mut world = World::new().await;
+    let store = Store::of(&mut world).await;
+    let folder = RefusedFolder::of_log(&world.options.directory);
+    store.refuse(|sample| match (sample.time, sample.index) {
+        (1, 0) => Some((400, "no such tenant")),
+        (1, 1) => Some((413, "")),
+        (2, 0) => Some((400, "(err-mimir-label-invalid)")),
+        _ => None,
+    });
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    for time in [1, 2] {
+        outbox.accept(&[page(7, time, &["a"], 4)]).await.unwrap();
+        bounded(outbox.flush(PATIENCE)).await;
+    }
+    sending.stop().await;
+    drop(outbox);
+    let summary = |entry: &Entry| (entry.reason, entry.items(), entry.is_stored_in_part);
+    let kept = || Vec::from_iter(entries(&folder).iter().map(summary));
+    let others = [
+        (Rejection::TooLarge, 1, false),
+        (Rejection::Invalid, 4, true),
+    ];
+    assert_eq!(
+        kept(),
+        [(Rejection::Invalid, 1, false), others[0], others[1]]
+    );
+    assert_eq!(
+        entries(&folder)[0].why,
+        "status 400 Bad Request: no such tenant"
+    );
+
+    store.refuse(|_| None);
+    let selection = Selection {
+        reason: Some(Rejection::Invalid),
+        has_stored_in_part: false,
+    };
+    folder.request(selection).unwrap();
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    let is_done = async || folder.requested().unwrap().is_none().then_some(());
+    eventually("the request is done", is_done).await;
+    sending.stop().await;
+    let stored = Vec::from_iter(store.stored().iter().map(|sample| sample.index));
+    assert_eq!((stored, kept()), (vec![2, 3, 0], others.to_vec()));
+}
+
+#[tokio::test]
+async fn the_store_is_bounded_and_gives_its_space_to_the_log() {
+    let mut world = World::new().await;
+    world.options.batching.max_items = 1;
+    (world.options.log.segment_bytes, world.options.log.max_bytes) = (64 << 10, Some(2 << 20));
+    world.receiver.answer(Answer::Refuse(400));
+    let folder = RefusedFolder::of_log(&world.options.directory);
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    outbox
+        .accept(&Vec::from_iter((0..40).map(large_record)))
+        .await
+        .unwrap();
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 40).await;
+    bounded(outbox.flush(PATIENCE)).await;
+    let pieces = Vec::from_iter(entries(&folder).into_iter().flat_map(|entry| entry.pieces));
+    let bytes: usize = pieces.iter().map(|piece| piece.body.len()).sum();
+    assert!((64 << 10..=128 << 10).contains(&bytes), "{bytes}");
+    assert_eq!(pieces.last().unwrap().newest_ms, 39, "the oldest went");
+
+    world.receiver.down().await;
+    while outbox.accept(&[large_record(40)]).await.is_ok() {}
+    let is_empty = async || entries(&folder).is_empty().then_some(());
+    eventually("the store is empty", is_empty).await;
+    sending.crash().await;
+}
+
+#[tokio::test]
+async fn a_file_is_read_up_to_its_damage_and_a_broken_store_stops_nothing() {
+    let mut world = World::new().await;
+    world.options.batching.max_items = 1;
+    world.receiver.answer(Answer::Refuse(400));
+    let folder = RefusedFolder::of_log(&world.options.directory);
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    accept(&outbox, 0..2).await;
+    bounded(outbox.flush(PATIENCE)).await;
+    let file = folder.path().join("0000000000.data");
+    let whole = std::fs::read(&file).unwrap();
+    for place in 0..whole.len() {
+        let mut changed = whole.clone();
+        changed[place] ^= 0x41;
+        for damaged in [&whole[..place], &changed] {
+            std::fs::write(&file, damaged).unwrap();
+            assert_eq!(entries(&folder).len(), 2 * place / whole.len(), "{place}");
+        }
+    }
+    std::fs::remove_dir_all(folder.path()).unwrap();
+    std::fs::write(folder.path(), "no folder").unwrap();
+    accept(&outbox, 2..4).await;
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 4).await;
+    sending.stop().await;
+}
