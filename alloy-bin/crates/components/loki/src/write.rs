@@ -8,16 +8,22 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::limits::Limits;
-use alloy_component::{ConsumeError, Context, ExportType, Reason, discard, export};
+use self::pace::Pace;
+use self::routes::{Route, Routes};
+use alloy_component::{Attempt, ConsumeError, Context, ExportType, Reason, discard, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
     Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit,
     Sink, SinkArguments, SinkComponent, WalSettings,
 };
-use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
-use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
+use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, write_metrics};
+use alloy_formats::{
+    LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join_streams, split,
+};
 
 mod limits;
+mod pace;
+mod routes;
 
 const BAD_TENANT: Reason = Reason::lost(
     "invalid_tenant",
@@ -99,6 +105,8 @@ impl Decode for EndpointArguments {
 
 /// The maximum number of simultaneous requests for each tenant of an endpoint.
 const LANES: usize = 4;
+/// The wait before the rest of a batch is offered again to a log that has no room.
+const FULL_WAIT: Duration = Duration::from_millis(250);
 
 /// Returns the size by which a request is limited: its uncompressed size, as in Promtail and Alloy.
 /// Inside Loki, requests are passed on uncompressed in messages of at most 4 MiB.
@@ -114,6 +122,8 @@ pub struct Endpoints {
     id: Arc<str>,
     encoder: LokiPushEncoder,
     limits: Limits,
+    routes: Routes,
+    pace: Pace,
     /// The maximum uncompressed size of a record: the smallest `batch_size` of all endpoints,
     /// because they share the records.
     record_bytes: usize,
@@ -140,7 +150,7 @@ impl EndpointArguments {
             in_flight_bytes: (2 * LANES).saturating_mul(self.batch_size.0 as usize),
             deadline: self.batch_wait,
             form: Form {
-                splice: join,
+                splice: join_streams,
                 split,
                 newer: None,
                 with_points: None,
@@ -156,6 +166,7 @@ impl EndpointArguments {
             Policy::default()
                 .with_limit(self.retry_limit)
                 .with_tenants()
+                .with_lines()
                 .with_segments(wal),
             tenant,
         ))
@@ -189,6 +200,8 @@ impl SinkArguments for Arguments {
             id: context.id.clone(),
             encoder,
             limits,
+            routes: Routes::new(Labels::new(&self.external_labels)),
+            pace: Pace::default(),
             record_bytes,
             all,
         })
@@ -205,13 +218,39 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        let (pieces, homeless) = self.pieces(&self.limits.apply(batch));
-        self.all.store(&self.id, |_| &pieces).await?;
-        for (outbox, _) in self.all.iter() {
-            outbox.figures().rejected(homeless, Rejection::Invalid);
-        }
-        if homeless > 0 {
-            discard(&BAD_TENANT, homeless, "");
+        let batch = self.limits.apply(batch);
+        let streams = || self.routes.shared_streams(&batch);
+        let turn = match Attempt::current() {
+            // The source cannot wait.
+            Attempt::Last => None,
+            _ => {
+                self.pace
+                    .begin(&batch, alloy_system::now_ns(), streams)
+                    .await
+            }
+        };
+        let Some(turn) = turn else {
+            return self.store_now(&batch).await;
+        };
+        // Members agree on whole batches of a shared file.
+        let steps = match turn.has_company() && batch.origin.is_none() {
+            true => pace::steps(&batch),
+            false => Vec::new(),
+        };
+        let (first, later) = steps.split_first().unwrap_or((&*batch, &[]));
+        turn.wait_for(first).await;
+        self.store_now(first).await?;
+        turn.stored(first);
+        for step in later {
+            turn.wait_for(step).await;
+            // The source would repeat the whole batch.
+            while let Err(error) = self.store_now(step).await {
+                if !matches!(error, ConsumeError::Full { .. }) {
+                    return Err(error);
+                }
+                tokio::time::sleep(FULL_WAIT).await;
+            }
+            turn.stored(step);
         }
         Ok(())
     }
@@ -246,43 +285,45 @@ impl Sink for Endpoints {
 }
 
 impl Endpoints {
-    /// Returns the pieces of each tenant, and the number of lines that have to be dropped because a
+    async fn store_now(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
+        let (pieces, homeless) = self.pieces(batch);
+        self.all.store(&self.id, |_| &pieces).await?;
+        for (outbox, _) in self.all.iter() {
+            outbox.figures().rejected(homeless, Rejection::Invalid);
+        }
+        if homeless > 0 {
+            discard(&BAD_TENANT, homeless, "");
+        }
+        Ok(())
+    }
+
+    /// Returns the pieces of each route, and the number of lines that have to be dropped because a
     /// header cannot contain the name of their tenant.
     fn pieces(&self, batch: &LogBatch) -> (Vec<Piece>, u64) {
+        let is_name = |tenant: &str| {
+            tenant.len() <= Piece::TENANT_BYTES_MAX && http::HeaderValue::from_str(tenant).is_ok()
+        };
         let mut pieces = Vec::new();
-        if batch
-            .streams
-            .iter()
-            .all(|stream| stream.labels.get(TENANT_LABEL).is_none())
-        {
-            self.tenants_pieces(batch, None, &mut pieces);
-            return (pieces, 0);
-        }
-        let mut tenants: BTreeMap<Option<&str>, LogBatch> = BTreeMap::new();
-        for stream in &batch.streams {
-            let own = || batch.with_streams(Vec::new());
-            let tenant = tenants
-                .entry(stream.labels.get(TENANT_LABEL))
-                .or_insert_with(own);
-            tenant.streams.push(stream.clone());
-        }
         let mut homeless = 0;
-        for (tenant, batch) in tenants {
-            let is_name = |tenant: &str| {
-                tenant.len() <= Piece::TENANT_BYTES_MAX
-                    && http::HeaderValue::from_str(tenant).is_ok()
-            };
-            if tenant.is_none_or(is_name) {
-                self.tenants_pieces(&batch, tenant, &mut pieces);
+        for route in self.routes.of(batch) {
+            let part;
+            let lines = if route.streams.len() == batch.streams.len() {
+                batch
             } else {
-                homeless += batch.len() as u64;
+                part = batch.with_streams(route.streams.iter().copied().cloned().collect());
+                &part
+            };
+            if route.tenant.is_none_or(is_name) {
+                self.add_pieces(lines, &route, &mut pieces);
+            } else {
+                homeless += lines.len() as u64;
             }
         }
         (pieces, homeless)
     }
 
     /// Adds the batch as one piece, or as several if one would be larger than a request may be.
-    fn tenants_pieces(&self, batch: &LogBatch, tenant: Option<&str>, pieces: &mut Vec<Piece>) {
+    fn add_pieces(&self, batch: &LogBatch, route: &Route<'_>, pieces: &mut Vec<Piece>) {
         if batch.is_empty() {
             return;
         }
@@ -291,12 +332,12 @@ impl Endpoints {
         // NOTE: the lines of shared files are kept in one piece, because the next owner of the file
         // is informed about whole batches.
         if plain.len() <= self.record_bytes || batch.origin.is_some() {
-            return pieces.push(piece(batch, tenant, &plain));
+            return pieces.push(piece(batch, route, &plain));
         }
         for part in self.encoder.cut(batch, self.record_bytes) {
             plain.clear();
             self.encoder.encode(&part, &mut plain);
-            pieces.push(piece(&part, tenant, &plain));
+            pieces.push(piece(&part, route, &plain));
         }
     }
 }
@@ -318,17 +359,17 @@ fn encoded_len(batch: &LogBatch) -> usize {
     batch.streams.iter().map(stream_len).sum()
 }
 
-fn piece(batch: &LogBatch, tenant: Option<&str>, plain: &[u8]) -> Piece {
+fn piece(batch: &LogBatch, route: &Route<'_>, plain: &[u8]) -> Piece {
     let times = batch
         .streams
         .iter()
         .flat_map(|stream| &stream.entries)
         .map(|entry| entry.timestamp_ns);
     Piece {
-        lane: batch.lane,
+        lane: route.lane,
         items: batch.len() as u32,
         newest_ms: times.max().map_or(i64::MIN, |newest| newest / 1_000_000),
-        tenant: tenant.map(Into::into),
+        tenant: route.tenant.map(Into::into),
         origin: batch.origin.clone(),
         series: None,
         body: Bytes::from(compress(plain)),
@@ -338,7 +379,7 @@ fn piece(batch: &LogBatch, tenant: Option<&str>, plain: &[u8]) -> Piece {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloy_formats::telemetry::LogEntry;
+    use alloy_formats::telemetry::{LogEntry, TENANT_LABEL};
 
     fn stream(tenant: &str, lines: &[&'static str]) -> LogStream {
         let entries = lines
@@ -394,6 +435,8 @@ mod tests {
                 line_bytes: usize::MAX,
                 has_external_labels: false,
             },
+            routes: Routes::new(Labels::new::<&str, &str>([])),
+            pace: Pace::default(),
             record_bytes: 1 << 20,
             all: Group::default(),
         };
@@ -412,14 +455,13 @@ mod tests {
             .collect();
         let (pieces, homeless) = endpoints.pieces(&LogBatch {
             streams,
-            lane: 9,
             ..LogBatch::default()
         });
         let seen: Vec<_> = pieces
             .iter()
-            .map(|piece| (piece.tenant.as_deref(), piece.items, piece.lane))
+            .map(|piece| (piece.tenant.as_deref(), piece.items))
             .collect();
-        assert_eq!(seen, [(None, 1, 9), (Some("t"), 2, 9), (Some("u"), 1, 9)]);
+        assert_eq!(seen, [(None, 1), (Some("t"), 2), (Some("u"), 1)]);
         assert_eq!(homeless, 2);
         assert_eq!(pieces[0].newest_ms, 5);
     }

@@ -1,5 +1,7 @@
 //! Shared code of the OTLP exporters: a log for each signal, and the requests from it.
 
+mod lanes;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -71,6 +73,8 @@ pub struct Exporter {
     /// The largest piece that the log accepts, in bytes.
     piece_bytes_max: usize,
     split: Option<Split>,
+    /// The number of requests in flight.
+    queues: usize,
     all: Group<Signal>,
 }
 
@@ -154,6 +158,7 @@ impl Exporter {
             max_items,
             piece_bytes_max,
             split,
+            queues: lanes,
             all,
         })
     }
@@ -192,25 +197,15 @@ impl Exporter {
     }
 
     async fn pieces(&self, batch: &OtlpBatch) -> Vec<Piece> {
-        let (packing, split) = (self.packing, self.split);
+        let (packing, split, queues) = (self.packing, self.split, self.queues);
         let limit = PieceLimit {
             items: self.max_items,
             packed_bytes: self.piece_bytes_max,
         };
-        let all = move |batch: &OtlpBatch| match split {
-            // Data from one resource stays in order, because it uses one lane.
-            None => pieces(
-                batch,
-                twox_hash::XxHash64::oneshot(0, first_resource(batch)),
-                packing,
-                limit,
-            ),
-            Some(split) => {
-                let parts = split(batch).into_iter();
-                parts
-                    .flat_map(|(lane, part)| pieces(&part, lane, packing, limit))
-                    .collect()
-            }
+        let all = move |batch: &OtlpBatch| {
+            let parts = split.map_or_else(|| lanes::split(batch, queues), |split| split(batch));
+            let pieces = |(lane, part)| pieces(&part, lane, packing, limit);
+            parts.into_iter().flat_map(pieces).collect()
         };
         if batch.body.len() < LARGE_BYTES {
             return all(batch);
