@@ -8,6 +8,7 @@
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
 //! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
+//! | `refused.rs` | `alloy tools refused`: the data that endpoints have refused |
 //! | `table.rs` | human-readable tables |
 //! | `manual.rs` | `alloy completion`, `alloy man` |
 //! | `elsewhere.rs` | Alloy's flags and commands that are not supported |
@@ -19,6 +20,7 @@ mod fmt;
 mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
+mod refused;
 mod run;
 mod selector;
 mod series;
@@ -111,6 +113,9 @@ enum Tools {
     /// Shows the series in the write-ahead log of a prometheus.remote_write.
     #[command(name = "prometheus.remote_write", subcommand)]
     RemoteWrite(series::Report),
+    /// Lists or prints the data that endpoints have refused, or sends it again.
+    #[command(subcommand)]
+    Refused(refused::Command),
 }
 
 /// Checks a command line. The first argument is the name of the program.
@@ -161,6 +166,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Man(flags) => manual::man(&flags, command()),
         Command::Tools(Tools::Public(tool)) => crate::tools::run(&tool),
         Command::Tools(Tools::RemoteWrite(report)) => series::run(&report),
+        Command::Tools(Tools::Refused(command)) => refused::run(&command),
     };
     match result {
         Ok(code) => code,
