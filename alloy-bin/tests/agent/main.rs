@@ -24,6 +24,7 @@ mod operating;
 mod otlp;
 mod own_metrics;
 mod own_traces;
+mod progress;
 mod pushed_logs;
 mod refusals;
 mod relabel_like_prometheus;

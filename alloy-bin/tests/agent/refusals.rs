@@ -139,7 +139,7 @@ struct World {
     inputs: Vec<SocketAddr>,
     backends: [Arc<Mutex<Backend>>; 5],
     _servers: JoinSet<()>,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl World {
@@ -192,7 +192,7 @@ impl World {
             inputs,
             backends,
             _servers: servers,
-            _folder: folder,
+            folder,
         }
     }
 
@@ -503,4 +503,39 @@ async fn a_wrong_secret_for_the_token_server_is_reported() {
             world.metric(sink, "reason=\"credentials\"") == 1
         })
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_data_is_listed_printed_and_sent_again() {
+    let world = World::start(Behaviour::Answers(400, "wrong place")).await;
+    let items = items(0..3, |_| false);
+    world.push(&items).await;
+    let is_given_up =
+        |sink| world.rejected(sink) == 3 && world.metric(sink, "alloy_wal_lag_records") == 0;
+    world.until("all is given up", is_given_up).await;
+    let tool = |command: &str| {
+        let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_alloy"));
+        tool.args(["tools", "refused", command])
+            .arg(world.folder.path());
+        let output = tokio::task::block_in_place(|| tool.output()).expect("it starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let list = tool("list");
+    assert_eq!(list.matches("wrong place").count(), SINKS.len(), "{list}");
+    let printed = tool("print");
+    assert_eq!(
+        printed.matches("item_yes_001").count(),
+        SINKS.len(),
+        "{printed}"
+    );
+
+    world.behave(Behaviour::Answers(200, ""));
+    let said = tool("resend");
+    assert_eq!(said.matches(": 3 items").count(), SINKS.len(), "{said}");
+    world.assert_good_are_stored(&items).await;
+    until_async("the store is empty", [&world.agent], || {
+        tool("list") == "There is no refused data.\n"
+    })
+    .await;
 }
