@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use alloy_bin::formats::decompress;
 use alloy_bin::http_client::{HttpClient, HttpClientOptions};
+use alloy_bin::testing::Random;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
-use alloy_bin::testing::random::Random;
 use alloy_bin::testing::wait::{PATIENCE, until_async};
 use bytes::Bytes;
 use http::{Request, Response};

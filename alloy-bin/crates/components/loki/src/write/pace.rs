@@ -18,11 +18,11 @@ const STEP_NS: i64 = 600 * SECOND_NS;
 /// The age from which lines are old.
 const OLD_NS: i64 = 3 * STEP_NS;
 /// The wait of a source with its first old lines, during which the other sources of its streams appear.
-const GATHERING: Duration = Duration::from_millis(500);
+const GATHERING: Duration = Duration::from_secs(1);
 /// A source is catching up for this time after each progress of [`PROGRESS_NS`] in its lines. So a source whose clock is
 /// only wrong does not stop the others.
-const PATIENCE: Duration = Duration::from_secs(2);
-const PROGRESS_NS: i64 = 10 * SECOND_NS;
+const PATIENCE: Duration = Duration::from_secs(5);
+const PROGRESS_NS: i64 = 30 * SECOND_NS;
 /// The time after which a source without progress is forgotten.
 const MEMORY: Duration = Duration::from_secs(60);
 /// The most sources that others wait for.
@@ -290,7 +290,7 @@ mod tests {
         };
         let live = async {
             let batch = batch(2, [NOW_NS].into_iter());
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            tokio::time::sleep(2 * GATHERING).await;
             let began = Instant::now();
             offer(&pace, &batch, 8, &stored).await;
             assert_eq!(began.elapsed(), Duration::ZERO);

@@ -99,12 +99,17 @@ async fn a_file_is_read_up_to_its_damage_and_a_broken_store_stops_nothing() {
     bounded(outbox.flush(PATIENCE)).await;
     let file = folder.path().join("0000000000.data");
     let whole = std::fs::read(&file).unwrap();
+    let first_bytes = 12 + u32::from_le_bytes(whole[..4].try_into().unwrap()) as usize;
     for place in 0..whole.len() {
         let mut changed = whole.clone();
         changed[place] ^= 0x41;
         for damaged in [&whole[..place], &changed] {
             std::fs::write(&file, damaged).unwrap();
-            assert_eq!(entries(&folder).len(), 2 * place / whole.len(), "{place}");
+            assert_eq!(
+                entries(&folder).len(),
+                usize::from(place >= first_bytes),
+                "{place}"
+            );
         }
     }
     std::fs::remove_dir_all(folder.path()).unwrap();

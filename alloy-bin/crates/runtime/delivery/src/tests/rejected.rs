@@ -95,8 +95,8 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
         sending.stop().await;
         assert_eq!(
             counts.requests,
-            3 + 3,
-            "{status}: the whole twice and its half; then two quarters and the other half"
+            3 + 4,
+            "{status}: the whole twice and its half; then four quarters"
         );
         assert_eq!(
             arrived(&world.receiver, 7),
