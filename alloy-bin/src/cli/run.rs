@@ -113,7 +113,7 @@ pub(crate) struct MoreFlags {
     #[arg(long = "cluster.leave-timeout", value_name = "DURATION", default_value = "25s", value_parser = duration)]
     pub(crate) leave_timeout: Duration,
     /// The memory for the data that receivers and scrapes read, decompress and pass on [default: half of the container's limit
-    /// or of the machine's memory, at most 1GiB].
+    /// or of the machine's memory, at most 1GiB]. If this is set, the state of components is limited to half as much.
     #[arg(long = "memory.budget", value_name = "SIZE", value_parser = budget)]
     pub(crate) memory_budget: Option<usize>,
 }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
+use alloy_system::internal::StatePool;
 use alloy_system::memory::Budget;
 
 /// The collector. It reads `/proc/self` at each scrape; a system without this folder has no such metrics.
@@ -40,6 +41,10 @@ impl Collect for ProcessMetrics {
             gauge("alloy_memory_budget_bytes") = Budget::shared().bytes(),
             /// The part of the memory budget that is reserved.
             gauge("alloy_memory_budget_used_bytes") = Budget::shared().used_bytes(),
+            /// The limit for what components keep between batches.
+            gauge("alloy_memory_state_bytes") = StatePool::shared().bytes(),
+            /// The part of that limit that components hold.
+            gauge("alloy_memory_state_used_bytes") = StatePool::shared().used_bytes(),
         }
         resources(
             page,

@@ -2,6 +2,8 @@
 
 use std::pin::Pin;
 
+pub use crate::memory::state::{StatePool, StateShare};
+
 /// A future whose code is compiled once, in the crate that makes it.
 ///
 /// The body of an `async fn` becomes machine code in each crate that awaits it, with all that it

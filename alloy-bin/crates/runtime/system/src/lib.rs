@@ -7,7 +7,7 @@
 //! | `problems.rs` | the problems of a component: losses, faults, warnings in the log |
 //! | `rate.rs` | items per second |
 //! | `clock.rs` | the current time |
-//! | `memory.rs` | the memory budget of receivers and scrapes |
+//! | `memory.rs` | the memory budget of receivers and scrapes, and the limit for the state of components |
 //! | `open_files.rs` | the limit of open files |
 //! | `storage.rs` | the folder of `--storage.path`, and the atomic replacement of files |
 //! | `tasks.rs` | the start and the supervision of tasks |

@@ -5,6 +5,7 @@
 //! that it fits beside some small ones.
 
 mod limit;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
@@ -79,8 +80,10 @@ impl Budget {
         SHARED.get_or_init(|| Budget::new((limit_bytes() / 2).min(DEFAULT_BYTES_MAX) as usize))
     }
 
-    /// Sets the size of the budget of the process. This has no effect after its first use.
+    /// Sets the size of the budget of the process, and with it the limit for the state of components. This has no effect
+    /// after their first use.
     pub fn set_shared(bytes: usize) {
+        state::StatePool::follow_budget(bytes);
         SHARED.get_or_init(|| Budget::new(bytes));
     }
 
