@@ -46,5 +46,7 @@ pub use native_histogram::{
 };
 pub use otlp::{Dropped, OtlpBatch, Signal};
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
+#[doc(hidden)]
+pub use samples::AHEAD_MS_MAX;
 pub use samples::{Exemplar, Extras, STALE_NAN, Sample, SampleBatch};
 pub use work::{Work, WorkDone, note_work, random, take_work};

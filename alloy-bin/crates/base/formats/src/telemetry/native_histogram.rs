@@ -192,9 +192,45 @@ impl NativeHistogram {
             Some("its spans and its buckets do not fit")
         } else if !sound {
             Some("a bucket has a negative count")
+        } else if !self.has_count_of_buckets() {
+            Some("its count is not the sum of its buckets")
+        } else if is_custom && !self.has_sound_bounds() {
+            Some("its custom bounds do not grow, or do not fit its buckets")
         } else {
             None
         }
+    }
+
+    /// Returns true if the buckets hold all observations. Those of NaN are in no bucket, and make the sum NaN. Fractions
+    /// are not compared, because they are rounded.
+    fn has_count_of_buckets(&self) -> bool {
+        let HistogramCounts::Integer {
+            count,
+            zero_count,
+            positive,
+            negative,
+        } = &self.counts
+        else {
+            return true;
+        };
+        let held = i128::from(*zero_count) + observations(positive) + observations(negative);
+        held == i128::from(*count) || held < i128::from(*count) && self.sum.is_nan()
+    }
+
+    /// Returns true if the custom bounds grow, and each bucket has one or is the bucket above them all.
+    fn has_sound_bounds(&self) -> bool {
+        let bounds = &self.custom_values;
+        let grow = bounds.is_sorted_by(|lower, upper| lower < upper)
+            && bounds.last().is_none_or(|last| *last < f64::INFINITY);
+        let mut end = 0;
+        for span in &self.positive_spans {
+            if span.offset < 0 {
+                return false;
+            }
+            end += i64::from(span.offset) + i64::from(span.length);
+        }
+        let has_negative = self.negative_spans.iter().any(|span| span.length > 0);
+        grow && !has_negative && end <= bounds.len() as i64 + 1
     }
 }
 
@@ -235,6 +271,16 @@ fn merge<T: Copy>(
     (*spans, *counts) = (merged_spans, merged);
 }
 
+/// Returns the sum of buckets that are given as differences.
+fn observations(differences: &[i64]) -> i128 {
+    let (mut bucket, mut sum) = (0_i128, 0_i128);
+    for difference in differences {
+        bucket += i128::from(*difference);
+        sum = sum.saturating_add(bucket);
+    }
+    sum
+}
+
 fn never_negative(differences: &[i64]) -> bool {
     let mut count = 0i64;
     differences.iter().all(|difference| {
@@ -270,7 +316,7 @@ mod tests {
                     .collect(),
                 negative_spans: Vec::new(),
                 counts: HistogramCounts::Integer {
-                    count: 0,
+                    count: observations(positive) as u64,
                     zero_count: 0,
                     positive: positive.into(),
                     negative: Vec::new(),
@@ -301,7 +347,49 @@ mod tests {
             &[1, -2],
             Some("a bucket has a negative count"),
         );
-        check(0, &[(0, 2)], &[i64::MAX, i64::MAX], None);
+        let too_many = Some("its count is not the sum of its buckets");
+        check(0, &[(0, 2)], &[i64::MAX, i64::MAX], too_many);
+    }
+
+    #[test]
+    fn the_count_is_that_of_the_buckets_unless_nan_was_observed() {
+        let is_sound = |count, sum| {
+            let counts = HistogramCounts::Integer {
+                count,
+                zero_count: 1,
+                positive: vec![2, -1],
+                negative: vec![2],
+            };
+            let shape = histogram(0, &[(0, 2)], &[2, -1], &[2]);
+            NativeHistogram {
+                counts,
+                sum,
+                ..shape
+            }
+            .fault()
+            .is_none()
+        };
+        assert_eq!(
+            [2, 6, 7].map(|count| is_sound(count, 1.0)),
+            [false, true, false]
+        );
+        assert_eq!(
+            [2, 6, 7].map(|count| is_sound(count, f64::NAN)),
+            [false, true, true]
+        );
+    }
+
+    #[test]
+    fn custom_bounds_grow_and_cover_the_buckets() {
+        let is_sound = |offset, bounds: &[f64]| {
+            let mut listed = histogram(CUSTOM_BUCKETS_SCHEMA, &[(offset, 2)], &[1, 1], &[]);
+            listed.custom_values = bounds.to_vec();
+            listed.fault().is_none()
+        };
+        assert!(is_sound(0, &[1.0]) && is_sound(1, &[1.0, 2.0]));
+        assert!(!is_sound(1, &[1.0]) && !is_sound(-1, &[1.0]));
+        assert!(!is_sound(0, &[2.0, 1.0]) && !is_sound(0, &[1.0, f64::INFINITY]));
+        assert!(!is_sound(0, &[f64::NAN]));
     }
 
     fn histogram(
@@ -325,7 +413,7 @@ mod tests {
             positive_spans: spans,
             negative_spans: vec![Span { offset: 0, length }],
             counts: HistogramCounts::Integer {
-                count: 0,
+                count: (observations(positive) + observations(negative)) as u64,
                 zero_count: 0,
                 positive: positive.into(),
                 negative: negative.into(),

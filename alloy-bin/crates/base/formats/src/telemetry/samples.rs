@@ -11,6 +11,11 @@ use super::native_histogram::NativeHistogram;
 /// The value that marks the end of a series, with exactly these bits (Prometheus `value.StaleNaN`).
 pub const STALE_NAN: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 
+/// The largest distance of a sample's time into the future. Receivers refuse later samples, and some of them then refuse
+/// everything that follows. Prometheus has the same limit.
+#[doc(hidden)]
+pub const AHEAD_MS_MAX: i64 = 10 * 60 * 1000;
+
 /// Samples and their label sets in one buffer. The samples of a batch are delivered together and in
 /// order.
 #[derive(Debug, Clone, Default)]
@@ -430,6 +435,32 @@ impl SampleBatch {
                 extras,
             }
         })
+    }
+
+    /// Returns false if no sample is later than this time. This reads no labels.
+    #[doc(hidden)]
+    pub fn may_have_sample_after(&self, time_ms: i64) -> bool {
+        let SeriesState::Groups(groups, _) = &self.series else {
+            return self
+                .samples
+                .iter()
+                .any(|sample| sample.timestamp_ms > time_ms);
+        };
+        let mut points = groups.iter().flat_map(|group| &group.points);
+        points.any(|(sample_ms, _)| *sample_ms > time_ms)
+    }
+
+    /// Returns the exemplars and native histograms of all samples. This reads no labels.
+    #[doc(hidden)]
+    pub fn extras(&self) -> impl Iterator<Item = &Extras> {
+        let groups = match &self.series {
+            SeriesState::Groups(groups, _) => groups.as_slice(),
+            _ => &[],
+        };
+        let of_groups = groups.iter().flat_map(|group| &group.extras);
+        self.extras
+            .iter()
+            .chain(of_groups.map(|(_, extras)| extras))
     }
 
     /// Returns the number of samples.
