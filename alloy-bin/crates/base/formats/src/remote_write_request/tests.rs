@@ -239,7 +239,8 @@ fn an_invalid_series_is_named_and_left_out() {
     let version = RemoteWriteVersion::Second;
     let written =
         read_remote_write(&encode(&batch, version), version, false, &LANES, ROOM).unwrap();
-    assert_eq!(written.histograms, 2);
+    // Custom buckets have no negative side.
+    assert_eq!(written.histograms, 1);
     let fault = "a histogram is left out: its schema is not one from -4 to 8";
     assert_eq!(written.fault.as_deref(), Some(fault));
 }
