@@ -3,7 +3,7 @@
 use super::schema::{self, Kind, Message};
 use alloy_formats::protobuf_elements;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_formats::wire::{Field, Fields, WholeField};
+use alloy_formats::wire::{Field, Fields};
 
 /// The copies of a message: changed by a processor, converted, and compressed.
 const COPIES: usize = 3;
@@ -16,76 +16,97 @@ const ELEMENT_BYTES: usize = 192;
 /// The size up to which the attributes of an item are not counted. Components decode one item at a time.
 const SMALL_BYTES: usize = 16 << 10;
 
+/// The memory that components may need for a message, beside the message itself.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Expansion {
+    /// The bytes for the items and for the copies of the message.
+    pub own_bytes: usize,
+    /// The size of the resources, scopes and metrics if each of their items gets a copy. Only this shrinks for certain when
+    /// a message is split.
+    pub repeated_bytes: usize,
+}
+
+impl Expansion {
+    /// Measures a message, which may be unchecked. It is read only until `own_bytes` exceeds `own_bytes_max`.
+    pub fn of(signal: Signal, body: &[u8], own_bytes_max: usize) -> Self {
+        let mut measure = Measure {
+            own_bytes_max,
+            expansion: Expansion::default(),
+            largest: 0,
+        };
+        measure.add(schema::request(signal), body);
+        measure.expansion.own_bytes += body.len() * COPIES + measure.largest * ELEMENT_BYTES;
+        measure.expansion
+    }
+
+    /// Returns the memory for all forms of what the items share.
+    pub fn shared_bytes(self) -> usize {
+        self.repeated_bytes.saturating_mul(SHARED_COPIES)
+    }
+
+    fn bytes(self) -> usize {
+        self.own_bytes.saturating_add(self.shared_bytes())
+    }
+}
+
 /// Returns the bytes that components may need for a message that was checked before, beside the message itself. The resource,
 /// the scope and the metric count once for each of their items, because some components copy them into each.
 pub fn expanded_otlp_bytes(batch: &OtlpBatch) -> usize {
-    expanded(batch.signal, &batch.body, usize::MAX)
+    Expansion::of(batch.signal, &batch.body, usize::MAX).bytes()
 }
 
 /// Returns true if these bytes are more than `bytes_max`. The message may be unchecked, and is read only as far as necessary.
 pub fn otlp_expands_beyond(signal: Signal, body: &[u8], bytes_max: usize) -> bool {
-    expanded(signal, body, bytes_max) > bytes_max
+    Expansion::of(signal, body, bytes_max).bytes() > bytes_max
 }
 
-fn expanded(signal: Signal, body: &[u8], bytes_max: usize) -> usize {
-    let mut largest = 0;
-    let (_, bytes) = measure(schema::request(signal), body, bytes_max, &mut largest);
-    bytes
-        .saturating_add(body.len() * COPIES)
-        .saturating_add(largest * ELEMENT_BYTES)
+/// One pass over a message.
+struct Measure {
+    own_bytes_max: usize,
+    expansion: Expansion,
+    /// The highest number of elements in an item, and in what it shares.
+    largest: usize,
 }
 
-/// Returns the number of items in a message, and the memory for them. `largest` becomes the highest number of elements in an
-/// item and in what it shares.
-fn measure(
-    message: &'static Message,
-    bytes: &[u8],
-    bytes_max: usize,
-    largest: &mut usize,
-) -> (usize, usize) {
-    let elements = |bytes: &[u8]| {
-        if bytes.len() > SMALL_BYTES {
-            protobuf_elements(bytes, super::DEPTH_MAX)
-        } else {
-            0
-        }
-    };
-    let (mut items, mut memory, mut shared, mut shared_elements) = (0, ITEM_BYTES, 0, 0);
-    for WholeField {
-        number,
-        whole,
-        value,
-    } in Fields::whole(bytes).map_while(|field| field)
-    {
-        if memory > bytes_max {
-            break;
-        }
-        match (message.field(number).map(|field| field.kind), value) {
-            (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.is_item => {
-                *largest = elements(inside).max(*largest);
-                (items, memory) = (items + 1, memory.saturating_add(ITEM_BYTES));
+impl Measure {
+    /// Adds a message, and returns the number of its items.
+    fn add(&mut self, message: &'static Message, bytes: &[u8]) -> usize {
+        let (mut items, mut shared, mut shared_elements) = (0_usize, 0, 0);
+        self.expansion.own_bytes += ITEM_BYTES;
+        for field in Fields::whole(bytes).map_while(|field| field) {
+            if self.expansion.own_bytes > self.own_bytes_max {
+                break;
             }
-            (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.has_items() => {
-                let (more, more_memory) = measure(inner, inside, bytes_max, largest);
-                (items, memory) = (items + more, memory.saturating_add(more_memory));
-            }
-            _ => {
-                (shared, shared_elements) = (
-                    shared + whole.len(),
-                    shared_elements + elements(whole).max(1),
-                )
+            let kind = message.field(field.number).map(|known| known.kind);
+            match (kind, field.value) {
+                (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.is_item => {
+                    self.largest = elements(inside).max(self.largest);
+                    self.expansion.own_bytes += ITEM_BYTES;
+                    items += 1;
+                }
+                (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.has_items() => {
+                    items += self.add(inner, inside);
+                }
+                _ => {
+                    shared += field.whole.len();
+                    shared_elements += elements(field.whole).max(1);
+                }
             }
         }
+        self.largest = shared_elements.max(self.largest);
+        let repeated = items.saturating_sub(1).saturating_mul(shared);
+        self.expansion.repeated_bytes = self.expansion.repeated_bytes.saturating_add(repeated);
+        items
     }
-    *largest = shared_elements.max(*largest);
-    (
-        items,
-        memory.saturating_add(
-            items
-                .saturating_sub(1)
-                .saturating_mul(shared * SHARED_COPIES),
-        ),
-    )
+}
+
+fn elements(bytes: &[u8]) -> usize {
+    if bytes.len() > SMALL_BYTES {
+        protobuf_elements(bytes, super::DEPTH_MAX)
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

@@ -105,7 +105,9 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
     if let [(key, _)] = &parts[..] {
         return vec![(key.clone(), batch.clone())];
     }
-    let finish = |(key, part): (K, Part)| {
+    let finish = |(key, mut part): (K, Part)| {
+        // Tail sampling keeps the parts, and counts only their lengths.
+        part.out.shrink_to_fit();
         (
             key,
             OtlpBatch {

@@ -12,6 +12,8 @@
 //! | `json.rs`, `to_json.rs`, `print.rs` | the JSON form, and text for people |
 //! | `prometheus.rs`, `from_prometheus.rs`, `loki.rs`, `from_loki.rs` | samples and log lines |
 //! | `expansion.rs` | the memory that components need for a message |
+//! | `flaws.rs` | items that must not reach a backend |
+//! | `mend.rs`, `old_scopes.rs` | repairs of received messages |
 //! | `reply.rs` | the responses of receivers |
 //!
 //! Invariant: this crate uses no async runtime, no files, no sockets and no clock.
@@ -22,6 +24,7 @@ mod build;
 mod content;
 mod edit;
 mod expansion;
+mod flaws;
 mod from_loki;
 mod from_prometheus;
 mod group;
@@ -29,6 +32,7 @@ mod item;
 mod json;
 mod loki;
 mod mend;
+mod old_scopes;
 mod packing;
 mod part;
 mod print;
@@ -78,6 +82,14 @@ pub mod encoded {
     pub use crate::value::all;
 }
 
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::expansion::Expansion;
+    pub use crate::flaws::{Screened, screen_otlp};
+    pub use crate::part::fitting_otlp_parts;
+}
+
 /// The maximum nesting of messages. Decoders in C++, Python and Rust accept 100 levels, and they
 /// must be able to read everything that is accepted here.
 const DEPTH_MAX: usize = 64;
@@ -102,18 +114,40 @@ pub struct OtlpError {
 /// Checks the whole message of a request and returns it as a batch. Invalid UTF-8 in strings
 /// becomes U+FFFD: one invalid string must not cost the thousands of items that came with it.
 pub fn check_otlp(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
-    match check_sound(signal, body.clone()) {
+    check_mended(signal, body, Ids::Any)
+}
+
+/// Does the same as [`check_otlp`] for a message from outside. Its IDs must have their lengths, and it may have the
+/// format from before OTLP 0.15.
+#[doc(hidden)]
+pub fn check_received_otlp(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
+    let batch = check_mended(signal, body, Ids::Valid)?;
+    match old_scopes::renewed(&batch.body) {
+        Some(renewed) => check_mended(signal, renewed.into(), Ids::Valid),
+        None => Ok(batch),
+    }
+}
+
+/// The IDs that a message may have. Logs of earlier versions have IDs of any length.
+#[derive(Clone, Copy, PartialEq)]
+enum Ids {
+    Any,
+    Valid,
+}
+
+fn check_mended(signal: Signal, body: Bytes, ids: Ids) -> Result<OtlpBatch, OtlpError> {
+    match check_sound(signal, body.clone(), ids) {
         Err(error) if error.expected == UTF8 => {
-            check_sound(signal, mended(schema::request(signal), &body).into())
+            check_sound(signal, mended(schema::request(signal), &body).into(), ids)
         }
         checked => checked,
     }
 }
 
-fn check_sound(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
+fn check_sound(signal: Signal, body: Bytes, ids: Ids) -> Result<OtlpBatch, OtlpError> {
     let request = schema::request(signal);
     let mut items = 0;
-    match walk(request, &body, DEPTH_MAX, &mut items) {
+    match walk(request, &body, DEPTH_MAX, ids, &mut items) {
         Ok(()) => Ok(OtlpBatch::new(signal, body, items)),
         Err((message, (place, expected))) => {
             // The place is a slice of the body, or an empty slice that is not part of it.
@@ -136,6 +170,7 @@ fn walk<'b>(
     message: &'static Message,
     bytes: &'b [u8],
     depth: usize,
+    ids: Ids,
     items: &mut u32,
 ) -> Result<(), Wrong<'b>> {
     if depth == 0 {
@@ -153,7 +188,7 @@ fn walk<'b>(
                     && std::ptr::eq(inner, schema::attribute())
                     && is_plain_attribute(inside))
                 {
-                    walk(inner, inside, depth - 1, items)?;
+                    walk(inner, inside, depth - 1, ids, items)?;
                 }
                 true
             }
@@ -162,6 +197,12 @@ fn walk<'b>(
                     return Err((message, (text, UTF8)));
                 }
                 true
+            }
+            (Kind::Id, Field::Bytes(id)) if ids == Ids::Valid && !field.takes_id(id) => {
+                return Err((
+                    message,
+                    (id, "16 bytes in the ID of a trace, and 8 in that of a span"),
+                ));
             }
             (Kind::Bytes | Kind::Id, Field::Bytes(_))
             | (

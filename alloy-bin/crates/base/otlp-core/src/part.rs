@@ -41,6 +41,32 @@ pub fn otlp_part(batch: &OtlpBatch, from: u32, to: u32) -> OtlpBatch {
     )
 }
 
+/// Halves a message until each part `fits` or has one item, and returns the parts in their order. A part is made when it
+/// is asked for. Items that the consumers of a part drop are reported to the sender of the message.
+#[doc(hidden)]
+pub fn fitting_otlp_parts(
+    batch: &OtlpBatch,
+    fits: impl Fn(&OtlpBatch) -> bool,
+) -> impl Iterator<Item = OtlpBatch> {
+    let mut rest = vec![batch.clone()];
+    std::iter::from_fn(move || {
+        loop {
+            let part = rest.pop()?;
+            if part.items <= 1 || fits(&part) {
+                return Some(part);
+            }
+            let half = part.items / 2;
+            for (from, to) in [(half, part.items), (0, half)] {
+                rest.push(OtlpBatch {
+                    dropped: part.dropped.clone(),
+                    client: part.client,
+                    ..otlp_part(&part, from, to)
+                });
+            }
+        }
+    })
+}
+
 /// Returns the number of items in a message that was checked before.
 pub fn count_otlp_items(signal: Signal, body: &[u8]) -> u32 {
     items_in(schema::request(signal), body)

@@ -81,6 +81,11 @@ impl Message {
         self.fields.iter().any(leads_to_items)
     }
 
+    /// Returns true for the messages in an item that have IDs of their own.
+    pub(super) fn is_link_or_exemplar(&self) -> bool {
+        std::ptr::eq(self, &LINK) || std::ptr::eq(self, &EXEMPLAR)
+    }
+
     /// Returns the field with this name, in lowerCamelCase as the specification requires, or in
     /// snake_case as in the definition.
     pub(super) fn named(&self, name: &str) -> Option<&'static Field> {
@@ -99,6 +104,14 @@ impl Message {
             field.name == name || camel.eq(name.chars())
         };
         self.fields.iter().find(is)
+    }
+}
+
+impl Field {
+    /// Returns true if an ID is empty, or has the length that this field demands.
+    pub(super) fn takes_id(&self, id: &[u8]) -> bool {
+        let length = if self.name == "trace_id" { 16 } else { 8 };
+        id.is_empty() || id.len() == length
     }
 }
 

@@ -12,9 +12,11 @@ use std::time::{Duration, Instant};
 use super::exponential::Exponential;
 use super::milliseconds;
 
-/// The memory limit for the totals of all streams, in cells of eight bytes: 128 MiB are enough for
+/// The highest limit for the totals of all streams, in cells of eight bytes. This is enough for
 /// 600,000 sums, or for half as many histograms with ten buckets.
 const CELLS_MAX: usize = 16 << 20;
+/// The memory for a cell: half of the table may be empty.
+const CELL_BYTES: usize = 16;
 /// The size of a stream's entry in the table, without its numbers.
 const CELLS_OF_STREAM: usize = 24;
 
@@ -113,6 +115,8 @@ struct Stream {
 pub struct Deltas {
     streams: HashMap<u64, Stream>,
     cells: usize,
+    /// The limit, if it is not [`CELLS_MAX`].
+    cells_max: Option<usize>,
 }
 
 /// The changes that one message makes to the totals.
@@ -170,8 +174,10 @@ impl Deltas {
             }
             Some(before) if time_ns == before.last_ns => before.total.clone(),
             Some(before) => before.total.plus(delta),
-            None if self.cells + additions.cells + delta.cells() > CELLS_MAX => {
-                return Err("there are more streams of deltas than are added up");
+            None if self.cells + additions.cells + delta.cells()
+                > self.cells_max.unwrap_or(CELLS_MAX) =>
+            {
+                return Err("there is no memory for more streams of deltas");
             }
             None => delta,
         };
@@ -209,11 +215,24 @@ impl Deltas {
     pub fn forget(&mut self, now: Instant, age: Duration) {
         self.streams
             .retain(|_, stream| now.saturating_duration_since(stream.seen) <= age);
+        self.streams.shrink_to(2 * self.streams.len());
         self.cells = self
             .streams
             .values()
             .map(|stream| stream.total.cells())
             .sum();
+    }
+
+    /// Returns the memory of all streams.
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
+        self.cells * CELL_BYTES
+    }
+
+    /// Sets the memory above which new streams are refused.
+    #[doc(hidden)]
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.cells_max = Some(CELLS_MAX.min(bytes / CELL_BYTES));
     }
 
     /// Returns the number of streams.
@@ -253,7 +272,7 @@ mod tests {
         let refused = deltas.add(&mut additions, (2, 1), Total::Sum(1.0), now);
         assert_eq!(
             refused,
-            Err("there are more streams of deltas than are added up")
+            Err("there is no memory for more streams of deltas")
         );
         assert_eq!(
             deltas.add(&mut additions, (1, 2), Total::Sum(1.0), now),
