@@ -1,4 +1,5 @@
-//! Spans through `otelcol.exporter.loadbalancing` to two receivers, and from a client of Jaeger, to `otelcol.exporter.file`.
+//! Spans through `otelcol.exporter.loadbalancing` to two receivers, and from a client of Jaeger, to `otelcol.exporter.file`;
+//! and the WAL of tail sampling after a restart with less memory.
 #![cfg(feature = "otelcol")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,4 +162,72 @@ fn all_spans_of_a_trace_go_to_the_same_endpoint() {
     );
     let ended = agent.terminate(PATIENCE).expect("it ends");
     assert!(ended.success(), "{ended}: {}", agent.last_words(20));
+}
+
+#[test]
+fn a_log_with_more_traces_than_fit_into_memory_is_read_within_the_limit_and_loses_none() {
+    const LIMIT_BYTES: f64 = (8 << 20) as f64;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let addresses = free_addresses(2).expect("free ports");
+    let (config, file) = (
+        folder.path().join("config.alloy"),
+        folder.path().join("spans"),
+    );
+    let start = |limit: &str| {
+        let text = format!(
+            "otelcol.receiver.otlp \"in\" {{\nhttp {{\nendpoint = \"{}\"\n}}\noutput {{\ntraces = [otelcol.processor.tail_sampling.a.input]\n}}\n}}\n\
+             otelcol.processor.tail_sampling \"a\" {{\ndecision_wait = \"1h\"\n{limit}\npolicy {{\nname = \"a\"\ntype = \"always_sample\"\n}}\n\
+             output {{\ntraces = [otelcol.exporter.file.a.input]\n}}\n}}\notelcol.exporter.file \"a\" {{\npath = {:?}\n}}\n",
+            addresses[1],
+            file.display().to_string()
+        );
+        std::fs::write(&config, text).expect("a writable folder");
+        let flags = Flags {
+            config: config.clone(),
+            folder: folder.path().to_owned(),
+            name: "agent",
+            address: addresses[0],
+            join: &[],
+        };
+        let mut start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+        start.arguments.push("--memory.budget=16MiB".into());
+        let agent = Process::start(start).expect("it starts");
+        until("it is ready", [&agent], || agent.is_ready());
+        agent
+    };
+    let send = |trace: u64| {
+        let name = "a".repeat(200_000);
+        let body = format!(
+            r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{{"traceId":"{trace:032x}","name":"{name}"}}]}}]}}]}}"#
+        );
+        post(
+            addresses[1],
+            "/v1/traces",
+            "application/json",
+            body.as_bytes(),
+        ) == "200"
+    };
+    let held_bytes = |agent: &Process| -> f64 {
+        let page = agent.get("/metrics").expect("it answers");
+        let line = page
+            .lines()
+            .find(|line| line.starts_with("alloy_otelcol_processor_tail_sampling_bytes"));
+        line.and_then(|line| line.rsplit(' ').next()?.parse().ok())
+            .expect("the metric")
+    };
+    let mut agent = start("maximum_total_size_bytes = \"1GiB\"");
+    assert!((1..=TRACES).all(send));
+    assert!(held_bytes(&agent) > 2.0 * LIMIT_BYTES);
+    agent.kill().expect("it runs");
+
+    let mut agent = start("");
+    until("it takes spans again", [&agent], || {
+        assert!(held_bytes(&agent) <= LIMIT_BYTES);
+        send(TRACES + 1)
+    });
+    assert!(held_bytes(&agent) <= LIMIT_BYTES);
+    agent.terminate(PATIENCE).expect("it ends");
+    let text = std::fs::read_to_string(&file).expect("the file");
+    assert_eq!(text.matches("traceId").count() as u64, TRACES + 1);
+    assert_eq!(read(&file).len() as u64, TRACES + 1);
 }

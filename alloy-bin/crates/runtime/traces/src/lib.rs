@@ -39,3 +39,9 @@ pub use policy::{Policy, Rule, Trace, trace_id_threshold};
 pub use sampler::{TailSampler, WasOwner};
 pub use sharing::{Owner, Shared, input};
 pub use trace_id::TraceId;
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::sampler::LaterMarks;
+}

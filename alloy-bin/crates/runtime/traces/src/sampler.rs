@@ -8,6 +8,8 @@ use bytes::Bytes;
 
 use self::absent::Absent;
 pub use self::absent::WasOwner;
+#[doc(hidden)]
+pub use self::replay::LaterMarks;
 use crate::kept::{Kept, Record};
 use crate::metrics::{Limits, Outcome, PolicyMetrics, SamplerMetrics};
 use crate::moving::State;
@@ -110,6 +112,12 @@ impl TailSampler {
         }
     }
 
+    /// Changes the limit for the size of all traces.
+    #[doc(hidden)]
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.limits.bytes_max = bytes;
+    }
+
     /// Returns true if a message of this size has room.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.fits(bytes) && self.undecided.len() < self.limits.traces_max
@@ -125,8 +133,9 @@ impl TailSampler {
                 .saturating_add(self.limits.bytes_max / 4)
     }
 
-    /// A message always fits if there is nothing else.
-    fn fits(&self, bytes: usize) -> bool {
+    /// Returns true if a message of this size is within the limit of bytes. It always is if there is nothing else.
+    #[doc(hidden)]
+    pub fn fits(&self, bytes: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= self.limits.bytes_max
     }
 
@@ -137,7 +146,7 @@ impl TailSampler {
             self.metrics.early[0] += 1;
         }
         while !self.fits(bytes)
-            && self.outgoing_bytes + bytes <= self.limits.bytes_max
+            && (self.outgoing_bytes == 0 || self.outgoing_bytes + bytes <= self.limits.bytes_max)
             && self.decide_first(now, report)
         {
             self.metrics.early[1] += 1;

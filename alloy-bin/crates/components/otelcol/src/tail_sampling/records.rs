@@ -6,10 +6,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use alloy_delivery::{Journal, Piece, StoredRecord};
+use alloy_delivery::{Journal, Piece};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp_core::{check_otlp, otlp_part};
-use alloy_traces::{Entry, MARK_BYTES, Record, State, TailSampler, marks_of};
+use alloy_traces::{Entry, MARK_BYTES, State, marks_of};
 
 const SPANS: u64 = 1;
 const MARKS: u64 = 2;
@@ -79,20 +79,15 @@ pub(super) fn of_entries(entries: &[Entry]) -> Vec<Piece> {
         .collect()
 }
 
-/// Adds a record of the log to the sampler.
-pub(super) fn replay(sampler: &mut TailSampler, now: Instant, found: StoredRecord) {
-    let StoredRecord { piece, end, hold } = found;
-    if piece.lane == MARKS {
-        return sampler.replay_marks(&piece.body);
-    }
+/// Returns true for a record with marks. The others have spans.
+pub(super) fn has_marks(piece: &Piece) -> bool {
+    piece.lane == MARKS
+}
+
+/// Returns the spans of a record, and the time when they arrived.
+pub(super) fn spans(piece: &Piece, now: Instant) -> Option<(OtlpBatch, Instant)> {
     let age = Duration::from_millis(u64::try_from(now_ms() - piece.newest_ms).unwrap_or_default());
     // The log has checked that these are the bytes that were written.
-    if let Ok(spans) = check_otlp(Signal::Traces, piece.body) {
-        sampler.replay(
-            now,
-            now.checked_sub(age).unwrap_or(now),
-            &spans,
-            &Record { end, hold },
-        );
-    }
+    let spans = check_otlp(Signal::Traces, piece.body.clone()).ok()?;
+    Some((spans, now.checked_sub(age).unwrap_or(now)))
 }

@@ -11,9 +11,14 @@ use alloy_traces::{Limits, Policy};
 /// The smallest limit for all traces. By default, a message has up to 20 MiB.
 const BYTES_MAX_LEAST: ByteSize = ByteSize(32 << 20);
 
+/// The limit for all traces if none is set and there is enough memory.
+pub(super) const BYTES_MAX_DEFAULT: usize = 512 << 20;
+
 /// The arguments beside the block `output`.
 pub(crate) struct Settings {
     pub(crate) limits: Limits,
+    /// True if the limit for all traces is not set, and follows the memory.
+    pub(crate) follows_memory: bool,
     pub(crate) policies: Vec<Policy>,
     pub(crate) sharing: Sharing,
     /// True if senders wait while there is no room. Otherwise, the oldest traces are decided early.
@@ -36,7 +41,8 @@ impl Decode for Settings {
             body.error_at("num_traces", "must be above zero");
         }
         let trace_bytes_max: usize = body.optional("maximum_trace_size_bytes", 0);
-        let bytes_max = body.optional("maximum_total_size_bytes", ByteSize(512 << 20));
+        let set_bytes_max: Option<ByteSize> = body.optional("maximum_total_size_bytes", None);
+        let bytes_max = set_bytes_max.unwrap_or(ByteSize(BYTES_MAX_DEFAULT as u64));
         if bytes_max < BYTES_MAX_LEAST {
             body.error_at(
                 "maximum_total_size_bytes",
@@ -73,6 +79,7 @@ impl Decode for Settings {
         };
         Settings {
             limits,
+            follows_memory: set_bytes_max.is_none(),
             blocks: body.optional("block_on_overflow", false),
             drops_pending: body.optional("drop_pending_traces_on_shutdown", false),
             sharing: body.block("clustering").unwrap_or_default(),

@@ -12,6 +12,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::metrics::collect;
+use super::replay::Replay;
+use super::settings::BYTES_MAX_DEFAULT;
 use super::{Settings, records};
 use crate::otlp::Output;
 use crate::ottl::Complaints;
@@ -20,9 +22,16 @@ use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
 use alloy_ownership::Sharing;
+use alloy_system::internal::StateShare;
 use alloy_traces::{
     Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved,
 };
+
+const DECIDED_EARLY: alloy_component::Fault = alloy_component::Fault::warning(
+    "Traces decided early",
+    "traces were decided before their time, because there was no room for more",
+    "Raise the limit that was reached, or lower `decision_wait`.",
+);
 
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(200);
@@ -41,6 +50,8 @@ const RETRY_WAIT: Duration = Duration::from_millis(500);
 const WAITING_PATIENCE: Duration = Duration::from_secs(2);
 /// The time for which they wait when the component stops. Then they stay in the log for the next start.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
+/// The time for which new spans wait while the log is read after a restart. Then they are refused.
+const REPLAY_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The traces of a component, and their way in and out.
 pub(crate) struct TraceBuffer {
@@ -55,10 +66,17 @@ pub(crate) struct TraceBuffer {
     room: Notify,
     /// Notified when a sampled trace may be there.
     sampled: Notify,
+    /// Cancelled when all records of the log are read.
+    replayed: CancellationToken,
 }
 
 struct State {
     sampler: TailSampler,
+    replay: Replay,
+    /// Set if the limit for all traces follows the memory.
+    memory: Option<StateShare>,
+    /// The numbers of early decisions that were reported.
+    reported_early: [u64; 2],
     phase: Phase,
     output: Output,
     blocks: bool,
@@ -70,6 +88,32 @@ struct State {
 }
 
 impl State {
+    /// Lets the limit for all traces follow the memory that other components leave.
+    fn follow_memory(&mut self) {
+        if let Some(memory) = &mut self.memory {
+            follow_memory(&mut self.sampler, memory);
+        }
+    }
+
+    /// Lists the problem if traces were decided early since the last call.
+    fn report_early_decisions(&mut self) {
+        let early = self.sampler.figures().early;
+        let before = std::mem::replace(&mut self.reported_early, early);
+        let bytes_limit = match self.memory {
+            Some(_) => "the memory limit (--memory.budget)",
+            None => "maximum_total_size_bytes",
+        };
+        for (index, limit) in ["num_traces", bytes_limit].into_iter().enumerate() {
+            let traces = early[index] - before[index];
+            if traces > 0 {
+                alloy_component::report(
+                    &DECIDED_EARLY,
+                    format_args!("{traces} because of {limit}"),
+                );
+            }
+        }
+    }
+
     /// Adds the spans that were left out since the last call to the component's account.
     fn count_left_out_spans(&mut self) {
         let metrics = self.sampler.figures();
@@ -79,6 +123,12 @@ impl State {
             discard(&Reason::filtered("not_sampled"), new, "");
         }
     }
+}
+
+fn follow_memory(sampler: &mut TailSampler, memory: &mut StateShare) {
+    let (_, bytes) = sampler.load();
+    memory.set(bytes);
+    sampler.set_bytes_max(BYTES_MAX_DEFAULT.min(memory.bytes_max()));
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -99,21 +149,30 @@ impl TraceBuffer {
     ) -> anyhow::Result<Self> {
         let Settings {
             limits,
+            follows_memory,
             policies,
             blocks,
             drops_pending,
             sharing,
         } = settings;
         let mut sampler = TailSampler::new(limits, policies);
-        let now = Instant::now();
+        let mut memory = follows_memory.then(StateShare::default);
+        let (now, mut replay) = (Instant::now(), Replay::default());
         let directory = context.storage.join("wal").join("undecided");
         if sharing == Sharing::Clustered && directory.exists() {
             // All members may have stopped. Then each log can have a part of any trace, and the others may start later.
             sampler.handle_failure(now, Box::new(|_| true));
         }
         let journal = Journal::open(&directory, &context.id, |found| {
-            records::replay(&mut sampler, now, found)
+            if let Some(memory) = &mut memory {
+                follow_memory(&mut sampler, memory);
+            }
+            replay.found(&mut sampler, now, found);
         })?;
+        let replayed = CancellationToken::new();
+        if replay.next_end().is_none() {
+            replayed.cancel();
+        }
         let traces = sampler.replayed(now, RETURN_WAIT);
         if traces > 0 {
             tracing::info!(
@@ -127,6 +186,9 @@ impl TraceBuffer {
             id: context.id.clone(),
             state: Mutex::new(State {
                 sampler,
+                replay,
+                memory,
+                reported_early: [0; 2],
                 phase: Phase::Open,
                 output,
                 blocks,
@@ -139,6 +201,7 @@ impl TraceBuffer {
             removal: context.removal.clone(),
             room: Notify::new(),
             sampled: Notify::new(),
+            replayed,
         })
     }
 
@@ -146,6 +209,7 @@ impl TraceBuffer {
     pub(crate) fn update(&self, settings: Settings, output: Output) {
         let Settings {
             limits,
+            follows_memory,
             policies,
             blocks,
             drops_pending,
@@ -153,6 +217,7 @@ impl TraceBuffer {
         } = settings;
         let mut state = self.state();
         state.sampler.update(limits, policies);
+        state.memory = follows_memory.then(|| state.memory.take().unwrap_or_default());
         (state.output, state.blocks, state.drops_pending) = (output, blocks, drops_pending);
         drop(state);
         self.complaints.clear();
@@ -168,7 +233,10 @@ impl TraceBuffer {
         let mut report = |condition: &str, mode: ErrorMode, fault: &Fault| {
             self.complaints.note(condition, mode, fault)
         };
-        let result = work(&mut self.state(), Instant::now(), &mut report);
+        let mut state = self.state();
+        state.follow_memory();
+        let result = work(&mut state, Instant::now(), &mut report);
+        drop(state);
         self.sampled.notify_one();
         result
     }
@@ -214,6 +282,7 @@ impl TraceBuffer {
                 state.sampler.decide_sampled(now, report);
             }
             if self.removal.is_announced() {
+                state.replay.give_up(u64::MAX, "the component was removed");
                 Vec::new()
             } else {
                 state.sampler.sampled_marks()
@@ -222,7 +291,48 @@ impl TraceBuffer {
         self.mark(&marks)
     }
 
+    /// Reads the records that had no room at the start. Traces are decided early as far as that needs their room.
+    async fn finish_replay(&self) {
+        let next_end = || self.state().replay.next_end();
+        while let Some(end) = next_end() {
+            let records = self.journal.read_again(end).unwrap_or_else(|error| {
+                tracing::error!(component_id = &*self.id, %error, "cannot read the WAL");
+                Vec::new()
+            });
+            if records.is_empty() {
+                self.state().replay.give_up(end, "the WAL cannot be read");
+            }
+            for record in &records {
+                while !self.with(|state, now, report| {
+                    state.replay.read(&mut state.sampler, now, record, report)
+                }) {
+                    self.tidy();
+                    let _ = tokio::time::timeout(TICK, self.room.notified()).await;
+                }
+            }
+            self.tidy();
+            tokio::task::yield_now().await;
+        }
+        self.state().sampler.postpone(Instant::now() + RETURN_WAIT);
+        self.replayed.cancel();
+    }
+
+    /// Waits a while until the log is read. New spans must not come before those in the log.
+    async fn wait_for_replay(&self) -> Result<(), ConsumeError> {
+        if self.replayed.is_cancelled() {
+            return Ok(());
+        }
+        let waited = tokio::time::timeout(REPLAY_PATIENCE, self.replayed.cancelled()).await;
+        waited.map_err(|_| ConsumeError::Full {
+            by: self.id.to_string(),
+            reason: "it is still reading the traces in its WAL".to_owned(),
+        })
+    }
+
     async fn decide(&self, shared: Option<&Shared>, stop: &CancellationToken) {
+        if !self.replayed.is_cancelled() {
+            stop.run_until_cancelled(self.finish_replay()).await;
+        }
         let mut checked = Instant::now();
         while !stop.is_cancelled() {
             let pause = std::mem::replace(&mut checked, Instant::now()).elapsed();
@@ -248,6 +358,7 @@ impl TraceBuffer {
         self.mark(&marks);
         self.journal.release();
         self.state().count_left_out_spans();
+        self.state().report_early_decisions();
         let waiting = self
             .state()
             .waiting
@@ -381,6 +492,7 @@ impl Consumer<OtlpBatch> for TraceBuffer {
             let output = self.state().output.clone();
             return output.offer(batch).await;
         }
+        self.wait_for_replay().await?;
         let pieces = records::of_spans(batch);
         loop {
             let room = self.room.notified();
@@ -441,6 +553,9 @@ impl Owner for TraceBuffer {
     }
 
     async fn adopt(&self, content: Bytes) -> Result<(), String> {
+        self.wait_for_replay()
+            .await
+            .map_err(|error| error.to_string())?;
         let entries = read_moved(&content)?;
         let pieces = records::of_entries(&entries);
         if self.state().phase == Phase::Closed {
@@ -455,6 +570,12 @@ impl Owner for TraceBuffer {
                 sampler.adopt(now, entries, record)
             })
             .await;
+        self.with(|state, now, report| {
+            // A leaving member may bring as many traces as there are here.
+            if !state.blocks && !state.sampler.fits(0) {
+                state.sampler.make_room(now, 0, report);
+            }
+        });
         kept.map_err(|error| error.to_string())
     }
 

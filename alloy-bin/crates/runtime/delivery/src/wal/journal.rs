@@ -107,6 +107,24 @@ impl Journal {
         }
     }
 
+    /// Reads some of the records that [`Journal::open`] has found again, from the one with this `end` on, and may wait for
+    /// the disk. The result has the `end` of each. A record that can no longer be read has no piece.
+    #[doc(hidden)]
+    pub fn read_again(&self, end: Position) -> anyhow::Result<Vec<(Position, Option<Piece>)>> {
+        let mut pieces = Vec::new();
+        for item in self.endpoint_log.read_now(end - 1)? {
+            let piece = match &item {
+                Item::Record(record) => Piece::decode(&record.payload).map(|(piece, _)| Piece {
+                    body: Bytes::copy_from_slice(&piece.body),
+                    ..piece
+                }),
+                Item::Gap(_) => None,
+            };
+            pieces.push((item.next(), piece));
+        }
+        Ok(pieces)
+    }
+
     /// Puts the pieces into the log without waiting for the disk. They are not safe before [`Journal::written`]
     /// returns. After an error, none of them is needed.
     pub fn stage(&self, pieces: &[Piece]) -> Result<Staged, Error> {

@@ -1,5 +1,6 @@
 //! The traces that an agent had under decision before its restart, as its log has them.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::TailSampler;
@@ -9,6 +10,24 @@ use crate::moving::State;
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::group_otlp;
 
+/// The marks that follow records of the log which had no room at the start.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct LaterMarks {
+    /// For each trace, the end of the last record whose spans are done.
+    ends: HashMap<TraceId, u64>,
+}
+
+impl LaterMarks {
+    /// Adds the marks of a record. `first_end` is the end of the first record that had no room.
+    pub fn add(&mut self, marks: &[u8], first_end: u64) {
+        for (_, id, end) in read_marks(marks).filter(|(.., end)| *end >= first_end) {
+            let known = self.ends.entry(id).or_default();
+            *known = end.max(*known);
+        }
+    }
+}
+
 impl TailSampler {
     /// Adds the spans of a record. It is called for all records in their order, with [`TailSampler::replay_marks`], and
     /// before anything else is added. `since` is the time when the spans arrived.
@@ -16,6 +35,32 @@ impl TailSampler {
         self.log_end = self.log_end.max(record.end);
         for (id, part) in group_otlp(spans, |_, id| TraceId::of(id)) {
             self.keep_part(now, since, id, part, record);
+        }
+    }
+
+    /// Adds the spans of a record that had no room before [`TailSampler::replayed`], except for those that are done.
+    ///
+    /// IMPORTANT: these records come in their order, and before any new spans. The mark of a decision covers all records up
+    /// to the last one that was added.
+    #[doc(hidden)]
+    pub fn replay_later(
+        &mut self,
+        now: Instant,
+        since: Instant,
+        spans: &OtlpBatch,
+        record: &Record,
+        marks: &LaterMarks,
+    ) {
+        self.log_end = self.log_end.max(record.end);
+        for (id, part) in group_otlp(spans, |_, id| TraceId::of(id)) {
+            if marks.ends.get(&id).is_some_and(|end| record.end <= *end) {
+                continue;
+            }
+            self.not_sampled.remove(id);
+            self.add_part(now, since, id, part, record);
+            if let Some(trace) = self.undecided.get_mut(&id) {
+                trace.may_have_duplicates = true;
+            }
         }
     }
 
