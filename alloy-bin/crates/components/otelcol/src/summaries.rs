@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::otlp::Output;
 use alloy_component::{Attempt, Context, Reason, discard};
 use alloy_formats::telemetry::{OtlpBatch, metrics};
+use alloy_system::internal::StateShare;
 
 const NO_ROOM: Reason = Reason::lost(
     "no_room",
@@ -46,8 +47,9 @@ metrics! {
     /// Messages with metrics that the consumers have not taken yet.
     #[derive(Default)]
     pub(crate) struct Summaries {
-        /// Held by the task that sends. Two of them would send the same message, and forget the next one.
-        turn: tokio::sync::Mutex<()>,
+        /// Held by the task that sends. Two of them would send the same message, and forget the next one. It has the
+        /// memory of the messages that wait beside the newest one, which counts with the series.
+        turn: tokio::sync::Mutex<StateShare>,
         waiting: Mutex<VecDeque<OtlpBatch>>,
         /// Data points that were dropped because the consumers had no room for too long.
         dropped: AtomicU64 = counter("alloy_otelcol_connector_dropped_points_total"),
@@ -55,20 +57,10 @@ metrics! {
 }
 
 impl Summaries {
-    /// Sends a new message, after those that are waiting. If there are too many, the oldest is dropped.
+    /// Sends a new message, after those that are waiting.
     pub(crate) async fn send(&self, new: Option<OtlpBatch>, output: &Output, id: &str) {
-        let _turn = self.turn.lock().await;
-        {
-            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-            waiting.extend(new);
-            if waiting.len() > WAITING_MAX
-                && let Some(oldest) = waiting.pop_front()
-            {
-                self.dropped
-                    .fetch_add(oldest.items.into(), Ordering::Relaxed);
-                discard(&NO_ROOM, oldest.items.into(), "");
-            }
-        }
+        let mut memory = self.turn.lock().await;
+        self.add(new, &mut memory);
         loop {
             let next = self
                 .waiting
@@ -76,7 +68,9 @@ impl Summaries {
                 .unwrap_or_else(PoisonError::into_inner)
                 .front()
                 .cloned();
-            let Some(next) = next else { return };
+            let Some(next) = next else {
+                return memory.set(0);
+            };
             // This may run in the task of a sender of spans, whose attempt does not apply to these metrics.
             if let Err(error) = Attempt::Repeatable.scope(output.offer(&next)).await {
                 tracing::warn!(problem = false, component_id = id, %error, "metrics of spans are sent later");
@@ -87,6 +81,23 @@ impl Summaries {
                 .unwrap_or_else(PoisonError::into_inner)
                 .pop_front();
         }
+    }
+
+    /// Adds a message, and drops the oldest ones if there are too many, or if there is no memory for them.
+    fn add(&self, new: Option<OtlpBatch>, memory: &mut StateShare) {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.extend(new);
+        let older = waiting.iter().rev().skip(1);
+        let mut bytes: usize = older.map(|message| message.body.len()).sum();
+        while (waiting.len() > WAITING_MAX || bytes > memory.bytes_max())
+            && let Some(oldest) = waiting.pop_front()
+        {
+            bytes -= oldest.body.len();
+            self.dropped
+                .fetch_add(oldest.items.into(), Ordering::Relaxed);
+            discard(&NO_ROOM, oldest.items.into(), "");
+        }
+        memory.set(bytes);
     }
 }
 
@@ -136,6 +147,19 @@ mod tests {
             summaries.send(message(2), &output, "a")
         );
         assert_eq!(*taker.taken.lock().unwrap(), [1, 2]);
+    }
+
+    #[test]
+    fn older_messages_wait_only_as_far_as_there_is_memory() {
+        let summaries = Summaries::default();
+        let mut memory = alloy_system::internal::StatePool::new(800).share();
+        for items in 1..=5 {
+            summaries.add(
+                Some(OtlpBatch::new(Signal::Metrics, vec![0; 300].into(), items)),
+                &mut memory,
+            );
+        }
+        assert_eq!(summaries.dropped.load(Ordering::Relaxed), 1 + 2);
     }
 
     #[tokio::test]

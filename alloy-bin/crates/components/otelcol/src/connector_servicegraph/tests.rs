@@ -142,3 +142,16 @@ fn requests_beyond_the_limit_are_counted() {
         ["3 shop stock - true"]
     );
 }
+
+#[test]
+fn requests_count_in_the_overflow_series_when_the_memory_is_used_up() {
+    let mut graph = graph("");
+    graph.room =
+        crate::spanmetrics::Room::within(alloy_system::internal::StatePool::new(30_000).share());
+    for client in 0..20 {
+        graph.add(&span(&client.to_string(), CALL));
+        graph.add(&span("server", ANSWER));
+    }
+    assert!(values(&graph, "traces_service_graph_request_total").len() <= 5);
+    assert!(print_otlp(&graph.metrics(9).unwrap()).contains("otel.metric.overflow"));
+}

@@ -241,3 +241,27 @@ fn the_last_message_has_the_totals_of_new_series() {
         .map(|point| point.split(' ').any(|word| word == "2"));
     assert_eq!(counts.collect::<Vec<_>>(), [false, true], "{calls:?}");
 }
+
+#[test]
+fn spans_count_in_the_overflow_series_when_the_memory_is_used_up() {
+    let pool = alloy_system::internal::StatePool::new(100_000);
+    let mut totals = totals("histogram {; explicit { }; }");
+    totals.room = crate::spanmetrics::Room::within(pool.share());
+    totals.sent(8);
+    let spans: Vec<String> = (0..300)
+        .map(|name| format!(r#"{{"name":"{name}"}},"#))
+        .collect();
+    let many = message(
+        Signal::Traces,
+        &SPANS.replace(r#""spans":["#, &format!(r#""spans":[{}"#, spans.concat())),
+    );
+    let account = alloy_component::Account::new("a".into(), Flow::Converts);
+    for time_ns in [9, 10] {
+        account.enter(|| totals.add(&many, time_ns));
+        totals.sent(time_ns);
+        assert!((20..60).contains(&totals.len()), "{}", totals.len());
+        assert!((80_000..=100_000).contains(&pool.used_bytes()));
+    }
+    assert!(print_otlp(&totals.metrics(11).unwrap()).contains("otel.metric.overflow"));
+    assert_eq!(account.problems().len(), 1);
+}

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
 use crate::spanmetrics::{
-    ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess,
+    ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table,
+    excess,
 };
 use crate::summaries::Instance;
 use alloy_component::{Reason, discard};
@@ -27,6 +28,8 @@ const STORE_FULL: Reason = Reason::lost(
 const SERIES_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 /// The largest number of pairs of services, with their dimensions.
 const SERIES_MAX: usize = 100_000;
+/// The memory of a pair, in histograms: it has two, and a counter or two.
+const SERIES_PER_PAIR: usize = 3;
 
 /// The requests between services.
 pub(crate) struct Graph {
@@ -38,6 +41,7 @@ pub(crate) struct Graph {
     failed: Table,
     of_servers: Table,
     of_clients: Table,
+    pub(crate) room: Room,
     pub(crate) counts: GraphMetrics,
 }
 
@@ -68,6 +72,7 @@ impl Graph {
             failed,
             of_servers,
             of_clients,
+            room: Room::default(),
             counts,
         }
     }
@@ -189,11 +194,18 @@ impl Graph {
         self.tables()
             .into_iter()
             .for_each(|table| table.forget(SERIES_AGE_MAX, now));
+        self.room
+            .set(SERIES_PER_PAIR * self.series_size().of_all(&self.totals));
     }
 
     /// Handles that the totals were sent.
     pub(crate) fn sent(&mut self) {
         self.tables().into_iter().for_each(Table::sent);
+        self.room.report();
+    }
+
+    fn series_size(&self) -> SeriesSize {
+        SeriesSize::new(&self.settings.buckets, 0)
     }
 
     fn tables(&mut self) -> [&mut Table; 4] {
@@ -218,11 +230,12 @@ impl Graph {
                 key.extend([name.as_bytes(), &[0], value.to_text().as_bytes(), &[0]].concat());
                 key
             });
+        let bytes = SERIES_PER_PAIR * self.series_size().of_one(key.len());
         let instance = self.instance.of_member();
-        let is_short = excess(&key) == 0
-            || self.totals.has(&key)
-            || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
-        let has_room = self.totals.len() < SERIES_MAX && is_short;
+        let is_short =
+            excess(&key) == 0 || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
+        let has_room = self.totals.has(&key)
+            || self.totals.len() < SERIES_MAX && is_short && self.room.admit(bytes);
         self.totals
             .series(&key, has_room, now, instance, attributes)
             .0

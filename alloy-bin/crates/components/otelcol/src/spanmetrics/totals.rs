@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
 use super::histogram::Histogram;
+use super::room::{Room, SeriesSize};
 use super::series::{
     ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Series, Start,
     Table, excess, overflow,
@@ -36,6 +37,7 @@ pub(crate) struct Totals {
     series: usize,
     /// The bytes that count for [`LONG_KEYS_BYTES_MAX`].
     long_bytes: usize,
+    pub(crate) room: Room,
     /// With deltas, the time at which a series was last sent.
     times: HashMap<Key, u64>,
 }
@@ -72,6 +74,7 @@ impl Totals {
             resources: HashMap::new(),
             series: 0,
             long_bytes: 0,
+            room: Room::default(),
             times: HashMap::new(),
         }
     }
@@ -99,6 +102,7 @@ impl Totals {
                 self.add_span(item, &service, now);
             }
         });
+        self.room.report();
     }
 
     fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: ArrivalTime) {
@@ -108,12 +112,18 @@ impl Totals {
             resources,
             series,
             long_bytes,
+            room,
             ..
         } = self;
+        let (counter_size, histogram_size) = sizes(settings);
         let mut key = resource_key(item.resource, &settings.resource_key);
         // Each resource has a series at least, so this limits their number, too.
         let has_room = resources.contains_key(&key)
-            || *series < SERIES_MAX && admit(long_bytes, excess_of_resource(item.resource.iter()));
+            || *series < SERIES_MAX && {
+                let bytes = bytes_of_resource(item.resource.iter());
+                admit(long_bytes, bytes.saturating_sub(RESOURCE_BYTES))
+                    && room.admit(counter_size.of_one(bytes))
+            };
         if !has_room {
             OVERFLOW.clone_into(&mut key);
         }
@@ -154,10 +164,16 @@ impl Totals {
                     settings.series_max
                 };
                 let key = span.key(more, around);
-                let excess = excess(&key);
-                let has_room = before < limit
-                    && *series < SERIES_MAX
-                    && (excess == 0 || table.has(&key) || admit(long_bytes, excess));
+                let size = if has_duration {
+                    histogram_size
+                } else {
+                    counter_size
+                };
+                let has_room = table.has(&key)
+                    || before < limit
+                        && *series < SERIES_MAX
+                        && admit(long_bytes, excess(&key))
+                        && room.admit(size.of_one(key.len()));
                 let (found, fits) = table.series(&key, has_room, now, instance.as_deref(), || {
                     span.attributes(more, around)
                 });
@@ -315,25 +331,35 @@ impl Totals {
             resources.retain(|_, resource| resource.seen >= first);
         }
         (self.series, self.long_bytes) = (0, 0);
+        let ((counter_size, histogram_size), mut bytes) = (sizes(settings), 0);
         for resource in resources.values_mut() {
-            self.long_bytes += excess_of_resource(
-                resource
-                    .attributes
-                    .iter()
-                    .map(|(name, value)| (name.as_str(), value)),
-            );
-            for table in [
-                &mut resource.calls,
-                &mut resource.durations,
-                &mut resource.events,
+            let attributes = resource.attributes.iter();
+            let resource_bytes =
+                bytes_of_resource(attributes.map(|(name, value)| (name.as_str(), value)));
+            self.long_bytes += resource_bytes.saturating_sub(RESOURCE_BYTES);
+            bytes += counter_size.of_one(resource_bytes);
+            for (table, size) in [
+                (&mut resource.calls, counter_size),
+                (&mut resource.durations, histogram_size),
+                (&mut resource.events, counter_size),
             ] {
                 table.sent();
                 table.forget(settings.series_age_max, now);
                 self.series += table.len();
                 self.long_bytes += table.long_bytes();
+                bytes += size.of_all(table);
             }
         }
+        self.room.set(bytes);
     }
+}
+
+/// Returns the sizes of the series of a counter, and of those of the histogram.
+fn sizes(settings: &Settings) -> (SeriesSize, SeriesSize) {
+    (
+        SeriesSize::new(&Buckets::None, settings.exemplars_max),
+        SeriesSize::new(&settings.buckets, settings.exemplars_max),
+    )
 }
 
 /// Adds the excess of a long key to `long_bytes`. Returns false if there is no room for it.
@@ -343,14 +369,14 @@ fn admit(long_bytes: &mut usize, excess: usize) -> bool {
     fits
 }
 
-/// Returns the bytes by which the attributes of a resource exceed [`RESOURCE_BYTES`].
-fn excess_of_resource<'a, 'b: 'a>(
+/// Returns the size of a resource's attributes.
+fn bytes_of_resource<'a, 'b: 'a>(
     attributes: impl Iterator<Item = (&'a str, &'a AnyValue<'b>)>,
 ) -> usize {
     let bytes = attributes.map(|(name, value)| {
         size_of::<(String, AnyValue<'_>)>() + name.len() + value.to_text().len()
     });
-    bytes.sum::<usize>().saturating_sub(RESOURCE_BYTES)
+    bytes.sum()
 }
 
 /// Returns the values of the attributes that identify a resource: those with the given names, or all.
