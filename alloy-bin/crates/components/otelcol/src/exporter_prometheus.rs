@@ -25,6 +25,7 @@ use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
 use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use crate::otlp::DebugMetrics;
+use crate::screening::Screening;
 use alloy_component::{
     Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, MetricsReceiver,
     OtelConsumer, discard_otlp, export,
@@ -33,8 +34,11 @@ use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
     Collect, Lanes, OtlpBatch, Page, SampleBatch, Signal, metrics, shared_lane, write_metrics,
 };
+use alloy_otlp_core::internal::fitting_otlp_parts;
 use alloy_otlp_core::{Deltas, PrometheusOptions, Resource, Translated, Writer};
 use alloy_ownership::Sharing;
+use alloy_system::internal::StateShare;
+use alloy_system::memory::Budget;
 
 /// The arguments of `otelcol.exporter.prometheus`.
 pub struct Arguments {
@@ -98,6 +102,11 @@ impl Decode for Arguments {
 /// processed in order, because receivers require this order and because deltas have to be summed in
 /// it.
 const STRIPES: usize = 64;
+/// The largest part of a message that is converted at once, unless a 64th of the memory budget is less. Histograms become
+/// about 15 times as large, and the conversion of a resource ends at 128 MiB.
+const PART_BYTES_MAX: usize = 4 << 20;
+/// The number of points up to which a part is not halved. Each half repeats the resource, which may be most of the message.
+const PART_POINTS_MIN: u32 = 1000;
 
 /// The component `otelcol.exporter.prometheus`.
 pub struct ExporterPrometheus {
@@ -115,12 +124,20 @@ struct Share {
     writer: Writer,
 }
 
+/// The progress within a message.
+struct Progress {
+    /// True if the message is converted in parts.
+    has_parts: bool,
+    /// True if the receivers have got samples of it.
+    is_begun: bool,
+}
+
 /// The state of the resources that are processed one after the other.
 #[derive(Default)]
 struct Stripe {
     known_series: Lanes<KnownSeries>,
     collisions: Lanes<Collisions>,
-    /// In a cluster, the latest timestamp of each resource, by the hash of its attributes.
+    /// In a cluster and for large messages, the latest timestamp of each resource, by the hash of its attributes.
     latest_ms: Lanes<i64>,
 }
 
@@ -152,6 +169,7 @@ metrics! {
         gc_frequency: Mutex<Duration>,
         stripes: [tokio::sync::Mutex<Stripe>; STRIPES],
         deltas: RwLock<Deltas>,
+        deltas_memory: Mutex<StateShare>,
         /// Samples made of metrics and taken by the receivers.
         samples: AtomicU64 = counter("alloy_otelcol_exporter_prometheus_samples_total"),
         /// Data points that can't be said in Prometheus.
@@ -165,14 +183,29 @@ impl Bridge {
             now, gc_frequency, ..
         }: Arguments,
     ) -> Self {
-        Bridge {
+        let bridge = Bridge {
             now: Mutex::new(now),
             gc_frequency: Mutex::new(gc_frequency),
             stripes: std::array::from_fn(|_| tokio::sync::Mutex::default()),
             deltas: RwLock::default(),
+            deltas_memory: Mutex::default(),
             samples: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
-        }
+        };
+        bridge.change_deltas(|_| ());
+        bridge
+    }
+
+    /// Changes the totals, and lets their limit follow the memory that other components leave.
+    fn change_deltas(&self, change: impl FnOnce(&mut Deltas)) {
+        let mut deltas = self.deltas.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut deltas);
+        let mut memory = self
+            .deltas_memory
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        memory.set(deltas.bytes());
+        deltas.set_bytes_max(memory.bytes_max());
     }
 
     fn now(&self) -> ActiveSettings {
@@ -230,9 +263,33 @@ impl Bridge {
 
     /// Converts metrics, and passes the samples to the receivers. `share` is `None` if no other agent has these series.
     async fn write(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
+        let screening = Screening::of(batch);
+        let part_bytes = PART_BYTES_MAX.min(Budget::shared().bytes() / 64);
+        let fits =
+            |part: &OtlpBatch| part.body.len() <= part_bytes || part.items <= PART_POINTS_MIN;
+        let mut progress = Progress {
+            has_parts: !fits(screening.sound()),
+            is_begun: false,
+        };
+        let mut result = Ok(());
+        for part in fitting_otlp_parts(screening.sound(), fits) {
+            result = result.and(self.write_part(&part, share, &mut progress).await);
+            if result.is_err() && Attempt::current() != Attempt::Last {
+                break;
+            }
+        }
+        screening.finish(result)
+    }
+
+    async fn write_part(
+        &self,
+        batch: &OtlpBatch,
+        share: Option<Share>,
+        progress: &mut Progress,
+    ) -> Result<(), ConsumeError> {
         let writer = share.map_or(Writer::Single, |share| share.writer);
         let ActiveSettings { options, next } = self.now();
-        let (mut dropped, mut reason, mut is_begun) = (0, "", false);
+        let (mut dropped, mut reason) = (0, "");
         let (attempt, mut result) = (Attempt::current(), Ok(()));
         for (index, mut resource) in Resource::all(&batch.body).enumerate() {
             if let Some(share) = share {
@@ -253,8 +310,10 @@ impl Bridge {
                 &mut known_series,
                 &was_read,
             );
-            if share.is_some() && stripe.is_late(&resource, &translated.samples) {
-                // The connectors of all members send the same resources. Their series differ, except for these.
+            let may_repeat = share.is_some() || progress.has_parts;
+            if may_repeat && stripe.is_late(&resource, &translated.samples) {
+                // The connectors of all members, and the parts of a message, have the same resources. Their series differ,
+                // except for these.
                 let options = PrometheusOptions {
                     target_info: false,
                     scope_info: false,
@@ -281,13 +340,13 @@ impl Bridge {
             let mut taken = Ok(());
             if !translated.samples.is_empty() {
                 let samples = &translated.samples;
-                taken = match (is_begun, share, attempt) {
+                taken = match (progress.is_begun, share, attempt) {
                     (false, ..) | (.., Attempt::Last) => next.hand_on(samples).await,
                     (true, None, _) => next.complete(samples).await,
                     // If the reserve is full too, another member writes the same samples.
                     (true, Some(_), _) => Attempt::Committed.scope(next.hand_on(samples)).await,
                 };
-                is_begun = true;
+                progress.is_begun = true;
                 if was_read.load(Ordering::Relaxed) {
                     known_series.was_read();
                 }
@@ -302,11 +361,9 @@ impl Bridge {
             }
             self.samples
                 .fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
-            if !translated.additions.is_empty() {
-                self.deltas
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .commit(translated.additions);
+            // A stream may have been dropped because of a limit that is out of date.
+            if !translated.additions.is_empty() || translated.dropped > 0 {
+                self.change_deltas(|deltas| deltas.commit(translated.additions));
             }
             dropped += translated.dropped;
             reason = if reason.is_empty() {
@@ -370,12 +427,9 @@ impl Component for ExporterPrometheus {
                 .await
                 .is_err()
             {
-                let mut deltas = self
-                    .bridge
-                    .deltas
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner);
-                deltas.forget(Instant::now(), self.bridge.age());
+                let age = self.bridge.age();
+                self.bridge
+                    .change_deltas(|deltas| deltas.forget(Instant::now(), age));
             }
         };
         let following = async {

@@ -28,6 +28,7 @@ pub mod receiver_loki;
 pub mod receiver_otlp;
 pub mod receiver_prometheus;
 pub mod receiver_zipkin;
+mod screening;
 mod servicegraph;
 mod spanmetrics;
 pub mod storage_file;

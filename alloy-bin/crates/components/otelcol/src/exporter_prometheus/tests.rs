@@ -185,3 +185,74 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
     );
     assert_eq!(bridge.samples.load(Ordering::Relaxed), 12);
 }
+
+fn bridge_to(next: Vec<MetricsReceiver>) -> Bridge {
+    let mut arguments: Arguments = crate::test_tools::decode("forward_to = []").unwrap();
+    arguments.now.next = Fanout::new(next);
+    Bridge::new(arguments)
+}
+
+/// Returns a message with a metric of this type, and these points.
+fn of_points(kind: &str, points: &[String]) -> OtlpBatch {
+    let text = format!(
+        r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{{"name":"m","{kind}":
+        {{"aggregationTemporality":1,"isMonotonic":true,"dataPoints":[{}]}}}}]}}]}}]}}"#,
+        points.join(",")
+    );
+    otlp_from_json(Signal::Metrics, text.as_bytes(), usize::MAX).expect("valid")
+}
+
+fn point(id: &str, time_ns: u64, more: &str) -> String {
+    format!(
+        r#"{{"attributes":[{{"key":"id","value":{{"stringValue":"{id}"}}}}],"timeUnixNano":"{time_ns}",{more}}}"#
+    )
+}
+
+#[tokio::test]
+async fn a_resource_that_becomes_more_than_the_limit_of_one_conversion_is_converted_in_parts() {
+    let buckets = format!(
+        r#""explicitBounds":{:?},"bucketCounts":{:?}"#,
+        Vec::from_iter(1..17),
+        [0; 17]
+    );
+    let points: Vec<String> = (0..4000)
+        .map(|id| point(&format!("{id:02000}"), 1_000_000, &buckets))
+        .collect();
+    let (bridge, batch) = (bridge_to(Vec::new()), of_points("histogram", &points));
+    bridge.consume(&batch).await.unwrap();
+    assert_eq!(batch.dropped.so_far(), (0, String::new()));
+    assert_eq!(bridge.samples.load(Ordering::Relaxed), 4000 * 18);
+}
+
+#[tokio::test]
+async fn a_delta_from_the_future_does_not_block_its_stream() {
+    let script = Arc::new(Script::default());
+    let bridge = bridge_to(vec![script.clone()]);
+    for (time_ns, dropped) in [(u64::MAX / 2, 1), (1_000_000, 0)] {
+        let batch = of_points("sum", &[point("a", time_ns, r#""asInt":3"#)]);
+        bridge.consume(&batch).await.unwrap();
+        assert_eq!(batch.dropped.so_far().0, dropped);
+    }
+    assert_eq!(*script.taken.lock().unwrap(), [(String::new(), 3.0)]);
+}
+
+#[tokio::test]
+async fn streams_of_deltas_follow_the_memory_that_others_leave() {
+    let (bridge, pool) = (
+        bridge_to(Vec::new()),
+        alloy_system::internal::StatePool::new(16_000),
+    );
+    let mut other = pool.share();
+    other.set(10_000);
+    *bridge.deltas_memory.lock().unwrap() = pool.share();
+    let points: Vec<String> = (0..100)
+        .map(|id| point(&id.to_string(), 1_000_000, r#""asInt":1"#))
+        .collect();
+    for streams in [10, 35] {
+        bridge.change_deltas(|_| ());
+        let batch = of_points("sum", &points);
+        bridge.consume(&batch).await.unwrap();
+        assert_eq!(batch.dropped.so_far().0, 100 - streams);
+        other.set(0);
+    }
+}

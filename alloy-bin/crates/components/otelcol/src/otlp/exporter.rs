@@ -9,6 +9,7 @@ use http::Uri;
 use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
+use crate::screening::Screening;
 use alloy_component::{
     ConsumeError, Consumer, Context, ExportType, Health, Reason, Removal, discard_otlp, export,
 };
@@ -290,8 +291,10 @@ impl Sink for Exporter {
     }
 
     async fn store(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+        let screening = Screening::of(batch);
+        let batch = screening.sound();
         if batch.items == 0 {
-            return Ok(());
+            return screening.finish(Ok(()));
         }
         let mut pieces = self.pieces(batch).await;
         pieces.retain(|piece| {
@@ -302,7 +305,8 @@ impl Sink for Exporter {
             }
             fits
         });
-        self.all
+        let taken = self
+            .all
             .store(&self.id, |log| {
                 if Signal::ALL[log] == batch.signal {
                     &pieces
@@ -310,7 +314,8 @@ impl Sink for Exporter {
                     &[]
                 }
             })
-            .await
+            .await;
+        screening.finish(taken)
     }
 
     fn collect(&self, page: &mut Page) {

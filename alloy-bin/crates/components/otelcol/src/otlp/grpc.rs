@@ -183,7 +183,9 @@ async fn message(
         GrpcProtocol::Jaeger => jaeger::read_protobuf(&plain, memory),
     };
     Ok((
-        Ingest::decode(read, message, compression, bytes_max, &mut memory).await?,
+        ingest
+            .decode(read, message, compression, bytes_max, &mut memory)
+            .await?,
         memory,
     ))
 }

@@ -232,7 +232,9 @@ pub(super) async fn take(
     let mut items = 0;
     let result = async {
         let (body, mut memory) = ingest.read(body, bytes_max, settings.read_timeout).await?;
-        let mut batch = Ingest::decode(read, body, compression, bytes_max, &mut memory).await?;
+        let mut batch = ingest
+            .decode(read, body, compression, bytes_max, &mut memory)
+            .await?;
         items = batch.items;
         batch.client = client_of(&head.extensions);
         memory

@@ -10,16 +10,22 @@ use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 
 use super::Output;
-use alloy_component::ConsumeError;
+use alloy_component::{Attempt, ConsumeError};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
-use alloy_otlp_core::{check_otlp, expanded_otlp_bytes, otlp_expands_beyond, otlp_from_json};
+use alloy_otlp_core::internal::{Expansion, fitting_otlp_parts};
+use alloy_otlp_core::{check_received_otlp, otlp_from_json};
 use alloy_server::{BodyError, count_refusal, read_body, request_reservation, unpack_body};
 use alloy_system::memory::{Budget, Reservation, Shortage};
 use hyper::StatusCode;
 
 /// The copies of a message that are reserved while it is read: with repaired texts, or in another encoding.
 const READ_COPIES: usize = 3;
+/// The limit for what the items of a message share, counted once for each item: 8,192 items with a resource of 32 KiB. This
+/// limits the work of the components that copy a resource into each item.
+const REPEATED_BYTES_MAX: usize = 256 << 20;
+/// The most memory for such copies at once, unless a quarter of the budget is less.
+const SHARED_BYTES_MAX: usize = 256 << 20;
 /// Time after which a client may retry if the reason takes a while to change, such as a full log or
 /// a component that is starting.
 const LATER: Duration = Duration::from_secs(5);
@@ -162,6 +168,7 @@ impl Ingest {
     /// Decompresses a message, reads it with `read`, and reserves what the consumers need for it. `read` reserves what it
     /// needs beyond three copies of the message.
     pub(super) async fn decode(
+        &self,
         read: impl Fn(Bytes, &mut Reservation) -> Result<OtlpBatch, Refusal>,
         body: Bytes,
         compression: Compression,
@@ -173,12 +180,50 @@ impl Ingest {
             memory.add(plain.len() * READ_COPIES)?;
             let batch = read(plain, memory)?;
             // Only the body and the batch are left.
-            memory.resize(
-                (body.len() + batch.body.len()).saturating_add(expanded_otlp_bytes(&batch)),
-            )?;
+            let needed = self.memory_for(&batch)?;
+            memory.resize(needed.saturating_add(body.len() + batch.body.len()))?;
             Ok(batch)
         };
         memory.decode(decode).await
+    }
+
+    /// Returns the memory that the consumers may need for a message.
+    fn memory_for(&self, batch: &OtlpBatch) -> Result<usize, Refusal> {
+        let expansion = Expansion::of(batch.signal, &batch.body, usize::MAX);
+        if expansion.repeated_bytes > REPEATED_BYTES_MAX {
+            return Err(Refusal::TooLarge(format!(
+                "the attributes that the items share have more than {REPEATED_BYTES_MAX} bytes, counted once for each item; send less at once"
+            )));
+        }
+        Ok(expansion.own_bytes + expansion.shared_bytes().min(self.shared_bytes_max()))
+    }
+
+    fn shared_bytes_max(&self) -> usize {
+        SHARED_BYTES_MAX.min(self.budget.bytes() / 4)
+    }
+
+    /// Passes a message on: in parts, if there is too little memory to copy what its items share into each of them.
+    async fn offer(&self, output: &Output, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+        let fits = |part: &OtlpBatch| {
+            Expansion::of(part.signal, &part.body, usize::MAX).shared_bytes()
+                <= self.shared_bytes_max()
+        };
+        let next = output.of(batch.signal);
+        if Attempt::current() == Attempt::Last {
+            let mut result = Ok(());
+            for part in fitting_otlp_parts(batch, fits) {
+                result = result.and(next.hand_on(&part).await);
+            }
+            return result;
+        }
+        for (index, part) in fitting_otlp_parts(batch, fits).enumerate() {
+            // After a refusal of a later part, the sender would repeat the first one, too.
+            match index {
+                0 => next.hand_on(&part).await?,
+                _ => next.complete(&part).await?,
+            }
+        }
+        Ok(())
     }
 
     /// Passes the batch to the consumers. `Ok` means that they have accepted it, and contains the
@@ -208,7 +253,7 @@ impl Ingest {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        match tokio::time::timeout(patience, output.offer(batch)).await {
+        match tokio::time::timeout(patience, self.offer(&output, batch)).await {
             Ok(Ok(())) => {
                 let (items, reason) = batch.dropped.so_far();
                 // Two consumers may have dropped the same item.
@@ -290,14 +335,21 @@ pub(super) fn read_otlp(
     bytes_max: usize,
     memory: &Reservation,
 ) -> Result<OtlpBatch, Refusal> {
-    match encoding {
+    let memory_max = memory.bytes_max();
+    let body = match encoding {
         // A large message that can never fit is not worth its check.
         Encoding::Protobuf
-            if !memory.is_light() && otlp_expands_beyond(signal, &plain, memory.bytes_max()) =>
+            if !memory.is_light()
+                && Expansion::of(signal, &plain, memory_max).own_bytes > memory_max =>
         {
-            Err(Shortage::TooLarge(memory.bytes_max()).into())
+            return Err(Shortage::TooLarge(memory_max).into());
         }
-        Encoding::Protobuf => check_otlp(signal, plain).map_err(Refusal::malformed),
-        Encoding::Json => otlp_from_json(signal, &plain, bytes_max).map_err(Refusal::malformed),
-    }
+        Encoding::Protobuf => plain,
+        Encoding::Json => {
+            otlp_from_json(signal, &plain, bytes_max)
+                .map_err(Refusal::malformed)?
+                .body
+        }
+    };
+    check_received_otlp(signal, body).map_err(Refusal::malformed)
 }

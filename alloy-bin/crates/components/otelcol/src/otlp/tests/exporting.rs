@@ -301,3 +301,24 @@ async fn both_ends_know_each_other_by_their_certificates() {
         unknown.task.abort();
     }
 }
+
+#[tokio::test]
+async fn flawed_items_of_any_component_are_left_out_and_the_others_arrive() {
+    let (receiver, folder) = (receiver("", "").await, tempfile::tempdir().unwrap());
+    let running = exporter(&receiver, Dialect::OtlpGrpc, "", folder.path());
+    let text = r#"{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"name":"g","gauge":{"dataPoints":[
+        {"timeUnixNano":"9000000000000000000"},{"exemplars":[{"spanId":"01"}]},{"timeUnixNano":"1"}]}}]}]}]}"#;
+    let batch = crate::test_tools::message(Signal::Metrics, text);
+    running.exporter.consume(&batch).await.unwrap();
+    assert_eq!(batch.dropped.so_far().0, 2);
+    let taken = || {
+        receiver
+            .script
+            .taken
+            .lock()
+            .unwrap()
+            .first()
+            .map(|batch| batch.items)
+    };
+    until_async("the sound point arrives", [], || taken() == Some(1)).await;
+}

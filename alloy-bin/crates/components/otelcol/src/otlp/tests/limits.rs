@@ -154,3 +154,51 @@ async fn a_client_without_credentials_is_a_stranger() {
         "0"
     );
 }
+
+/// Returns a message with empty log records that share an attribute of this size.
+fn sharing(records: usize, bytes: usize) -> Bytes {
+    let attributes = format!(
+        r#"[{{"key":"a","value":{{"stringValue":"{}"}}}}]"#,
+        "a".repeat(bytes)
+    );
+    let records = vec!["{}"; records].join(",");
+    let text = format!(
+        r#"{{"resourceLogs":[{{"resource":{{"attributes":{attributes}}},"scopeLogs":[{{"logRecords":[{records}]}}]}}]}}"#
+    );
+    crate::test_tools::message(Signal::Logs, &text).body
+}
+
+#[tokio::test]
+async fn a_message_whose_items_share_much_is_passed_on_in_parts_up_to_a_limit() {
+    let receiver = receiver("", "").await;
+    *receiver.script.drops.lock().unwrap() = 1;
+    let answer = post(&receiver, &[PROTOBUF], sharing(8192, 30_000)).await;
+    assert_eq!(answer.head.status(), 200);
+    let parts = std::mem::take(&mut *receiver.script.taken.lock().unwrap());
+    assert_eq!(parts.iter().map(|part| part.items).sum::<u32>(), 8192);
+    for part in &parts {
+        assert!(alloy_otlp_core::expanded_otlp_bytes(part) < MEMORY_BYTES / 2);
+        assert!(part.client.is_some());
+    }
+    assert_eq!(parts[0].dropped.so_far().0, parts.len() as u64);
+    let answer = post(&receiver, &[PROTOBUF], sharing(8192, 33_000)).await;
+    assert_eq!(answer.head.status(), 413);
+}
+
+#[tokio::test]
+async fn an_id_of_a_wrong_length_is_refused_in_each_protocol() {
+    let receiver = receiver("", "").await;
+    let text =
+        r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"traceId":"0102030405060708"}]}]}]}"#;
+    let body = crate::test_tools::message(Signal::Logs, text).body;
+    let json = ("content-type", "application/json");
+    assert_eq!(post(&receiver, &[json], text).await.head.status(), 400);
+    assert_eq!(
+        post(&receiver, &[PROTOBUF], body.clone())
+            .await
+            .head
+            .status(),
+        400
+    );
+    assert_eq!(call(&receiver, &[], 0, &body).await.code(), "3");
+}
