@@ -11,6 +11,7 @@ mod config_decoding;
 mod config_evaluation;
 mod discovery_to_delivery;
 mod doctor;
+mod ends_of_series;
 mod every_component;
 mod fallback;
 mod fan_out;

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, Event, Group, Handover, Hint, Incoming, Lease, NodeName, Version, View,
+    Cluster, Event, Group, Handover, Hint, Incoming, Lease, Membership as _, NodeName, Version,
+    View,
 };
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
@@ -409,6 +410,37 @@ impl Keeper {
             .handover
             .state(key)
             .map(|(version, _)| version)
+    }
+
+    /// Returns the first member other than this one among the key's successor and owner. It gets the copies of the state
+    /// while the key runs here.
+    #[doc(hidden)]
+    pub fn heir(&self, key: u64) -> Option<String> {
+        let me = self.core.cluster.get()?.0.me().clone();
+        let status = self.core.lock().handover.status(key)?;
+        let mut members = [status.successor, status.owner].into_iter().flatten();
+        members
+            .find(|name| *name != me)
+            .map(|name| name.to_string())
+    }
+
+    /// Returns true if this member is the key's owner or successor.
+    #[doc(hidden)]
+    pub fn may_inherit(&self, key: u64) -> bool {
+        let me = self
+            .core
+            .cluster
+            .get()
+            .map(|(cluster, _)| cluster.me().clone());
+        let status = self.core.lock().handover.status(key);
+        me.is_some() && status.is_some_and(|status| status.owner == me || status.successor == me)
+    }
+
+    /// Returns the newest state of a key that this member knows. It may be the copy of another member's state.
+    #[doc(hidden)]
+    pub fn state(&self, key: u64) -> Option<Bytes> {
+        let (_, state) = self.core.lock().handover.state(key)?;
+        Some(state)
     }
 
     /// Returns false if another member may have taken over the key, because this one was stalled or cut off. Check it

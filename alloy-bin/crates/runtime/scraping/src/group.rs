@@ -8,6 +8,11 @@ use super::group_text::{GroupText, TextWriter};
 use super::page::{LabelsOf, Line, Reading};
 use alloy_formats::SharedValues;
 use alloy_formats::telemetry::{KnownSamples, SampleBatch, SeriesId};
+use alloy_system::internal::StateShare;
+
+/// The memory of a line: its hash, its fingerprint, and a usual share of the compressed text.
+pub(super) const LINE_BYTES: usize = HASH_BYTES + 8;
+const HASH_BYTES: usize = 16;
 
 /// Series of one target. Their places are those of the page's series, followed by those that the agent writes itself.
 pub(super) struct Group {
@@ -31,6 +36,7 @@ pub(super) struct Lines {
     /// The number of series.
     pub(super) series: usize,
     pub(super) text: GroupText,
+    _memory: StateShare,
 }
 
 impl Group {
@@ -98,6 +104,16 @@ impl Group {
         })
     }
 
+    /// Appends the result of [`Group::write_lines`] as a zstd frame.
+    pub(super) fn write_frame(&self, out: &mut Vec<u8>) {
+        if self.ended.is_empty() {
+            return out.extend_from_slice(self.lines.text.frame());
+        }
+        let mut text = TextWriter::default();
+        text.push(|page| self.write_lines(page));
+        out.extend_from_slice(text.finish().frame());
+    }
+
     /// Appends a line for each series of the page that goes on.
     pub(super) fn write_lines(&self, page: &mut Vec<u8>) {
         let mut has_ended = vec![false; self.len()];
@@ -119,17 +135,25 @@ impl Group {
 impl Lines {
     /// Returns these lines, or the equal ones of another target. `text` follows from the first `series` of them.
     pub(super) fn shared(all: Vec<Line>, series: usize, text: TextWriter) -> Arc<Self> {
-        let known = all_lines().get(&(&all, series));
-        if let Some(known) = known.filter(|known| *known.all == all && known.series == series) {
+        if let Some(known) = Lines::known(&all, series) {
             return known;
         }
+        let (text, mut memory) = (text.finish(), StateShare::default());
+        memory.set(all.len() * HASH_BYTES + text.frame().len());
         let lines = Arc::new(Lines {
             all: all.into(),
             series,
-            text: text.finish(),
+            text,
+            _memory: memory,
         });
         all_lines().insert(&(&lines.all, series), &lines);
         lines
+    }
+
+    /// Returns the equal lines of any target.
+    pub(super) fn known(all: &[Line], series: usize) -> Option<Arc<Self>> {
+        let known = all_lines().get(&(all, series))?;
+        (*known.all == *all && known.series == series).then_some(known)
     }
 
     /// Passes the series to `visit` part by part. They end with the agent's own series of the given names.

@@ -64,6 +64,11 @@ impl TextWriter {
 }
 
 impl GroupText {
+    /// Returns the compressed text.
+    pub(super) fn frame(&self) -> &[u8] {
+        &self.frame
+    }
+
     /// Returns true if the text has several parts.
     pub(super) fn is_long(&self) -> bool {
         self.bytes > WHOLE_BYTES_MAX

@@ -16,6 +16,10 @@ const FORMATS: [Format; 3] = [
 ];
 const GZIP: u8 = 0;
 const SNAPPY: u8 = 1;
+/// Any number of zstd frames. Earlier versions cannot read these, so only the copies for a crash have them.
+const ZSTD: u8 = 2;
+/// The first bytes of a page in Prometheus text that consists of zstd frames.
+pub(super) const ZSTD_HEAD: [u8; 2] = [ZSTD, 0];
 
 /// Compresses a page in Prometheus text: with snappy, which is fast, or else with gzip. `None`: it has `bytes_max` bytes or more even so.
 pub(super) fn pack(page: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
@@ -42,6 +46,7 @@ pub(super) fn unpack<R>(
         // No limit is needed: the page was within the limit when it was received.
         GZIP => read(&mut Body::gzip(bytes, usize::MAX), format),
         SNAPPY => read(&mut Body::plain(&decompress(bytes)?), format),
+        ZSTD => read(&mut Body::plain(&zstd::decode_all(bytes).ok()?), format),
         _ => None,
     }
 }

@@ -4,14 +4,17 @@
 //! Groups that are mostly ended, or too many small ones, are *retired*: their lines count as new on the next page. Series
 //! are compared by the fingerprints of their labels whenever lines come and go, so this changes no sample.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use super::body::Body;
-use super::group::{Group, Lines};
+use super::group::{Group, LINE_BYTES, Lines};
 use super::handed_page;
+use super::owed_markers::OwedMarkers;
 use super::page::{Counts, Exemplars, Found, FoundSamples, NewSeries, Reading, State};
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{KnownSamples, Metadata, STALE_NAN, SampleBatch};
+use alloy_system::internal::StatePool;
 
 /// A group with fewer lines is small: it does not fill a record of the log.
 const SMALL_LINES: usize = 384;
@@ -22,7 +25,7 @@ const CALM_PAGES: u8 = 32;
 
 /// The series of a target.
 #[derive(Default)]
-pub(super) struct KnownSeries {
+pub(crate) struct KnownSeries {
     /// The oldest comes first.
     groups: Vec<Group>,
     metadata: Option<Arc<Vec<Metadata>>>,
@@ -31,6 +34,7 @@ pub(super) struct KnownSeries {
     calm_pages: u8,
     /// The last page of the previous owner, until it is read.
     inherited: Option<Box<[u8]>>,
+    owed: Option<Box<OwedMarkers>>,
 }
 
 /// The samples of a scrape, before the values of the agent's own series are known.
@@ -87,6 +91,64 @@ impl KnownSeries {
             None
         } else {
             handed_page::pack(&page, bytes_max)
+        }
+    }
+
+    /// Returns the series for the member that takes over if this one fails, in a format that [`KnownSeries::inherit`] reads.
+    /// Series that would take more than `bytes_max` bytes are left out.
+    pub(super) fn copy(&self, bytes_max: usize) -> Vec<u8> {
+        let mut copy = handed_page::ZSTD_HEAD.to_vec();
+        for group in &self.groups {
+            if copy.len() + group.lines.text.frame().len() <= bytes_max {
+                group.write_frame(&mut copy);
+            }
+        }
+        copy
+    }
+
+    /// Returns a number that changes when series come or go.
+    pub(super) fn revision(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for group in &self.groups {
+            (group.id, group.ended.len()).hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    /// Refuses a page that has more lines than the last one, if there is no memory to keep them.
+    pub(super) fn check_room(&self, found: &Found, pool: &StatePool) -> anyhow::Result<()> {
+        let NewSeries { lines, dropped, .. } = &found.new;
+        if found.new.is_empty() {
+            return Ok(());
+        }
+        let states = found.known.iter().flat_map(|known| &known.states);
+        let known = states.filter(|state| **state == State::Found).count();
+        let (before, now) = (self.lines(), known + lines.len() + dropped.len());
+        let has_room = now <= before
+            || now * LINE_BYTES <= pool.bytes_max_for(before * LINE_BYTES)
+            || Lines::known(&[lines.as_slice(), dropped].concat(), lines.len()).is_some();
+        anyhow::ensure!(
+            has_room,
+            "there is no memory to keep the {now} series of the page: components may keep {} bytes in all; raise the memory limit (--memory.budget)",
+            pool.bytes()
+        );
+        Ok(())
+    }
+
+    /// Notes the markers of a batch that the receivers have refused.
+    pub(super) fn owe_markers(&mut self, refused: &SampleBatch) {
+        OwedMarkers::add(&mut self.owed, refused);
+    }
+
+    /// Moves these markers to `markers`, except for those of series that the `newest` batch has.
+    pub(super) fn add_owed_markers(
+        &mut self,
+        newest: &SampleBatch,
+        time_ms: i64,
+        markers: &mut SampleBatch,
+    ) {
+        if let Some(owed) = self.owed.take() {
+            owed.write(newest, time_ms, markers);
         }
     }
 
@@ -176,14 +238,18 @@ impl KnownSeries {
         let known = self.groups.iter().map(FoundSamples::none).collect();
         let (groups, ..) = self.end_missing(known, None, &mut NewSeries::default(), reading);
         self.groups.clear();
-        Followed {
+        let mut markers = Followed {
             groups,
             own: None,
             metadata: self.metadata.take(),
             samples: 0,
             added: 0,
         }
-        .into_batch(&[], reading)
+        .into_batch(&[], reading);
+        if let Some(owed) = self.owed.take() {
+            owed.write(&markers.clone(), reading.time_ms, &mut markers);
+        }
+        markers
     }
 
     /// Ends the series that the page does not have in their groups, and the agent's own unless they are in the group `own`.

@@ -19,6 +19,7 @@
 //! | `group.rs` | series that came together, which similar targets share |
 //! | `group_text.rs` | the compressed lines of a group |
 //! | `handed_page.rs` | the series of the last page, for the next owner |
+//! | `owed_markers.rs` | the staleness markers that receivers have refused |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
@@ -40,6 +41,7 @@ mod in_flight;
 mod inflate;
 mod known_series;
 mod metrics;
+mod owed_markers;
 mod page;
 mod policy;
 mod schedule;

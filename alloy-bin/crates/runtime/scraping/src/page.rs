@@ -109,10 +109,6 @@ pub(super) struct Counts {
     pub(super) repeated: usize,
 }
 
-/// Maximum distance of a sample's time into the future. Receivers refuse later samples, and some of them then refuse
-/// everything that follows. Prometheus has the same limit.
-const AHEAD_MS_MAX: i64 = 10 * 60 * 1000;
-
 /// The parameters for reading a page.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {

@@ -1,12 +1,15 @@
 //! Scrapes this member's share of a component's targets in their slots, each with its own settings,
 //! and passes the samples of each page on.
 
+mod copies;
+mod duplicates;
 mod fallback;
+mod farewells;
 mod options;
 mod pace;
 mod successors;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,15 +21,18 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
+use self::copies::Copies;
 use self::fallback::{Failures, Fallback};
+use self::farewells::Farewells;
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
 use self::successors::Successors;
+use crate::known_series::KnownSeries;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
-use alloy_ownership::{Fact, Shard, Sharing, Turn, ZoneLabels};
+use alloy_ownership::{Fact, Origin, Shard, Sharing, Turn, ZoneLabels};
 use alloy_system::internal::BoxFuture;
 
 /// The targets of one component.
@@ -44,6 +50,9 @@ pub struct Scraper {
     running: AtomicUsize,
     moved: AtomicU64,
     removal: Removal,
+    farewells: Farewells,
+    /// Set if other members can share the targets.
+    copies: Option<Arc<Copies>>,
 }
 
 /// All targets of the component, including those that other members scrape.
@@ -55,6 +64,16 @@ pub struct Plan {
     /// The interval at which this member tries to scrape targets that other members scrape for it.
     /// `None`: `fallback` is off.
     pub fallback: Option<Duration>,
+}
+
+impl Plan {
+    /// Returns the lanes of the targets. Targets with the same lane write the same series.
+    fn lanes(&self) -> HashSet<u64> {
+        self.targets
+            .values()
+            .map(|(spec, _)| spec.labels.lane())
+            .collect()
+    }
 }
 
 /// The settings, the receivers and the HTTP client for scraping a target.
@@ -114,7 +133,10 @@ impl Scraper {
                     .collect(),
             )
         }));
+        let is_shared = sharing == Sharing::Clustered && context.ownership.has_cluster();
         Ok(Scraper {
+            copies: is_shared.then(|| Arc::new(Copies::new(context, shard.keeper()))),
+            farewells: Farewells::default(),
             shard,
             id: context.id.clone(),
             slots: open_slots(&context.storage)?,
@@ -150,8 +172,10 @@ impl Scraper {
     }
 
     /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
-    pub fn adopt_with_zones(&self, plan: Plan, zones: Vec<(u64, Arc<str>)>) {
+    pub fn adopt_with_zones(&self, mut plan: Plan, mut zones: Vec<(u64, Arc<str>)>) {
         let begin = Instant::now();
+        duplicates::remove(&mut plan);
+        zones.retain(|(key, _)| plan.targets.contains_key(key));
         let names: Vec<_> = plan
             .targets
             .values()
@@ -173,7 +197,19 @@ impl Scraper {
     }
 
     fn run_boxed(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
-        Box::pin(self.scrape_share(stop))
+        let copying = async {
+            match &self.copies {
+                Some(copies) => copies.run(self).await,
+                None => std::future::pending().await,
+            }
+        };
+        Box::pin(async move {
+            tokio::select! {
+                () = self.scrape_share(stop) => {}
+                () = self.farewells.repeat(self) => {}
+                () = copying => {}
+            }
+        })
     }
 
     async fn scrape_share(&self, stop: CancellationToken) {
@@ -209,14 +245,17 @@ impl Scraper {
                     // The turn may come from a plan whose notification has not been seen yet.
                     successors.follow(self, &mut targets).await;
                     match turn {
-                        Turn::Start { key, state, .. } => {
-                            let states = state.map(decode).into_iter().chain(successors.take(key));
+                        Turn::Start { key, state, origin } => {
+                            let inherited = self.inherit(key, state, origin);
+                            let states = std::iter::once(inherited).chain(successors.take(key));
                             let before = states.max_by_key(|before| before.done_ms);
                             self.begin(&mut targets, key, before.unwrap_or_default());
                         }
                         Turn::Stop { key } => match targets.remove(&key) {
                             Some(running) => {
                                 running.stop.cancel();
+                                // A late copy of the previous owner must not end the series a second time.
+                                self.take_copy(key);
                                 stopping.spawn(alloy_component::inherit(async move { (key, ended(running.task.await)) }));
                             }
                             None => self.shard.stopped(key, None),
@@ -283,6 +322,31 @@ impl Scraper {
             .filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
     }
 
+    /// Returns the state with which a target starts. After a failure of its owner, the series come from their copy.
+    fn inherit(&self, key: u64, state: Option<Bytes>, origin: Origin) -> Before {
+        let mut before = state.map(decode).unwrap_or_default();
+        let copy = self.take_copy(key);
+        if origin == Origin::Handed {
+            return before;
+        }
+        if let (Series::Unknown, Some(copy)) = (&before.series, copy) {
+            before.series = Series::Handed(copy);
+        }
+        if let (Some(done_ms), Some((_, way))) =
+            (&mut before.done_ms, self.current().targets.get(&key))
+            && origin == Origin::Replica
+            && *done_ms > crate::now_ms()
+        {
+            // The owner's clock was ahead, and it may have taken one more slot than its state tells.
+            *done_ms += way.settings.interval.as_millis() as i64;
+        }
+        before
+    }
+
+    fn take_copy(&self, key: u64) -> Option<Bytes> {
+        self.copies.as_ref()?.take(key)
+    }
+
     /// Starts scraping a target, if the plan still contains it.
     fn begin(&self, targets: &mut HashMap<u64, RunningTarget>, key: u64, before: Before) {
         let plan = self.current();
@@ -315,14 +379,19 @@ impl Scraper {
             .fallback
             .map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
         let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
+        let copies = self.copies.clone();
         let taken = move |slot_ms: i64,
                           Outcome {
                               error,
                               duration,
                               samples,
                           }: Outcome,
-                          refusal: Option<ConsumeError>| {
+                          refusal: Option<ConsumeError>,
+                          series: &KnownSeries| {
             keep.update_state(key, encode(slot_ms, &[]));
+            if let Some(copies) = &copies {
+                copies.note(key, series);
+            }
             keep.note_samples(key, samples + own_series, interval);
             if refusal.is_some() {
                 keep.report_refusal();
@@ -398,7 +467,7 @@ impl Scraper {
     /// Completes the stop of a target: ends its series if the target was removed permanently, and
     /// answers the shard.
     async fn finish(&self, key: u64, ended: Option<Ended>) {
-        self.forget_slot(key);
+        self.forget(key);
         let ended = self.end_if_removed(key, ended).await;
         if let Some(slot_ms) = ended.as_ref().and_then(|ended| ended.last_slot_ms)
             && self.current().targets.contains_key(&key)
@@ -423,7 +492,11 @@ impl Scraper {
             .stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
     }
 
-    fn forget_slot(&self, key: u64) {
+    /// Removes the slot and the copy of a target that has stopped here.
+    fn forget(&self, key: u64) {
+        if let Some(copies) = &self.copies {
+            copies.withdraw(key);
+        }
         if let Err(error) = self.slots.forget(key) {
             tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
         }
@@ -442,11 +515,10 @@ impl Scraper {
 
     /// Sends the staleness markers of a target that was removed permanently, unless they were sent before.
     async fn end_series(&self, ended: &mut Ended) {
-        if ended.may_end_series()
-            && !std::mem::replace(&mut ended.has_markers, true)
-            && let Err(error) = self.current().receivers.offer(&ended.farewell()).await
-        {
-            tracing::debug!(component_id = &*self.id, %error, "the end of a target's series was refused");
+        if ended.may_end_series() && !std::mem::replace(&mut ended.has_markers, true) {
+            self.farewells
+                .offer(self, ended.lane(), ended.farewell())
+                .await;
         }
     }
 }

@@ -93,6 +93,38 @@ impl Slots {
         now_ms.min(self.after(slot_ms) - 2)
     }
 
+    /// Returns the time of a scrape's samples, if this member's clock gives `own_ms`, and `earliest_ms` is the first time
+    /// that follows the target's last samples. The latter is ahead if the clock of the previous owner was, or if this clock
+    /// was set back. Receivers would refuse `own_ms` then.
+    pub(crate) fn stamp(self, own_ms: i64, earliest_ms: i64) -> Stamp {
+        let is_behind = (1..=LEAD_MS_MAX).contains(&earliest_ms.saturating_sub(own_ms));
+        if !is_behind {
+            return Stamp {
+                time_ms: own_ms,
+                done_ms: self.last(own_ms),
+                next_earliest_ms: self.after(own_ms),
+            };
+        }
+        // The clock gains a quarter of each interval. Meanwhile `rate()` is a third too high.
+        let step_ms = self.interval_ms - self.interval_ms / 4;
+        Stamp {
+            time_ms: earliest_ms,
+            done_ms: earliest_ms,
+            next_earliest_ms: earliest_ms + step_ms,
+        }
+    }
+
+    /// Returns the time of the staleness markers for a target whose last slot was `done_ms`, on whichever clock. It is never
+    /// that of a slot: if the target comes back, its next owner writes another value for that time.
+    pub(crate) fn end(self, done_ms: i64, now_ms: i64) -> i64 {
+        let before_next_ms = self.after(done_ms) - 1;
+        if done_ms > now_ms {
+            before_next_ms
+        } else {
+            now_ms.min(before_next_ms)
+        }
+    }
+
     /// Milliseconds between two slots.
     pub fn interval_ms(self) -> i64 {
         self.interval_ms
@@ -107,6 +139,19 @@ pub struct Begin {
     /// Number of slots before it that no owner took.
     pub missed: i64,
 }
+
+/// The time of a scrape's samples, and its consequences for the next scrape.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Stamp {
+    pub(crate) time_ms: i64,
+    /// The time that counts as the last slot. The next owner stamps its samples from the slot after it on.
+    pub(crate) done_ms: i64,
+    pub(crate) next_earliest_ms: i64,
+}
+
+/// The furthest that timestamps stay ahead of the clock: half of what receivers take. A clock that was more wrong is not
+/// followed.
+const LEAD_MS_MAX: i64 = alloy_formats::telemetry::AHEAD_MS_MAX / 2;
 
 const SLOT_SEED: u64 = 0x51_0735;
 
@@ -200,6 +245,28 @@ mod tests {
             "a clock that is far off does not stop the target"
         );
     }
+
+    #[test]
+    fn timestamps_grow_after_a_move_between_any_clocks_and_return_to_the_slots() {
+        for lead_ms in [-30_000, 0, 700, 3_000, 30_000, 290_000] {
+            let slots = Slots::new(3, 2_000);
+            let mut last_ms = slots.last(1_000_000 + lead_ms);
+            let mut earliest_ms = slots.after(last_ms);
+            let mut slot_ms = slots.begin(Some(last_ms), 1_000_000).slot_ms;
+            for _ in 0..600 {
+                let stamp = slots.stamp(slot_ms, earliest_ms);
+                assert!(stamp.time_ms >= last_ms + 1_500, "{lead_ms}");
+                assert!(slots.after(stamp.done_ms) > stamp.time_ms, "{lead_ms}");
+                (last_ms, earliest_ms) = (stamp.time_ms, stamp.next_earliest_ms);
+                slot_ms = slots.after(slot_ms);
+            }
+            assert_eq!(slots.after(last_ms), slot_ms, "{lead_ms}");
+            assert_eq!(slots.last(last_ms), last_ms, "{lead_ms}");
+        }
+        let very_wrong = Slots::new(3, 2_000).stamp(1_000, 3_600_000);
+        assert_eq!(very_wrong.time_ms, 1_000);
+    }
+
     #[test]
     fn a_scrape_that_is_late_by_more_than_a_hundredth_has_its_own_time() {
         let check = |interval_ms, late_ms, expected_ms| {

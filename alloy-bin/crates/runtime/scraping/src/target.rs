@@ -16,12 +16,13 @@ use super::page::{Counts, Found, Reading};
 use super::schedule::{Clocks, DueSlot, Schedule, Step, now_ms, past_full_ms};
 use super::settings::Settings;
 use super::shared_target::{Discard, SharedTarget};
-use super::slots::Slots;
+use super::slots::{Slots, Stamp};
 use super::spec::Spec;
 use alloy_component::{ConsumeError, Fanout, Fault, Reason, discard, report};
 use alloy_formats::telemetry::{SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
 use alloy_ownership::Keeper;
+use alloy_system::internal::StatePool;
 use alloy_system::memory::Reservation;
 
 const AHEAD: Reason = Reason::lost(
@@ -112,6 +113,11 @@ impl Ended {
         self.scraper.farewell(self.ended_ms)
     }
 
+    /// Returns the lane of the target's labels.
+    pub(crate) fn lane(&self) -> u64 {
+        self.scraper.spec.labels.lane()
+    }
+
     /// Returns false if this member cannot tell that the series have ended, because it was stalled or is cut off.
     pub(crate) fn may_end_series(&self) -> bool {
         self.scraper
@@ -178,13 +184,13 @@ pub fn live(
         settings,
         shared,
         before,
-        move |slot_ms, outcome, _| taken(slot_ms, outcome),
+        move |slot_ms, outcome, _, _| taken(slot_ms, outcome),
         stop,
     )
 }
 
 /// Does the same as [`live`]. With a [`Keeper`], the members of a cluster share the target. `taken` also gets the error
-/// if the receivers have refused the samples.
+/// if the receivers have refused the samples, and the target's series.
 ///
 /// Tens of thousands of these futures may wait, so all values are made before the first wait: the future would keep
 /// the arguments, too.
@@ -198,7 +204,7 @@ pub(crate) fn live_with(
         Option<Keeper>,
     ),
     before: Before,
-    taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
+    taken: impl Fn(i64, Outcome, Option<ConsumeError>, &KnownSeries) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
     let (fetcher, receivers, metrics, keeper) = shared;
@@ -218,6 +224,7 @@ pub(crate) fn live_with(
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let mut last_slot_ms = done_ms;
     let mut last_time_ms = done_ms;
+    let mut earliest_ms = done_ms.map_or(i64::MIN, |done_ms| slots.after(done_ms));
     async move {
         while let Some(DueSlot {
             slot_ms,
@@ -248,8 +255,13 @@ pub(crate) fn live_with(
                 .fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
-            match Box::pin(scraper.scrape(time_ms, &stop)).await {
+            match Box::pin(scraper.scrape(slots.stamp(time_ms, earliest_ms).time_ms, &stop)).await {
                 Ok((outcome, refusal)) => {
+                    let Stamp {
+                        time_ms,
+                        done_ms,
+                        next_earliest_ms,
+                    } = slots.stamp(time_ms, earliest_ms);
                     if let Some(passed_ms) =
                         last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
                     {
@@ -257,8 +269,9 @@ pub(crate) fn live_with(
                             .metrics
                             .interval(scraper.settings.interval, Duration::from_millis(passed_ms));
                     }
-                    (last_slot_ms, last_time_ms) = (Some(slot_ms), Some(time_ms));
-                    taken(slot_ms, outcome, refusal);
+                    (last_slot_ms, last_time_ms) = (Some(done_ms), Some(time_ms));
+                    earliest_ms = next_earliest_ms;
+                    taken(done_ms, outcome, refusal, &scraper.series);
                 }
                 Err(Discard::Repeat) => continue,
                 Err(Discard::Skip) => {
@@ -268,12 +281,8 @@ pub(crate) fn live_with(
             }
             schedule.done(slot_ms, Clocks::read());
         }
-        // The end is after the last sample and never in a slot: if the target comes back, its next
-        // owner writes another value for the time of the slot.
         let ended_ms = match (last_slot_ms, last_time_ms) {
-            (Some(slot_ms), Some(time_ms)) => {
-                now_ms().min(slots.after(slot_ms) - 1).max(time_ms + 1)
-            }
+            (Some(slot_ms), Some(time_ms)) => slots.end(slot_ms, now_ms()).max(time_ms + 1),
             _ => now_ms(),
         };
         if scraper
@@ -290,6 +299,19 @@ pub(crate) fn live_with(
             scraper,
         }
     }
+}
+
+/// Creates the staleness markers of a shared target that has ended together with its owner. `copy` has its series.
+pub(crate) fn farewell_of_copy(
+    spec: &Spec,
+    settings: &Settings,
+    copy: &[u8],
+    at_ms: i64,
+) -> SampleBatch {
+    let mut batch = KnownSeries::inherit(copy).end_all(reading(spec, settings, at_ms));
+    batch.set_lane(shared_lane(spec.labels.lane()));
+    batch.set_source(spec.key);
+    batch
 }
 
 /// Waits until a running scrape has to end because its target is stopped.
@@ -407,6 +429,10 @@ impl TargetScraper {
                 [duration.as_secs_f64(), up, body_bytes],
             );
             let refusal = self.receivers.offer(&batch).await.err();
+            match refusal {
+                Some(_) => self.series.owe_markers(&batch),
+                None => self.send_owed_markers(&batch, time_ms).await,
+            }
             (refusal, samples, batch.len())
         };
         let (refusal, samples, offered) = match &memory {
@@ -436,6 +462,17 @@ impl TargetScraper {
             },
             refusal,
         ))
+    }
+
+    /// Sends the markers of batches that were refused, after the receivers have taken one again.
+    async fn send_owed_markers(&mut self, taken: &SampleBatch, time_ms: i64) {
+        let mut markers = SampleBatch::new(self.lane());
+        self.series.add_owed_markers(taken, time_ms, &mut markers);
+        // Receivers expect the series of the last page under the target's own key.
+        markers.set_source(!self.spec.key);
+        if !markers.is_empty() && self.receivers.offer(&markers).await.is_err() {
+            self.series.owe_markers(&markers);
+        }
     }
 
     /// Compares the page with the last one. Returns a batch with its samples, the markers and the agent's own series, and
@@ -523,11 +560,11 @@ impl TargetScraper {
                 anyhow::ensure!(page.page_bytes == 0, error);
                 Ok(reading.format)
             })?;
-            Ok((
-                self.series
-                    .read(page, Reading { format, ..reading }, counts)?,
-                page.page_bytes,
-            ))
+            let found = self
+                .series
+                .read(page, Reading { format, ..reading }, counts)?;
+            self.series.check_room(&found, StatePool::shared())?;
+            Ok((found, page.page_bytes))
         };
         let (read, memory) = fetched
             .with_page(self.spec.labels.bytes(), self.series.lines(), read)

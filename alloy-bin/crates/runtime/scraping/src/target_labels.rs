@@ -57,7 +57,12 @@ impl TargetLabels {
 
     /// Returns the size of the labels in a sample.
     pub(super) fn bytes(&self) -> usize {
-        self.labels.as_ref().packed().len()
+        self.packed().len()
+    }
+
+    /// Returns bytes that are equal for equal labels.
+    pub(super) fn packed(&self) -> &[u8] {
+        self.labels.as_ref().packed()
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

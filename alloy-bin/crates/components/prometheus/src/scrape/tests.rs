@@ -33,6 +33,8 @@ struct Shared {
     elsewhere: watch::Sender<Vec<Seen>>,
     /// The lanes of all batches.
     lanes: Arc<Mutex<BTreeSet<u64>>>,
+    /// If set, the sinks refuse batches, and count those with markers.
+    refused_markers: Arc<Mutex<Option<usize>>>,
 }
 
 /// A sample: its series, time and value.
@@ -77,7 +79,11 @@ impl Component for Discovery {
 }
 
 /// `test.sink`: remembers every sample.
-struct Sink(watch::Sender<Vec<Seen>>, Arc<Mutex<BTreeSet<u64>>>);
+struct Sink(
+    watch::Sender<Vec<Seen>>,
+    Arc<Mutex<BTreeSet<u64>>>,
+    Arc<Mutex<Option<usize>>>,
+);
 
 #[async_trait]
 impl Component for Sink {
@@ -90,6 +96,7 @@ impl Component for Sink {
             samples,
             elsewhere,
             lanes,
+            refused_markers,
             ..
         } = shared(&context);
         let samples = if context.id.ends_with(".b") {
@@ -99,9 +106,13 @@ impl Component for Sink {
         };
         context.exports.set(
             "receiver",
-            Value::from(Arc::new(Sink(samples.clone(), lanes.clone())) as MetricsReceiver),
+            Value::from(Arc::new(Sink(
+                samples.clone(),
+                lanes.clone(),
+                refused_markers.clone(),
+            )) as MetricsReceiver),
         );
-        Ok(Sink(samples, lanes))
+        Ok(Sink(samples, lanes, refused_markers))
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -116,6 +127,11 @@ impl Component for Sink {
 #[async_trait]
 impl Consumer<SampleBatch> for Sink {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
+        if let Some(refused) = &mut *self.2.lock().unwrap() {
+            *refused += usize::from(batch.iter().any(|sample| sample.value.is_nan()));
+            let (by, reason) = ("test".to_owned(), "full".to_owned());
+            return Err(ConsumeError::Full { by, reason });
+        }
         let seen = batch
             .iter()
             .map(|sample| (sample.labels.to_string(), sample.timestamp_ms, sample.value));
@@ -579,5 +595,49 @@ fn native_histograms_need_the_protocol_that_has_them() {
         ),
     ] {
         assert!(decode(&inside).unwrap_err().contains(expected), "{inside}");
+    }
+}
+
+#[tokio::test]
+async fn a_target_that_is_removed_while_the_receivers_refuse_gets_its_markers_later() {
+    let mut world = World::new(1).await;
+    world.discover(&[0], None);
+    world.wait_for("it is up", |all| is_up(all, 0, 1)).await;
+    let refused = world.shared.refused_markers.clone();
+    *refused.lock().unwrap() = Some(0);
+    world.discover(&[], None);
+    let is_refused = || *refused.lock().unwrap() > Some(0);
+    alloy_testing::wait::until_async("the markers are refused", [], is_refused).await;
+    *refused.lock().unwrap() = None;
+    world
+        .wait_for("eight series end", |all| ended(all, 0).count() >= 8)
+        .await;
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_target_that_is_listed_twice_is_scraped_once_in_the_slots_of_the_lower_key() {
+    for default in [
+        ("__scheme__", "http"),
+        ("__tmp_unused", "a"),
+        ("job", "prometheus.scrape.a"),
+    ] {
+        let mut world = World::new(1).await;
+        let (plain, mut twin) = (world.targets.target(0), world.targets.target(0));
+        twin.0.insert(default.0.to_owned(), default.1.to_owned());
+        let lower = plain.key_without(&[]).min(twin.key_without(&[]));
+        world.discover(&[0], Some(twin));
+        world.wait_for("it is up", |all| is_up(all, 0, 4)).await;
+        world.stop().await;
+        let samples = world.shared.samples.borrow();
+        let slots = alloy_scraping::Slots::new(lower, 250);
+        let up = samples
+            .iter()
+            .filter(|seen| seen.0.contains("__name__=\"up\""));
+        let taken: Vec<i64> = up.map(|seen| slots.last(seen.1)).collect();
+        assert!(
+            taken.is_sorted_by(|earlier, later| earlier < later),
+            "{default:?}: {taken:?}"
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of the series that come, stay and end from page to page.
 
+mod kept;
 mod model;
 
 use std::collections::HashSet;

@@ -7,11 +7,11 @@ use super::known_lines::{KnownLines, Position, State};
 use super::line::{Line, has_legacy_names, hash};
 use super::metadata::Statements;
 use super::new_series::NewSeries;
-use super::{AHEAD_MS_MAX, Counts, PageError, Reading};
+use super::{Counts, PageError, Reading};
 use crate::group::Group;
 use crate::policy::{NamePolicy, TimestampPolicy};
 use crate::shape::{Shapes, Twice};
-use alloy_formats::telemetry::{Extras, LabelsRef, MetricType, SampleBatch};
+use alloy_formats::telemetry::{AHEAD_MS_MAX, Extras, LabelsRef, MetricType, SampleBatch};
 use alloy_formats::{Format, Item, PageSink, Series, Statement};
 
 /// The state of a pass over a page.

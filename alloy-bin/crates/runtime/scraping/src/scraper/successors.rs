@@ -56,7 +56,7 @@ impl Successors {
             };
             self.waiting
                 .extend(ended(running.task.await).map(|ended| (successor, ended.for_successor())));
-            scraper.forget_slot(key);
+            scraper.forget(key);
         }
     }
 

@@ -713,3 +713,42 @@ async fn a_slot_counts_as_taken_if_a_stop_comes_while_its_samples_are_written() 
     let last_ms = *world.times("up").last().unwrap();
     assert_eq!(ended.last_slot_ms, Some(world.slots().last(last_ms)));
 }
+
+#[tokio::test]
+async fn samples_follow_those_of_an_owner_whose_clock_was_ahead() {
+    let world = World::new().await;
+    let done_ms = world.slots().last(now_ms() + 30_000);
+    let living = world.begin(Some(done_ms));
+    world.samples("up", 3).await;
+    let mut ended = living.end().await;
+    let times = world.times("up");
+    assert_eq!(times[0], world.slots().after(done_ms));
+    assert!(
+        times.is_sorted_by(|earlier, later| earlier < later),
+        "{times:?}"
+    );
+    let last_ms = times[times.len() - 1];
+    assert!(world.slots().after(ended.last_slot_ms.unwrap()) > last_ms);
+    assert!(
+        ended
+            .farewell()
+            .iter()
+            .all(|marker| marker.timestamp_ms > last_ms)
+    );
+}
+
+#[tokio::test]
+async fn series_that_end_while_the_receivers_refuse_get_their_markers_later() {
+    let world = World::new().await;
+    let living = world.begin(None);
+    world.samples("up", 1).await;
+    let before = living.end().await.into_before();
+    world.targets.behave(0, Behaviour::Status(503));
+    let living = world.begin_after(before, Arc::new(Full));
+    let is_refused = || world.metrics.refused_samples.load(Ordering::Relaxed) > 0;
+    alloy_testing::wait::until_async("the markers are refused", [], is_refused).await;
+    let before = living.end().await.into_before();
+    assert_eq!(world.markers(), BTreeSet::new());
+    let _living = world.begin_after(before, world.recorder.clone());
+    alloy_testing::wait::until_async("the markers come", [], || world.markers().len() == 3).await;
+}

@@ -1,0 +1,167 @@
+//! Keeps the series of targets that other members scrape, and finds the targets that have ended with their owner.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use super::{Member, message};
+use crate::Spec;
+use crate::scraper::{Plan, Way};
+use alloy_formats::SharedValues;
+use alloy_ownership::{Keeper, Recipient, Relay};
+use alloy_system::internal::{StatePool, StateShare};
+
+/// The time for which a copy is kept if only its target or only its owner is gone. After this time, queries no longer
+/// find a series even without a marker.
+const DOUBT_MAX: Duration = Duration::from_secs(300);
+
+/// The copies that other members have sent.
+pub(super) struct Held {
+    relay: Relay,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    copies: HashMap<u64, HeldCopy>,
+    series: SharedValues<HeldSeries>,
+}
+
+struct HeldCopy {
+    owner: Member,
+    series: Arc<HeldSeries>,
+    /// The target as the last plan that had it describes it.
+    target: Option<(Arc<Spec>, Arc<Way>)>,
+    /// The time since which the target or its owner is gone.
+    doubted_since: Option<Instant>,
+}
+
+/// The series of all targets that run the same program.
+struct HeldSeries {
+    bytes: Bytes,
+    _memory: StateShare,
+}
+
+/// A removed target whose owner has failed before it ended the series.
+pub(super) struct Orphan {
+    pub(super) spec: Arc<Spec>,
+    pub(super) way: Arc<Way>,
+    pub(super) series: Bytes,
+}
+
+impl Held {
+    pub(super) fn new(relay: Relay) -> Self {
+        let state = Mutex::default();
+        Held { relay, state }
+    }
+
+    pub(super) fn relay(&self) -> &Relay {
+        &self.relay
+    }
+
+    /// Removes a copy, and returns its series if there was room for them.
+    pub(super) fn take(&self, key: u64) -> Option<Bytes> {
+        let copy = self.state().copies.remove(&key)?;
+        Some(copy.series.bytes.clone()).filter(|series| !series.is_empty())
+    }
+
+    /// Removes the copies that are no longer needed, and returns those whose target and owner are both gone.
+    pub(super) fn take_orphans(&self, plan: &Plan, keeper: &Keeper, now: Instant) -> Vec<Orphan> {
+        let (route, mut orphans) = (self.relay.route(), Vec::new());
+        self.state().copies.retain(|key, copy| {
+            let listed = plan.targets.get(key);
+            if listed.is_some() {
+                copy.target = listed.cloned();
+            }
+            match (listed.is_some(), copy.owner.is_in(&route)) {
+                (true, true) => copy.doubted_since = None,
+                (false, false) => {
+                    let series = copy.series.bytes.clone();
+                    orphans.extend(copy.target.take().map(|(spec, way)| Orphan {
+                        spec,
+                        way,
+                        series,
+                    }));
+                    return false;
+                }
+                // Other members own and follow the target now.
+                (true, false) if !keeper.may_inherit(*key) => return false,
+                _ => _ = copy.doubted_since.get_or_insert(now),
+            }
+            copy.doubted_since
+                .is_none_or(|since| now < since + DOUBT_MAX)
+        });
+        orphans
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Returns these series, or the equal ones of another target. They are left out if more than half of the memory for
+    /// state is used, because this member's own work needs it more. Series such as `up` get their markers even so.
+    fn share(&mut self, series: &[u8]) -> Arc<HeldSeries> {
+        if let Some(known) = self
+            .series
+            .get(&series)
+            .filter(|known| known.bytes == series)
+        {
+            return known;
+        }
+        let pool = StatePool::shared();
+        let has_room = pool.used_bytes() + series.len() <= pool.bytes() / 2;
+        let series = if has_room { series } else { &[] };
+        let mut memory = pool.share();
+        memory.set(series.len());
+        let held = Arc::new(HeldSeries {
+            // A slice would keep the whole message in memory.
+            bytes: Bytes::copy_from_slice(series),
+            _memory: memory,
+        });
+        self.series.insert(&series, &held);
+        held
+    }
+
+    fn withdraw(&mut self, key: u64, owner: &Member) {
+        // The next owner may have sent its copy already.
+        if self
+            .copies
+            .get(&key)
+            .is_some_and(|copy| copy.owner == *owner)
+        {
+            self.copies.remove(&key);
+        }
+    }
+}
+
+#[async_trait]
+impl Recipient for Held {
+    async fn receive(&self, content: Bytes) -> Result<(), String> {
+        let (sender, entries) =
+            message::decode(content).ok_or("the copies of series have an unknown format")?;
+        let owner = Member::find(&self.relay.route(), &sender).ok_or("the sender is no member")?;
+        let mut state = self.state();
+        for entry in entries {
+            let series = (!entry.series.is_empty()).then(|| state.share(&entry.series));
+            for key in entry.keys {
+                let Some(series) = series.clone() else {
+                    state.withdraw(key, &owner);
+                    continue;
+                };
+                let copy = HeldCopy {
+                    owner: owner.clone(),
+                    series,
+                    target: state.copies.remove(&key).and_then(|copy| copy.target),
+                    doubted_since: None,
+                };
+                state.copies.insert(key, copy);
+            }
+        }
+        Ok(())
+    }
+}

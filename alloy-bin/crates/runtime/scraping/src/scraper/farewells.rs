@@ -1,0 +1,77 @@
+//! Passes on the staleness markers of removed targets, and repeats those that the receivers refuse.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::Scraper;
+use alloy_formats::telemetry::SampleBatch;
+use alloy_system::internal::StateShare;
+
+/// The pause between two attempts. Refusals last long, as that of a full WAL.
+const RETRY_WAIT: Duration = Duration::from_secs(2);
+/// The memory of a marker with usual labels.
+const MARKER_BYTES: usize = 256;
+
+/// The markers that wait for room.
+#[derive(Default)]
+pub(super) struct Farewells {
+    waiting: Mutex<VecDeque<Farewell>>,
+    refused: Notify,
+}
+
+struct Farewell {
+    /// The lane of the target's labels.
+    lane: u64,
+    markers: SampleBatch,
+    _memory: StateShare,
+}
+
+impl Farewells {
+    /// Offers the markers of a target whose labels have this lane.
+    pub(super) async fn offer(&self, scraper: &Scraper, lane: u64, markers: SampleBatch) {
+        let Err(error) = scraper.current().receivers.offer(&markers).await else {
+            return;
+        };
+        tracing::debug!(component_id = &*scraper.id, %error, "the end of a target's series was refused");
+        let mut memory = StateShare::default();
+        if memory.try_add(markers.len() * MARKER_BYTES) {
+            self.waiting().push_back(Farewell {
+                lane,
+                markers,
+                _memory: memory,
+            });
+            self.refused.notify_one();
+        }
+    }
+
+    /// Repeats refused markers. This never ends.
+    pub(super) async fn repeat(&self, scraper: &Scraper) {
+        loop {
+            self.refused.notified().await;
+            tokio::time::sleep(RETRY_WAIT).await;
+            let plan = scraper.current();
+            // The series of a target that has come back go on.
+            let lanes = plan.lanes();
+            self.waiting()
+                .retain(|farewell| !lanes.contains(&farewell.lane));
+            while let Some(farewell) = self.next() {
+                if plan.receivers.hand_on(&farewell.markers).await.is_err() {
+                    self.waiting().push_front(farewell);
+                    self.refused.notify_one();
+                    break;
+                }
+            }
+        }
+    }
+
+    fn next(&self) -> Option<Farewell> {
+        self.waiting().pop_front()
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, VecDeque<Farewell>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
