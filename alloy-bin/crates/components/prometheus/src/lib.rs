@@ -9,6 +9,7 @@
 pub mod discovery;
 pub mod echo;
 pub mod enrich;
+mod future_samples;
 pub mod receive_http;
 pub mod relabel;
 pub mod remote;

@@ -2,6 +2,7 @@
 //! sends it from there.
 
 mod arguments;
+mod custom_buckets;
 mod families;
 mod last_records;
 mod order;
@@ -19,6 +20,7 @@ use http::HeaderValue;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
+use crate::future_samples::Timely;
 use alloy_component::{ConsumeError, Context, ExportType, Flow, export};
 use alloy_delivery::{
     Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry,
@@ -222,6 +224,8 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
+        let timely = Timely::of(batch);
+        let batch = timely.as_ref().map_or(batch, |timely| &timely.batch);
         if let Some(metadata) = batch.shared_metadata() {
             self.families.note_shared(metadata, Instant::now());
         }
@@ -239,6 +243,10 @@ impl Sink for Endpoints {
             .store(&self.id, |endpoint| &pieces[endpoint])
             .await?;
         self.taken.note(batch, Instant::now());
+        timely.iter().for_each(Timely::discard);
+        for (outbox, state) in self.all.iter().filter(|(outbox, _)| !outbox.wants_newer()) {
+            state.shaping.discard_custom_buckets(outbox.name(), batch);
+        }
         Ok(())
     }
 

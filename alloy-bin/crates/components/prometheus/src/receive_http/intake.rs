@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::arguments::{Arguments, MESSAGES};
+use crate::future_samples::Timely;
 use alloy_component::Fanout;
 use alloy_formats::telemetry::{SampleBatch, metrics};
 use alloy_formats::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
@@ -87,7 +88,8 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
     let (head, body) = request.into_parts();
     let version = version(&head.headers, &push.settings().accepted)?;
     let (push, api) = (&*push, push.api());
-    let forward = |written: Written, bytes: usize| async move {
+    let forward = |mut written: Written, bytes: usize| async move {
+        let left_out = leave_out_future_samples(&mut written);
         api.bytes.fetch_add(bytes as u64, Relaxed);
         let batches = written
             .batches
@@ -96,6 +98,7 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
             .collect();
         push.forward(&push.settings().next, batches, &api.samples)
             .await?;
+        left_out.iter().for_each(Timely::discard);
         if written.lost_exemplars > 0 {
             api.lost_exemplars
                 .fetch_add(written.lost_exemplars, Relaxed);
@@ -113,6 +116,24 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
         forward,
     )
     .await
+}
+
+/// Removes the samples from the future here already, so that their sender learns of it.
+fn leave_out_future_samples(written: &mut Written) -> Vec<Timely> {
+    let mut left_out = Vec::new();
+    for batch in &mut written.batches {
+        let Some(mut timely) = Timely::of(batch) else {
+            continue;
+        };
+        *batch = std::mem::take(&mut timely.batch);
+        written.samples -= timely.samples - timely.histograms;
+        written.histograms -= timely.histograms;
+        written.exemplars -= timely.exemplars;
+        let fault = || format!("{}, which is more than ten minutes ahead", timely.first);
+        written.fault.get_or_insert_with(fault);
+        left_out.push(timely);
+    }
+    left_out
 }
 
 fn answer(written: &Written, version: RemoteWriteVersion) -> Response {

@@ -338,3 +338,25 @@ fn what_is_wrong_in_the_block_is_said() {
     assert_eq!(listen("http2 { }"), arguments("grpc { }").unwrap().listen);
     assert_ne!(listen("listen_port = 1"), listen("listen_port = 2"));
 }
+
+#[tokio::test]
+async fn samples_from_the_future_are_left_out_and_their_sender_is_told() {
+    let (api, mut batch) = (Api::new("", 1000, false), SampleBatch::new(0));
+    let now_ms = alloy_system::now_ns() / 1_000_000;
+    for (name, time_ms) in [
+        ("soon", now_ms + 500_000),
+        ("later", now_ms + 3_600_000),
+        ("micro", now_ms * 1000),
+    ] {
+        batch.push([("__name__", name)], time_ms, 1.0);
+    }
+    let (none, mut plain) = (Labels::new::<&str, &str>([]), Vec::new());
+    RemoteWrite2Encoder::new(&none, Sends::default()).encode(batch.iter(), &[], &mut plain);
+    let answer = api.send(&REMOTE_WRITE_2_HEADERS, compress(&plain)).await;
+    assert_eq!(answer.status(), 400);
+    assert_eq!(
+        answer.headers()["x-prometheus-remote-write-samples-written"],
+        "1"
+    );
+    assert!(matches!(&api.series()[..], [only] if only.contains("soon")));
+}

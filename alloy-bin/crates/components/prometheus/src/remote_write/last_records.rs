@@ -8,6 +8,7 @@ use super::arguments::Message;
 use super::record::Record;
 use alloy_formats::SimilarRequests;
 use alloy_formats::telemetry::{ByGroup, Lanes, Metadata};
+use alloy_system::internal::StatePool;
 
 /// Maximum size of all records of an endpoint. The series of further sources are encoded each time. A series takes
 /// 30 to 130 bytes, or almost none if another target has the same series apart from the target's labels.
@@ -59,7 +60,9 @@ impl LastRecords {
 
     /// Returns true if the records of another source can be kept.
     pub(super) fn has_room(&self) -> bool {
-        self.lock().bytes + self.similar.bytes() < BYTES_MAX
+        // This is a cache, so it has a limit of its own, and never takes the room of state.
+        let bytes_max = BYTES_MAX.min(StatePool::shared().bytes() / 2);
+        self.lock().bytes + self.similar.bytes() < bytes_max
     }
 
     /// Keeps the records of a source for its next batch.

@@ -103,6 +103,13 @@ impl Shaping {
         pieces
     }
 
+    /// Counts the histograms of a stored batch that the endpoint wants, and that version 1.0 cannot carry.
+    pub(super) fn discard_custom_buckets(&self, endpoint: &str, batch: &SampleBatch) {
+        if self.wants.sends.native_histograms {
+            super::custom_buckets::discard_for(endpoint, batch, self.relabeler.as_deref());
+        }
+    }
+
     /// Creates the records of a batch. Most of them have the series of the source's last batch, and only get new samples.
     fn make(&self, batch: &SampleBatch, message: Message) -> Vec<Piece> {
         let (work, mut pieces) = (

@@ -507,3 +507,65 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
         check(&batch(700..1600, 8));
     }
 }
+
+#[tokio::test]
+async fn samples_from_the_future_and_custom_buckets_in_version_1_are_counted_as_lost() {
+    use alloy_formats::telemetry::{
+        CUSTOM_BUCKETS_SCHEMA, Extras, HistogramCounts, NativeHistogram, ResetHint,
+    };
+    let mut batch = SampleBatch::new(0);
+    batch.push([("__name__", "ahead")], i64::MAX, 1.0);
+    batch.push([("__name__", "plain")], 5, 1.0);
+    batch.push([("__name__", "custom")], 5, 0.0);
+    let histogram = NativeHistogram {
+        schema: CUSTOM_BUCKETS_SCHEMA,
+        sum: 0.0,
+        zero_threshold: 0.0,
+        positive_spans: Vec::new(),
+        negative_spans: Vec::new(),
+        counts: HistogramCounts::Integer {
+            count: 0,
+            zero_count: 0,
+            positive: Vec::new(),
+            negative: Vec::new(),
+        },
+        reset_hint: ResetHint::Unknown,
+        custom_values: vec![1.0],
+    };
+    batch.add_extras(Extras {
+        histogram: Some(histogram),
+        exemplars: Vec::new(),
+    });
+    let check = async |more: &str, stored: u64, expected: &[&str]| {
+        let (receiver, folder) = (
+            Receiver::start().await.unwrap(),
+            tempfile::tempdir().unwrap(),
+        );
+        let said = format!("send_native_histograms = true\n{more}");
+        let endpoints = endpoints(&receiver.write_url(), &said, folder.path());
+        let account = alloy_system::Account::new("a".into(), Endpoints::FLOW);
+        account.scope(endpoints.store(&batch)).await.unwrap();
+        let mut lost: Vec<_> = account
+            .discarded()
+            .iter()
+            .map(|one| format!("{} {}", one.items, one.reason.name))
+            .collect();
+        lost.sort();
+        assert_eq!(lost, expected);
+        let mut page = Page::default();
+        endpoints.collect(&mut page);
+        assert_eq!(
+            page.series("prometheus_remote_storage_samples_in_total")[0].1,
+            stored as f64
+        );
+    };
+    check("", 1, &["1 custom_buckets", "1 timestamp_ahead"]).await;
+    check(
+        "protobuf_message = \"io.prometheus.write.v2.Request\"",
+        2,
+        &["1 timestamp_ahead"],
+    )
+    .await;
+    let drops = "write_relabel_config {\nsource_labels = [\"__name__\"]\nregex = \"custom\"\naction = \"drop\"\n}";
+    check(drops, 1, &["1 timestamp_ahead"]).await;
+}
