@@ -280,8 +280,8 @@ fn errors_point_at_the_element_that_does_not_fit() {
     let check = |line: &str, expected: &str| check_errors(&with(line), &[expected]);
     check("interval = \"10ms\"", "4:12: interval: must be at least 1s");
     check(
-        "limit = 1.5",
-        "4:9: limit: expected a whole number, got 1.5",
+        "limit = 1e19",
+        "4:9: limit: expected a whole number, got 10000000000000000000",
     );
     check(
         "interval = 10",

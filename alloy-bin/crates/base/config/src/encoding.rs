@@ -1,18 +1,32 @@
 //! Functions that convert between text and values: JSON, YAML, base64, percent-encoding, JSONPath.
 
+#[cfg(feature = "json_path")]
+use super::json_path::find;
 use super::stdlib::{argument, arguments, refuse_beyond, text};
-use super::value::{FunctionError, Value};
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use super::value::{FunctionError, Number, Value};
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use base64::{Engine, alphabet};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// The maximum ratio between the memory of a value and the length of its JSON: `[],` becomes a
 /// separate list.
 const VALUE_PER_TEXT: usize = 8;
 
-/// The maximum length of a path. Deeply nested filters would overflow the stack of the path's
-/// parser.
+/// The maximum length of a path. Longer chains of operators could overflow the stack.
 const PATH_BYTES_MAX: usize = 1000;
+
+/// As in Go, the unused bits of the last character may have any value.
+const STANDARD: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    PAD.with_decode_allow_trailing_bits(true),
+);
+const URL_SAFE: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::URL_SAFE,
+    PAD.with_decode_allow_trailing_bits(true),
+);
+
+/// The largest integer up to which a float holds every integer.
+const EXACT_FLOAT_MAX: u64 = 1 << 53;
 
 /// The characters that stay unchanged in a query, as in Go's `url.QueryEscape`; a space becomes
 /// `+`.
@@ -25,7 +39,24 @@ const QUERY: &AsciiSet = &NON_ALPHANUMERIC
 
 pub(super) fn from_json(values: &[Value]) -> Result<Value, FunctionError> {
     let [source] = arguments(values)?;
-    json(source).map(Value::from_json)
+    let mut json = json(source)?;
+    make_floats(&mut json);
+    Ok(Value::from_json(json))
+}
+
+/// In Alloy, all numbers of JSON are floats, so that `5` divided by 2 is 2.5. Here, an integer that a float would
+/// round stays exact.
+fn make_floats(json: &mut serde_json::Value) {
+    match json {
+        serde_json::Value::Array(elements) => elements.iter_mut().for_each(make_floats),
+        serde_json::Value::Object(fields) => fields.values_mut().for_each(make_floats),
+        _ => {
+            let is_exact = |integer: &i64| integer.unsigned_abs() <= EXACT_FLOAT_MAX;
+            if let Some(integer) = json.as_i64().filter(is_exact) {
+                *json = (integer as f64).into();
+            }
+        }
+    }
 }
 
 fn json(source: &Value) -> Result<serde_json::Value, FunctionError> {
@@ -39,69 +70,91 @@ pub(super) fn from_yaml(values: &[Value]) -> Result<Value, FunctionError> {
     let [source] = arguments(values)?;
     let source = text(source, 0)?;
     refuse_beyond(source.len().saturating_mul(VALUE_PER_TEXT))?;
-    let yaml = super::from_yaml(&source);
+    let yaml = super::yaml::untyped(&source);
     yaml.map(Value::from_json)
         .map_err(|error| FunctionError::at(0, format!("not YAML: {error}")))
 }
 
 pub(super) fn to_json(values: &[Value]) -> Result<Value, FunctionError> {
     let [value] = arguments(values)?;
-    if let Some(hidden) = unprintable(value) {
-        let message = format!("a {} can't be written as JSON", hidden.type_name());
-        return Err(FunctionError::at(0, message));
-    }
-    serde_json::to_string(value)
-        .map(Value::from)
-        .map_err(|error| FunctionError::at(0, error.to_string()))
+    let mut out = String::new();
+    write_json(value, &mut out)?;
+    Ok(out.into())
 }
 
-/// Returns the first value inside `value` that cannot be written as text.
-fn unprintable(value: &Value) -> Option<&Value> {
+/// Appends a value as Go's `json.Marshal` writes it.
+fn write_json(value: &Value, out: &mut String) -> Result<(), FunctionError> {
     match value {
-        Value::Secret(_) | Value::Function(_) | Value::Capsule(_) => Some(value),
-        Value::Array(elements) => elements.iter().find_map(unprintable),
-        Value::Object(fields) => fields.values().find_map(unprintable),
-        _ => None,
+        Value::Null => out.push_str("null"),
+        Value::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+        Value::Number(Number::Float(number)) => out.push_str(&json_float(*number)),
+        Value::Number(number) => out.push_str(&number.to_string()),
+        Value::String(text) => write_json_text(text, out),
+        Value::Array(elements) => {
+            out.push('[');
+            for (index, element) in elements.iter().enumerate() {
+                out.push_str(if index == 0 { "" } else { "," });
+                write_json(element, out)?;
+            }
+            out.push(']');
+        }
+        Value::Object(fields) => {
+            out.push('{');
+            for (index, (name, field)) in fields.iter().enumerate() {
+                out.push_str(if index == 0 { "" } else { "," });
+                write_json_text(name, out);
+                out.push(':');
+                write_json(field, out)?;
+            }
+            out.push('}');
+        }
+        hidden => {
+            let message = format!("a {} can't be written as JSON", hidden.type_name());
+            return Err(FunctionError::at(0, message));
+        }
+    }
+    refuse_beyond(out.len())
+}
+
+/// Go also escapes the characters that have a meaning in HTML and JavaScript.
+fn write_json_text(text: &str, out: &mut String) {
+    for c in serde_json::Value::from(text).to_string().chars() {
+        match c {
+            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
+                out.push_str(&format!("\\u{:04x}", c as u32))
+            }
+            c => out.push(c),
+        }
     }
 }
 
-/// Returns everything that a path finds in a JSON text. In addition to RFC 9535, the short form
-/// without `$` is allowed: `.a.b`, `a.b`.
+fn json_float(number: f64) -> String {
+    match number.abs() {
+        size if !size.is_finite() => "null".to_owned(),
+        size if size >= 1e21 => format!("{number:e}").replace('e', "e+"),
+        size if size > 0.0 && size < 1e-6 => format!("{number:e}"),
+        _ => number.to_string(),
+    }
+}
+
+/// Returns everything that a path finds in a JSON text.
 pub(super) fn json_path(values: &[Value]) -> Result<Value, FunctionError> {
     let [source, path] = arguments(values)?;
-    let short: String = argument(path, 1)?;
-    let path = match short.chars().next() {
-        Some('$') => short,
-        Some('.' | '[') => format!("${short}"),
-        _ => format!("$.{short}"),
-    };
+    let path: String = argument(path, 1)?;
     if path.len() > PATH_BYTES_MAX {
         return Err(FunctionError::at(
             1,
             format!("a path may have {PATH_BYTES_MAX} bytes"),
         ));
     }
-    query(&path, &json(source)?)
-}
-
-#[cfg(feature = "json_path")]
-fn query(path: &str, json: &serde_json::Value) -> Result<Value, FunctionError> {
-    let path = serde_json_path::JsonPath::parse(path).map_err(|error| {
-        FunctionError::at(1, format!("not a JSONPath such as \"$.a[0].b\": {error}"))
-    })?;
-    Ok(Value::array(
-        path.query(json)
-            .into_iter()
-            .map(|found| Value::from_json(found.clone())),
-    ))
+    let document = Value::from_json(json(source)?);
+    let found = find(&path, &document).map_err(|error| FunctionError::at(1, error))?;
+    Ok(Value::array(found))
 }
 
 #[cfg(not(feature = "json_path"))]
-fn query(_path: &str, _json: &serde_json::Value) -> Result<Value, FunctionError> {
-    Err(FunctionError::at(
-        1,
-        "this build has no JSONPath: it was built without the feature \"json_path\"",
-    ))
+fn find(_path: &str, _document: &Value) -> Result<Vec<Value>, String> {
+    Err("this build has no JSONPath: it was built without the feature \"json_path\"".to_owned())
 }
 
 pub(super) fn from_base64(values: &[Value]) -> Result<Value, FunctionError> {

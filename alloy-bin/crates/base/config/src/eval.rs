@@ -210,7 +210,7 @@ fn element(value: &Value, index: &Value, span: Span) -> Result<Value, Diagnostic
         }
         (Value::Array(elements), Value::Number(number)) => {
             let index = number
-                .as_integer()
+                .truncated()
                 .and_then(|index| usize::try_from(index).ok());
             match index.and_then(|index| elements.get(index)) {
                 Some(element) => Ok(element.clone()),

@@ -1,5 +1,5 @@
 //! Converts values for fields. The implicit conversions of the language happen only here: numbers
-//! become strings and strings become numbers; strings become secrets, durations and sizes; `null`
+//! and booleans become strings and secrets; strings become numbers, secrets, durations and sizes; `null`
 //! becomes the zero value.
 
 use super::capsule::Shared;
@@ -134,12 +134,23 @@ impl FromValue for Value {
     }
 }
 
+/// Returns a boolean, or the meaning of a word such as `yes` or `off`. `encoding.from_yaml` returns these words as
+/// strings, as in Alloy; earlier releases returned booleans, and their configurations must still load.
+pub(super) fn truth(value: &Value) -> Option<bool> {
+    match value {
+        Value::Bool(value) => Some(*value),
+        Value::String(word) => match word.to_ascii_lowercase().as_str() {
+            "y" | "yes" | "on" => Some(true),
+            "n" | "no" | "off" => Some(false),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 impl FromValue for bool {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        match value {
-            Value::Bool(value) => Ok(*value),
-            other => Err(ConversionError::expected("bool", other)),
-        }
+        truth(value).ok_or_else(|| ConversionError::expected("bool", value))
     }
 
     fn told(&self) -> Option<String> {
@@ -174,7 +185,7 @@ macro_rules! integers {
         impl FromValue for $integer {
             fn from_value(value: &Value) -> Result<Self, ConversionError> {
                 let number = Number::from_value(value)?;
-                let integer = number.as_integer().ok_or_else(|| {
+                let integer = number.truncated().ok_or_else(|| {
                     ConversionError::new(format!("expected a whole number, got {number}"))
                 })?;
                 integer.try_into().map_err(|_| {
@@ -196,6 +207,7 @@ impl FromValue for String {
         match value {
             Value::String(text) => Ok(text.to_string()),
             Value::Number(number) => Ok(number.to_string()),
+            Value::Bool(value) => Ok(value.to_string()),
             other => Err(ConversionError::expected("string", other)),
         }
     }
@@ -216,6 +228,7 @@ impl FromValue for Secret {
         match value {
             Value::Secret(secret) => Ok(secret.clone()),
             Value::String(text) => Ok(Secret::new(Arc::clone(text))),
+            Value::Number(_) | Value::Bool(_) => String::from_value(value).map(Secret::new),
             other => Err(ConversionError::expected("secret", other)),
         }
     }

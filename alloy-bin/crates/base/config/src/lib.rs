@@ -11,7 +11,8 @@
 //! | `operators.rs`   | the operators, such as `+` and `==`                                  |
 //! | `references.rs`  | the names that expressions use, for the edges of the graph           |
 //! | `stdlib.rs`      | the functions and constants of the standard library                  |
-//! | `encoding.rs`    | its functions for JSON, YAML, base64, percent-encoding, JSONPath     |
+//! | `encoding.rs`    | its functions for JSON, YAML, base64, percent-encoding               |
+//! | `json_path.rs`   | the paths of its function `json_path`                                |
 //! | `string_format.rs` | its largest function, `string.format`                                |
 //! | `body.rs`        | reads a block into a struct: a component's arguments, one line per field |
 //! | `inside_text.rs` | positions inside string literals, for errors in a template         |
@@ -83,6 +84,8 @@ pub use passwords::{hide_passwords, without_password};
 pub use references::{Reference, references};
 
 mod encoding;
+#[cfg(feature = "json_path")]
+mod json_path;
 mod string_format;
 
 mod stdlib;
@@ -124,6 +127,15 @@ pub use known_elsewhere::{known_elsewhere, unknown_component};
 
 mod yaml;
 pub use yaml::from_yaml;
+
+/// Items for the agent's own crates, which are no API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::unsupported::{at_least, default_for_zero};
+}
+
+#[cfg(test)]
+mod as_in_alloy;
 
 // Released names.
 pub use unsupported::ignore_with_warning as meaningless;

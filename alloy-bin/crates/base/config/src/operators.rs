@@ -1,19 +1,22 @@
-//! The operators of expressions. They never convert values implicitly; only an assignment does.
+//! The operators of expressions. Unlike an assignment, they convert neither numbers nor strings.
 
+use super::from_value::truth;
 use super::secret::Secret;
 use super::value::{Number, Value};
 use crate::syntax::ast::{BinaryOperator, UnaryOperator};
 
 pub(super) fn unary(operator: UnaryOperator, operand: &Value) -> Result<Value, String> {
     match (operator, operand) {
-        (UnaryOperator::Not, Value::Bool(value)) => Ok(Value::Bool(!value)),
+        (UnaryOperator::Not, _) => match truth(operand) {
+            Some(value) => Ok(Value::Bool(!value)),
+            None => Err(format!("expected bool, got {}", operand.type_name())),
+        },
         (UnaryOperator::Negate, Value::Number(Number::Float(value))) => {
             Ok(Number::Float(-value).into())
         }
         (UnaryOperator::Negate, Value::Number(number)) => {
             Ok(Number::from_integer(-number.as_integer().unwrap_or(0)).into())
         }
-        (UnaryOperator::Not, other) => Err(format!("expected bool, got {}", other.type_name())),
         (UnaryOperator::Negate, other) => {
             Err(format!("expected number, got {}", other.type_name()))
         }
@@ -26,12 +29,18 @@ pub(super) fn binary(
     right: &Value,
 ) -> Result<Value, String> {
     use BinaryOperator::*;
+    if matches!(operator, Or | And)
+        && let (Some(a), Some(b)) = (truth(left), truth(right))
+    {
+        return Ok(Value::Bool(if matches!(operator, Or) {
+            a || b
+        } else {
+            a && b
+        }));
+    }
     match (left, operator, right) {
-        // Values of different types are different, even if one could be converted to the other.
-        (_, Equal, _) => Ok(Value::Bool(left == right)),
-        (_, NotEqual, _) => Ok(Value::Bool(left != right)),
-        (Value::Bool(a), Or, Value::Bool(b)) => Ok(Value::Bool(*a || *b)),
-        (Value::Bool(a), And, Value::Bool(b)) => Ok(Value::Bool(*a && *b)),
+        (_, Equal, _) => Ok(Value::Bool(are_equal(left, right))),
+        (_, NotEqual, _) => Ok(Value::Bool(!are_equal(left, right))),
         (Value::Number(a), Less | LessOrEqual | Greater | GreaterOrEqual, Value::Number(b)) => {
             Ok(Value::Bool(compare(a, operator, b)))
         }
@@ -53,6 +62,15 @@ pub(super) fn binary(
             left.type_name(),
             right.type_name()
         )),
+    }
+}
+
+/// Values of different types are different, except for a secret and a string with the same text.
+fn are_equal(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Secret(secret), Value::String(text))
+        | (Value::String(text), Value::Secret(secret)) => secret.expose() == &**text,
+        _ => left == right,
     }
 }
 

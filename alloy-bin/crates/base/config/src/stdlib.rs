@@ -6,6 +6,7 @@ use super::from_value::{FromValue, assign};
 use super::object::Object;
 use super::scope::Scope;
 use super::value::{Function, FunctionError, Number, Value};
+use alloy_go_compat::internal::{to_lower, to_upper};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -52,12 +53,12 @@ const FUNCTIONS: &[(&str, Call, Option<&str>)] = &[
     ("string.split", split, Some("split")),
     (
         "string.to_lower",
-        |values| map_text(values, |text| text.to_lowercase()),
+        |values| map_text(values, to_lower),
         Some("to_lower"),
     ),
     (
         "string.to_upper",
-        |values| map_text(values, |text| text.to_uppercase()),
+        |values| map_text(values, to_upper),
         Some("to_upper"),
     ),
     ("string.trim", trim, Some("trim")),

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::from_value::zero;
 use super::{Body, FromValue, Value};
 
 /// Accepts attributes and blocks of Alloy that have no effect here, such as the sizes of buffers
@@ -66,6 +67,44 @@ pub fn positive(body: &mut Body<'_>, name: &str, default: Duration) -> Duration 
         body.error_at(name, format!("{name} must be above zero"));
     }
     duration
+}
+
+/// Reads an attribute for which Alloy accepts zero, although zero cannot work. Zero counts as the default, with
+/// a warning.
+pub fn default_for_zero<T: FromValue + PartialEq + Clone>(
+    body: &mut Body<'_>,
+    name: &str,
+    default: T,
+) -> T {
+    let said = body.optional(name, default.clone());
+    if zero::<T>().is_none_or(|zero| zero != said) {
+        return said;
+    }
+    let shown = default.told().unwrap_or_default();
+    body.warn_at(
+        name,
+        format!("{name} cannot be zero, so it has its default, {shown}"),
+    );
+    default
+}
+
+/// Returns an upper bound that is not below its lower bound, because Alloy accepts such pairs. Raising a bound
+/// that the block sets causes a warning.
+pub fn at_least<T: PartialOrd>(
+    body: &mut Body<'_>,
+    (min_name, min): (&str, T),
+    (max_name, max): (&str, T),
+) -> T {
+    if max >= min {
+        return max;
+    }
+    if body.has(max_name) {
+        body.warn_at(
+            max_name,
+            format!("{max_name} is below {min_name}, and is raised to it"),
+        );
+    }
+    min
 }
 
 /// Checks the shortest and the longest back-off between two attempts. Without a first wait, the

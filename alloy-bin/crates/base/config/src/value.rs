@@ -194,6 +194,14 @@ impl Number {
         }
     }
 
+    /// Returns the number without its fraction, as Alloy converts it to an integer. Returns `None` if it is too large.
+    pub(super) fn truncated(self) -> Option<i128> {
+        match self {
+            Number::Float(value) => Number::Float(value.trunc()).as_integer(),
+            whole => whole.as_integer(),
+        }
+    }
+
     /// Returns the nearest float.
     pub fn as_float(self) -> f64 {
         match self {

@@ -2,12 +2,50 @@
 
 use serde::de::DeserializeOwned;
 
-/// Reads a YAML document.
+/// The treatment of values whose type the reader does not know.
+#[derive(Clone, Copy, PartialEq)]
+enum Scalars {
+    /// `yes` and `off` are booleans, as in the files of Prometheus.
+    Typed,
+    /// These words are strings and `010` is octal, as in Alloy's `encoding.from_yaml`.
+    Untyped,
+}
+
+/// Reads the first YAML document of a text.
 ///
 /// # Errors
 /// A human-readable description with the position, but with none of the text, which may contain a secret.
-#[cfg(feature = "yaml")]
 pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    read(first_document(text), Scalars::Typed)
+}
+
+/// Reads the first YAML document of a text for an expression.
+pub(super) fn untyped(text: &str) -> Result<serde_json::Value, String> {
+    read(first_document(text), Scalars::Untyped)
+}
+
+/// Returns the text up to the end of its first document, which is all that Go's libraries read. A marker at the
+/// beginning of a line ends a document wherever it stands.
+fn first_document(text: &str) -> &str {
+    let (mut end, mut has_begun) = (0, false);
+    for whole in text.split_inclusive('\n') {
+        let line = whole.trim_start_matches('\u{feff}');
+        let is_marker = |marker: &str| {
+            let rest = line.strip_prefix(marker);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
+        };
+        if has_begun && (is_marker("---") || is_marker("...")) {
+            break;
+        }
+        let content = line.trim();
+        has_begun |= !(content.is_empty() || content.starts_with('#') || line.starts_with('%'));
+        end += whole.len();
+    }
+    &text[..end]
+}
+
+#[cfg(feature = "yaml")]
+fn read<T: DeserializeOwned>(text: &str, scalars: Scalars) -> Result<T, String> {
     /// The nodes and the bytes that aliases may add to a document: 100,000 groups of targets that share nine labels.
     const ALIASED_NODES_MAX: usize = 2_000_000;
     const ALIASED_BYTES_MAX: usize = 64 << 20;
@@ -27,18 +65,16 @@ pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
             max_depth: DEPTH_MAX,
             enforce_alias_anchor_ratio: false,
         },
+        strict_booleans: scalars == Scalars::Untyped,
+        legacy_octal_numbers: scalars == Scalars::Untyped,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
     };
     serde_saphyr::from_str_with_options(text, options)
         .map_err(|error| error.without_snippet().to_string())
 }
 
-/// Refuses every document.
-///
-/// # Errors
-/// Always fails.
 #[cfg(not(feature = "yaml"))]
-pub fn from_yaml<T: DeserializeOwned>(_text: &str) -> Result<T, String> {
+fn read<T: DeserializeOwned>(_text: &str, _scalars: Scalars) -> Result<T, String> {
     Err("this build reads no YAML: it was built without the feature \"yaml\"".to_owned())
 }
 

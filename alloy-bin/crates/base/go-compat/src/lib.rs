@@ -7,6 +7,7 @@
 //! | [`float`], [`quote`] | numbers as texts; texts in quotes, and their escapes | `strconv` |
 //! | [`duration`], [`size`] | `1h30m` and `10MiB`; `quantity.rs` has their grammar | `time`, `alecthomas/units` |
 //! | [`time`] | layouts such as `2006-01-02`, directives such as `%Y`, and the calendar | `time` |
+//! | `case.rs` | upper and lower case | `strings` |
 //! | [`address`] | `host:port` and `:port` | `net` |
 //!
 //! The tests compare each module with a table that Go has written (`fixtures/generate.go`), and list the intended
@@ -15,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+mod case;
 pub mod duration;
 pub mod float;
 mod quantity;
@@ -23,6 +25,12 @@ pub mod regex;
 pub mod size;
 pub mod sprintf;
 pub mod time;
+
+/// Items for the agent's own crates, which are no API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::case::{to_lower, to_upper};
+}
 
 #[cfg(test)]
 mod tables;

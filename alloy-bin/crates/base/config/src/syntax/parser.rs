@@ -507,7 +507,9 @@ fn join(left: Expr, operator: BinaryOperator, right: Expr) -> Expr {
 /// Returns an integer if the number fits, and a float otherwise. An invalid number, which the lexer
 /// has reported, counts as zero.
 fn number(text: &str) -> Literal {
-    match text.parse::<u64>() {
+    // As in Go, a leading zero makes an integer octal. With the digit 8 or 9 it is a float.
+    let radix = if text.starts_with('0') { 8 } else { 10 };
+    match u64::from_str_radix(text, radix) {
         Ok(integer) => Literal::Integer(integer),
         Err(_) => Literal::Float(text.parse().unwrap_or(0.0)),
     }

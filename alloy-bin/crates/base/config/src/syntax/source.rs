@@ -68,6 +68,12 @@ struct Source {
 }
 
 impl Sources {
+    /// Returns the ids of all texts.
+    #[doc(hidden)]
+    pub fn ids(&self) -> impl Iterator<Item = SourceId> + use<> {
+        (0..self.sources.len() as u32).map(SourceId)
+    }
+
     /// Adds a text under the name that messages will show.
     pub fn add(&mut self, name: impl Into<String>, text: impl Into<String>) -> SourceId {
         self.add_shared(name, text.into().into())
