@@ -19,7 +19,6 @@ use std::ops::Range;
 use memchr::{memchr, memchr_iter, memchr2, memchr3, memrchr};
 
 use self::comment::Line;
-pub(super) use self::comment::is_unit_of;
 pub use self::outline::Outline;
 use super::label_float;
 use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series};

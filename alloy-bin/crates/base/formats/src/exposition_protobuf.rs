@@ -12,7 +12,6 @@ mod histogram;
 use std::borrow::Cow;
 
 use self::histogram::Histogram;
-use super::exposition::is_unit_of;
 use super::label_float::write_float;
 use super::page_item::{
     AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series, Statement,
@@ -181,13 +180,6 @@ impl<'b> Family<'b> {
         }
         if family.name.is_empty() {
             return Err((message, "a family with a name"));
-        }
-        let counted = family
-            .name
-            .strip_suffix("_total")
-            .filter(|_| family.metric_type == MetricType::Counter);
-        if !is_unit_of(family.unit, counted.unwrap_or(family.name)) {
-            return Err((message, "a unit that the name ends with"));
         }
         Ok(family)
     }

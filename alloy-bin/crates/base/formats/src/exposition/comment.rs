@@ -120,7 +120,7 @@ fn metric_type(name: &str, format: TextFormat) -> Option<MetricType> {
 }
 
 /// Returns true if the unit is empty or the family's name ends with `_` and the unit.
-pub(crate) fn is_unit_of(unit: &str, family: &str) -> bool {
+fn is_unit_of(unit: &str, family: &str) -> bool {
     unit.is_empty()
         || family
             .strip_suffix(unit)

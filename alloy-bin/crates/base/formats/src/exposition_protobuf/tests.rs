@@ -315,13 +315,6 @@ fn what_is_wrong_is_refused() {
     check(family("", 0, one()), "a family with a name");
     check(family("a", 6, one()), "a metric type");
     check(
-        MetricFamily {
-            unit: "bytes".to_owned(),
-            ..family("a_seconds", 1, one())
-        },
-        "a unit that the name ends with",
-    );
-    check(
         family(
             "h",
             4,
@@ -359,9 +352,10 @@ fn what_is_wrong_is_refused() {
         ..Default::default()
     };
     check(family("a", 1, vec![unnamed]), "a label with a name");
+    // A unit need not be the end of the name.
     let with_unit = MetricFamily {
-        unit: "bytes".to_owned(),
-        ..family("a_bytes_total", 0, one())
+        unit: "s".to_owned(),
+        ..family("wait_seconds_total", 0, one())
     };
     assert!(
         read(
