@@ -25,7 +25,7 @@ use alloy_component::{Component, Context, ExportType, Fanout, Health, LogsReceiv
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics};
 use alloy_relabel::Rules;
-use alloy_tailing::legacy_entries;
+use alloy_tailing::{alloy_file, legacy_entries};
 
 mod child;
 mod cursor;
@@ -250,7 +250,7 @@ impl Reading {
     async fn new(base: Base, arguments: Arc<Arguments>) -> Self {
         let (folder, legacy) = (base.storage.clone(), arguments.legacy_position.clone());
         let known = tokio::task::spawn_blocking(move || match cursor::load(&folder)? {
-            None => legacy.map_or(Ok(None), |legacy| legacy_cursor(&legacy)),
+            None => inherited_cursor(&folder, legacy.as_ref()),
             saved => Ok(saved),
         });
         let cursor = match known
@@ -416,16 +416,31 @@ impl Reading {
 /// Refuses positions of another program that are needed but cannot be read: without them, entries
 /// would be sent again. If the file does not exist, that program never ran here.
 fn check_legacy(storage: &Path, legacy: Option<&LegacyPosition>) -> anyhow::Result<()> {
-    let Some(legacy) = legacy.filter(|_| matches!(cursor::load(storage), Ok(None))) else {
+    if !matches!(cursor::load(storage), Ok(None)) {
+        return Ok(());
+    }
+    let Err(error) = inherited_cursor(storage, legacy) else {
         return Ok(());
     };
-    match legacy_cursor(legacy) {
-        Err(error) => Err(anyhow::anyhow!(
-            "cannot read the legacy_position in {}: {error}; without it entries would be sent again: make the file \
-             readable, mend it, or remove the block",
-            legacy.file.display()
-        )),
-        Ok(_) => Ok(()),
+    let (what, path, remove) = match (alloy_file(storage), legacy) {
+        (None, Some(legacy)) => ("the legacy_position", legacy.file.clone(), "the block"),
+        (path, _) => ("Alloy's position", path.unwrap_or_default(), "it"),
+    };
+    Err(anyhow::anyhow!(
+        "cannot read {what} in {}: {error}; without it entries would be sent again: make the file readable, mend it, \
+         or remove {remove}",
+        path.display()
+    ))
+}
+
+/// Returns the cursor of another program. Alloy's file in the component's folder has priority, and has one cursor.
+fn inherited_cursor(storage: &Path, legacy: Option<&LegacyPosition>) -> io::Result<Option<String>> {
+    match (alloy_file(storage), legacy) {
+        (Some(path), _) => Ok(legacy_entries(&path)?
+            .into_values()
+            .find(|cursor| !cursor.is_empty())),
+        (None, Some(legacy)) => legacy_cursor(legacy),
+        (None, None) => Ok(None),
     }
 }
 

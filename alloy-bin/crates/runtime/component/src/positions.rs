@@ -71,6 +71,11 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
         )
     }
 
+    /// Returns true if positions were never saved. Blocks.
+    pub(crate) fn is_new(&self) -> bool {
+        !self.folder.join(FILE).exists()
+    }
+
     /// Returns a position.
     pub fn get(&self, key: &str) -> Option<&P> {
         self.entries.get(key).map(|entry| &entry.position)

@@ -144,6 +144,22 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         }
     }
 
+    /// Takes over the positions of another program, by key, if this component has never saved its own.
+    #[doc(hidden)]
+    pub fn take_over(&mut self, load: impl FnOnce() -> Vec<(String, P)>) {
+        let positions = if self.saved.is_new() {
+            load()
+        } else {
+            Vec::new()
+        };
+        if !positions.is_empty() {
+            tracing::info!(component_id = %self.component, sources = positions.len(), "took over positions");
+        }
+        for (key, position) in positions {
+            self.saved.set(&key, position);
+        }
+    }
+
     /// Returns the position that was saved under this key.
     pub fn position(&self, saved: &str) -> Option<&P> {
         self.saved.get(saved)

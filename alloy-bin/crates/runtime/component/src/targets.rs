@@ -69,7 +69,10 @@ impl FromValue for SharedTarget {
         match value {
             Value::Object(fields)
                 if fields.values().all(|value| {
-                    matches!(value, Value::String(_) | Value::Number(_) | Value::Null)
+                    matches!(
+                        value,
+                        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null
+                    )
                 }) =>
             {
                 Ok(SharedTarget(fields.clone()))

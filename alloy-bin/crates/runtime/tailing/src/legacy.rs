@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
@@ -90,6 +90,33 @@ pub fn legacy_entries(path: &Path) -> io::Result<BTreeMap<String, String>> {
     Ok(entries)
 }
 
+/// Returns the file in which Grafana Alloy has left the positions of the component with this folder, if there is
+/// one. As in Alloy, an empty file does not count. Blocks.
+#[doc(hidden)]
+pub fn alloy_file(storage: &Path) -> Option<PathBuf> {
+    let path = storage.join("positions.yml");
+    let has_content = path.metadata().is_ok_and(|file| file.len() > 0);
+    has_content.then_some(path)
+}
+
+/// Returns the times up to which Grafana Alloy has read containers or events, by its name for each. The unit depends
+/// on the component. An unreadable file is only logged: lines that are sent again have their old timestamps. Blocks.
+#[doc(hidden)]
+pub fn alloy_times(storage: &Path) -> BTreeMap<String, i64> {
+    let Some(path) = alloy_file(storage) else {
+        return BTreeMap::new();
+    };
+    let entries = legacy_entries(&path).unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "cannot take over Alloy's positions, lines are sent again");
+        BTreeMap::new()
+    });
+    let time = |(name, time): (String, String)| {
+        let time = time.parse().ok().filter(|time| *time > 0)?;
+        Some((name.strip_prefix("cursor-")?.to_owned(), time))
+    };
+    entries.into_iter().filter_map(time).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -120,6 +147,20 @@ mod tests {
         std::fs::write(&path, "positions: 5").unwrap();
         assert!(legacy_positions(&path).is_err());
         assert!(legacy_positions(&folder.path().join("missing")).is_err());
+    }
+
+    #[test]
+    fn times_of_alloy_are_found_in_the_folder_of_a_component() {
+        let folder = tempfile::tempdir().unwrap();
+        let read = |text: &str| {
+            std::fs::write(folder.path().join("positions.yml"), text).unwrap();
+            alloy_times(folder.path())
+        };
+        let text = "positions:\n  ? path: cursor-shop/web:app:u1\n    labels: '{a=\"b\"}'\n  : \"17\"\n  \
+                    ? path: cursor-events\n    labels: \"\"\n  : \"0\"\n";
+        assert_eq!(read(text), [("shop/web:app:u1".to_owned(), 17)].into());
+        assert!(read("positions: [").is_empty());
+        assert!(read("").is_empty() && alloy_file(folder.path()).is_none());
     }
 
     #[test]

@@ -74,6 +74,8 @@ pub use follower::{Chunk, Ending, Extent, Follower, Growth, Limits};
 pub use identity::{Fingerprint, Identity, Preceding};
 pub use journal::{Boot, Journal, Noted};
 pub use legacy::{LegacyPositions, legacy_entries, legacy_positions};
+#[doc(hidden)]
+pub use legacy::{alloy_file, alloy_times};
 pub use metrics::{FileMetrics, Metrics};
 pub use packed::Format;
 pub use pool::{Event, Pool, PoolOptions, Source};

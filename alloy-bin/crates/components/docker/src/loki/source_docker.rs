@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::containers::{Container, Streams, containers, key};
 use self::follow::Follower;
-use self::position::Saved;
+use self::position::{Position, Saved};
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
@@ -22,6 +22,7 @@ use alloy_formats::telemetry::{LogBatch, Page};
 use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 use alloy_relabel::Rules;
+use alloy_tailing::alloy_times;
 
 mod containers;
 mod follow;
@@ -144,8 +145,19 @@ impl Driver {
         } = component;
         let fanout = Fanout::new(arguments.forward_to.clone());
         let (sources, sharing) = ("container logs", Sharing::Alone);
+        let mut readers = Readers::new(context, sources, sharing, fanout.clone(), metrics.clone());
+        readers.take_over(|| {
+            let saved = |(id, time_s)| {
+                let (position, labels) = (Position::before_second(time_s), None);
+                (id, Saved { position, labels })
+            };
+            alloy_times(&context.storage)
+                .into_iter()
+                .map(saved)
+                .collect()
+        });
         Driver {
-            readers: Readers::new(context, sources, sharing, fanout.clone(), metrics.clone()),
+            readers,
             component: context.id.clone(),
             engine: Arc::new(Engine::new(&arguments.access)),
             fanout,

@@ -24,6 +24,7 @@ use alloy_formats::telemetry::{Labels, LogBatch, Page};
 use alloy_kube_client::{Access, Api};
 use alloy_ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_system::finished;
+use alloy_tailing::alloy_times;
 
 mod follow;
 mod position;
@@ -141,6 +142,7 @@ impl Driver {
             .ownership
             .shard_of_logs(&context.id, sharing, &context.storage);
         let mut readers = Readers::new(context, sources, sharing, fanout.clone(), metrics.clone());
+        readers.take_over(|| positions_of_alloy(alloy_times(&context.storage)));
         shard.restore(|| own_positions(&readers));
         readers.report_refusals_to(shard.shard().keeper());
         Driver {
@@ -315,6 +317,20 @@ impl Driver {
             follower.run()
         });
     }
+}
+
+/// Returns the positions that Grafana Alloy has left. It saves microseconds, under the name
+/// `NAMESPACE/POD:CONTAINER:UID`.
+fn positions_of_alloy(times: BTreeMap<String, i64>) -> Vec<(String, Position)> {
+    let position = |(name, time_us): (String, i64)| {
+        let parts: Vec<&str> = name.splitn(4, ['/', ':']).collect();
+        let key = targets::key_of(parts.try_into().ok()?);
+        Some((
+            format!("{key:016x}"),
+            Position::at(time_us.checked_mul(1000)?),
+        ))
+    };
+    times.into_iter().filter_map(position).collect()
 }
 
 /// Returns the saved positions as positions for the cluster.

@@ -123,6 +123,8 @@ struct Driver {
     shard: Shard,
     namespaces: BTreeMap<u64, String>,
     readers: Readers<Position>,
+    /// The times up to which Grafana Alloy has read events, in microseconds.
+    read_by_alloy: BTreeMap<String, i64>,
 }
 
 impl Driver {
@@ -158,6 +160,7 @@ impl Driver {
             arguments,
             api,
             readers,
+            read_by_alloy: alloy_tailing::alloy_times(&context.storage),
         }
     }
 
@@ -208,6 +211,11 @@ impl Driver {
             saved: namespace.clone(),
             title: title(&namespace),
         };
+        let name_in_alloy = match namespace.as_str() {
+            "" => "events".to_owned(),
+            namespace => format!("events-{namespace}"),
+        };
+        let known_until_us = self.read_by_alloy.get(&name_in_alloy).copied();
         let selection = Selection {
             namespace,
             ..Selection::default()
@@ -221,6 +229,7 @@ impl Driver {
                 watcher,
                 shape,
                 position,
+                known_until_us,
                 listed: Vec::new(),
             }
             .run()
@@ -253,6 +262,8 @@ struct Follower {
     watcher: Watcher<lines::Event>,
     shape: Shape,
     position: Option<Position>,
+    /// The time of the last event that Grafana Alloy has sent. It counts while there is no position.
+    known_until_us: Option<i64>,
     /// The new events of a list that is not complete yet. They have to be sorted, because a list is
     /// not in chronological order.
     listed: Vec<(lines::Event, Position)>,
@@ -287,8 +298,12 @@ impl Follower {
                     self.listed.clear();
                 }
                 let behind = self.position.unwrap_or(0);
+                let until_us = self.known_until_us.filter(|_| self.position.is_none());
                 let items = items
                     .into_iter()
+                    .filter(|(event, _)| {
+                        until_us.is_none_or(|until| event.time_ns() / 1000 > until)
+                    })
                     .map(|(event, version)| (event, number(&version)));
                 self.listed
                     .extend(items.filter(|(_, version)| *version > behind));

@@ -364,7 +364,7 @@ fn wrong_arguments_are_told() {
 fn a_cursor_of_another_program_that_cannot_be_read_refuses_the_component() {
     let folder = tempfile::tempdir().unwrap();
     let legacy = LegacyPosition {
-        file: folder.path().join("positions.yml"),
+        file: folder.path().join("promtail.yml"),
         name: "journal".to_owned(),
     };
     let check = || check_legacy(folder.path(), Some(&legacy)).map_err(|error| error.to_string());
@@ -376,6 +376,19 @@ fn a_cursor_of_another_program_that_cannot_be_read_refuses_the_component() {
         check()
             .unwrap_err()
             .contains("cannot read the legacy_position")
+    );
+    let alloys =
+        "positions:\n  ? path: cursor-loki.source.journal.a\n    labels: \"\"\n  : s=12;i=9\n";
+    std::fs::write(folder.path().join("positions.yml"), alloys).unwrap();
+    for legacy in [None, Some(&legacy)] {
+        let cursor = inherited_cursor(folder.path(), legacy).unwrap();
+        assert_eq!(cursor.as_deref(), Some("s=12;i=9"), "Alloy's cursor wins");
+    }
+    std::fs::write(folder.path().join("positions.yml"), "positions: [").unwrap();
+    assert!(
+        check()
+            .unwrap_err()
+            .contains("cannot read Alloy's position")
     );
     cursor::save(folder.path(), "s=1;i=2").unwrap();
     assert_eq!(check(), Ok(()), "it is not needed any more");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::{Encoding, Format, Limits, PoolOptions, Reading};
 use alloy_component::{LogsReceiver, SharedTarget};
+use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_ownership::Sharing;
 
@@ -215,17 +216,13 @@ impl FromValue for OnPositionsFileError {
 impl Decode for FileWatch {
     fn decode(body: &mut Body<'_>) -> Self {
         let default = FileWatch::default();
-        let poll_min = body.optional("min_poll_frequency", default.poll_min);
+        let poll_min = default_for_zero(body, "min_poll_frequency", default.poll_min);
         let poll_max = body.optional("max_poll_frequency", default.poll_max.max(poll_min));
-        if poll_min.is_zero() {
-            body.error_at("min_poll_frequency", "must be longer than nothing");
-        }
-        if poll_max < poll_min {
-            body.error_at(
-                "max_poll_frequency",
-                "must not be shorter than min_poll_frequency",
-            );
-        }
+        let poll_max = at_least(
+            body,
+            ("min_poll_frequency", poll_min),
+            ("max_poll_frequency", poll_max),
+        );
         FileWatch { poll_min, poll_max }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{Arguments, Base, finished};
 use tokio::time::Instant;
 
-use crate::{Bookmarks, LegacyPositions, Source, legacy_positions};
+use crate::{Bookmarks, LegacyPositions, Source, alloy_file, legacy_positions};
 use alloy_component::SharedTarget;
 use alloy_component::Target;
 use alloy_component::files::{Glob, find_changed, text_to_path};
@@ -107,7 +107,8 @@ async fn targets<'a>(
     (before != *known).then(|| Box::new(found.into_iter().map(|target| (target, None))) as Box<_>)
 }
 
-/// Loads the positions of another program, if this component runs for the first time. Blocks.
+/// Loads the positions of another program, if this component runs for the first time. Alloy's file in the
+/// component's folder has priority: Alloy has read on since it took over `legacy_positions_file`. Blocks.
 ///
 /// # Errors
 /// Fails if the positions cannot be read: without them all files would be sent again.
@@ -116,14 +117,16 @@ pub(super) fn legacy(
     arguments: &Arguments,
     storage: &Path,
 ) -> anyhow::Result<LegacyPositions> {
-    let Some(path) = arguments
-        .legacy_positions_file
-        .as_deref()
-        .filter(|_| !Bookmarks::exist(storage))
-    else {
+    let alloys = alloy_file(storage);
+    let (what, remove) = match alloys {
+        Some(_) => ("Alloy's positions in", "it"),
+        None => ("legacy_positions_file", "the argument"),
+    };
+    let path = alloys.or_else(|| arguments.legacy_positions_file.clone());
+    let Some(path) = path.filter(|_| !Bookmarks::exist(storage)) else {
         return Ok(LegacyPositions::new());
     };
-    match legacy_positions(path) {
+    match legacy_positions(&path) {
         Ok(positions) => {
             tracing::info!(component_id = id, path = %path.display(), files = positions.len(), "took over positions");
             Ok(positions)
@@ -134,8 +137,8 @@ pub(super) fn legacy(
             Ok(LegacyPositions::new())
         }
         Err(error) => Err(anyhow::anyhow!(
-            "cannot read legacy_positions_file {}: {error}; without it all files would be sent again from their \
-             beginning: make it readable, mend it, or remove the argument",
+            "cannot read {what} {}: {error}; without it all files would be sent again from their \
+             beginning: make it readable, mend it, or remove {remove}",
             path.display()
         )),
     }

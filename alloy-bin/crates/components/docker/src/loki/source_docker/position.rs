@@ -31,6 +31,17 @@ pub(super) struct Position {
 }
 
 impl Position {
+    /// Returns the position just before a second. Grafana Alloy saves whole seconds, and reads the last one again.
+    pub(super) fn before_second(time_s: i64) -> Self {
+        let before_ns = time_s.saturating_mul(1_000_000_000).saturating_sub(1);
+        Position {
+            last_ns: before_ns,
+            max_ns: before_ns,
+            from_ns: before_ns,
+            ..Position::default()
+        }
+    }
+
     /// Returns the start time for the engine, in seconds since the Unix epoch. All engines accept
     /// whole seconds.
     pub(super) fn since(&self) -> i64 {

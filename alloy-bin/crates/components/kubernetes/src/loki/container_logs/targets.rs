@@ -20,6 +20,16 @@ pub(super) struct Container {
     pub(super) labels: Labels,
 }
 
+/// Returns the key of a container with this namespace, pod, name and UID of the pod.
+pub(super) fn key_of(parts: [&str; 4]) -> u64 {
+    let mut hasher = twox_hash::XxHash64::with_seed(0);
+    for part in parts {
+        hasher.write(part.as_bytes());
+        hasher.write(&[0xff]);
+    }
+    hasher.finish()
+}
+
 impl Container {
     /// Returns the container, or `None` if the target does not identify one.
     fn new(target: &Target, job: &str, keeps_discovered_labels: bool) -> Option<Self> {
@@ -63,12 +73,7 @@ impl Container {
     /// Returns the key, which determines the owner. Labels are not part of it, because members of
     /// the cluster may see different ones.
     fn key(&self) -> u64 {
-        let mut hasher = twox_hash::XxHash64::with_seed(0);
-        for part in [&self.namespace, &self.pod, &self.name, &self.uid] {
-            hasher.write(part.as_bytes());
-            hasher.write(&[0xff]);
-        }
-        hasher.finish()
+        key_of([&self.namespace, &self.pod, &self.name, &self.uid])
     }
 
     /// Returns a human-readable name.

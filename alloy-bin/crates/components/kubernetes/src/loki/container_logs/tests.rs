@@ -252,3 +252,13 @@ async fn after_a_restart_receivers_are_shown_the_lines_before_the_first_new_one(
     stop.cancel();
     follower.await.unwrap();
 }
+
+#[test]
+fn positions_of_alloy_get_the_keys_of_their_containers() {
+    let times = [("shop/web:app:u-1".to_owned(), 17), ("other".to_owned(), 1)];
+    let key = targets::key_of(["shop", "web", "app", "u-1"]);
+    assert_eq!(
+        positions_of_alloy(times.into()),
+        [(format!("{key:016x}"), Position::at(17_000))]
+    );
+}

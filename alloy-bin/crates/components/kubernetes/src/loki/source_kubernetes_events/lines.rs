@@ -105,7 +105,7 @@ pub(super) fn batch<'e>(
 
 impl Event {
     /// Returns the time of the last occurrence.
-    fn time_ns(&self) -> i64 {
+    pub(super) fn time_ns(&self) -> i64 {
         let Event {
             last_timestamp,
             event_time,

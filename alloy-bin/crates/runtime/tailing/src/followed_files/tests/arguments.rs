@@ -91,14 +91,6 @@ fn wrong_arguments_are_told_where_they_are() {
         "expected one of \"restart_from_beginning\"",
     );
     check(
-        "file_watch {\nmin_poll_frequency = \"0s\"\n}",
-        "must be longer than nothing",
-    );
-    check(
-        "file_watch {\nmax_poll_frequency = \"1ms\"\n}",
-        "must not be shorter",
-    );
-    check(
         "decompression {\nenabled = true\n}",
         "missing required attribute \"format\"",
     );

@@ -127,6 +127,30 @@ async fn positions_of_another_program_that_cannot_be_read_refuse_the_component()
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn positions_of_alloy_need_no_setting_and_win_over_those_of_promtail() {
+    let world = World::new(&["app.log"]);
+    let storage = world.folder.path().join("component");
+    let read = || legacy("test", &world.arguments.borrow().clone(), &storage);
+    fs::create_dir(&storage).unwrap();
+    let alloys = storage.join("positions.yml");
+    fs::write(
+        &alloys,
+        "positions:\n  ? path: /a\n    labels: '{}'\n  : \"9\"\n",
+    )
+    .unwrap();
+    assert_eq!(read().unwrap()["/a"], 9);
+    let promtails = world.folder.path().join("promtail.yaml");
+    fs::write(&promtails, "positions:\n  /a: \"2\"\n").unwrap();
+    world.change(|arguments| arguments.legacy_positions_file = Some(promtails.clone()));
+    assert_eq!(read().unwrap()["/a"], 9);
+    fs::write(&alloys, "positions: [").unwrap();
+    let error = read().unwrap_err().to_string();
+    assert!(error.contains("cannot read Alloy's positions"), "{error}");
+    fs::write(&alloys, "").unwrap();
+    assert_eq!(read().unwrap()["/a"], 2);
+}
+
 /// The new name of the file matches the glob, too.
 #[tokio::test(start_paused = true)]
 async fn a_file_that_was_rotated_while_the_agent_was_down_is_not_read_again_under_its_new_name() {

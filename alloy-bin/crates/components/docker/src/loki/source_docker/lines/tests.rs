@@ -171,3 +171,10 @@ fn after_a_rotation_the_oldest_line_that_is_left_comes_next() {
     );
     assert_eq!(texts(&read(&log[3..], false, all[1].behind, false)), ["d"]);
 }
+
+#[test]
+fn after_alloy_its_last_second_comes_next() {
+    let log = [(1, 999, "a\n"), (1, 1000, "b\n"), (1, 2500, "c\n")];
+    let from = Position::before_second(1_700_000_001);
+    assert_eq!(texts(&read(&log, false, Some(from), false)), ["b", "c"]);
+}
