@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::labels::Labels;
-use super::objects::{Address, Endpoint, EndpointSlice, Endpoints, Pod, Port, Reference};
+use super::objects::{Address, Endpoint, EndpointSlice, Endpoints, Pod, Port, Reference, Service};
 use super::roles::{containers, pod_labels, service_labels, set_container, set_port};
 use super::sources::Sources;
 use alloy_component::Target;
@@ -21,6 +21,17 @@ impl EndpointSlice {
             .labels
             .get(SERVICE_NAME)
             .map_or("", |name| name)
+    }
+}
+
+impl Service {
+    /// A dual-stack service has each pod in a slice of each IP family. As in Prometheus, only its first family counts.
+    fn has_as_second_family(&self, family: &str) -> bool {
+        let first = self.spec.ip_families.first();
+        matches!(
+            &*self.spec.ip_family_policy,
+            "PreferDualStack" | "RequireDualStack"
+        ) && first.is_some_and(|first| **first != *family)
     }
 }
 
@@ -70,6 +81,12 @@ impl Sources {
 
     /// Returns the targets of an endpoint slice, in the same way as `endpoints`.
     pub fn slice(&self, slice: &EndpointSlice) -> Vec<Target> {
+        let service = self
+            .services
+            .get(&slice.metadata.namespace, slice.service());
+        if service.is_some_and(|service| service.has_as_second_family(&slice.address_type)) {
+            return Vec::new();
+        }
         let meta = &slice.metadata;
         let mut group = self.of_service(&meta.namespace, slice.service());
         group.set_meta("endpointslice", meta);
@@ -214,4 +231,25 @@ fn set_endpoint(labels: &mut Labels, endpoint: &Endpoint, port: &Port) {
         "endpointslice_endpoint_topology_present_",
         &endpoint.deprecated_topology,
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_first_family_of_a_dual_stack_service_counts() {
+        let skipped = |spec| {
+            let service: Service =
+                serde_json::from_value(json!({"metadata": {"name": "a"}, "spec": spec})).unwrap();
+            ["IPv4", "IPv6"].map(|family| service.has_as_second_family(family))
+        };
+        let dual = json!({"ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv6", "IPv4"]});
+        assert_eq!(skipped(dual), [true, false]);
+        let single = json!({"ipFamilyPolicy": "SingleStack", "ipFamilies": ["IPv6"]});
+        assert_eq!(skipped(single), [false, false]);
+        assert_eq!(skipped(json!({"ipFamilies": null})), [false, false]);
+    }
 }

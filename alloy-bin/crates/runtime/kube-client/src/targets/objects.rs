@@ -208,6 +208,9 @@ pub(super) struct ServiceSpec {
     pub(super) load_balancer_ip: Box<str>,
     pub(super) external_name: Box<str>,
     #[serde(deserialize_with = "null_is_empty")]
+    pub(super) ip_families: Box<[Box<str>]>,
+    pub(super) ip_family_policy: Box<str>,
+    #[serde(deserialize_with = "null_is_empty")]
     pub(super) ports: Box<[Port]>,
 }
 
