@@ -70,7 +70,7 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
 const UNSAFE_IN: [&str; 3] = [
     "alloy-wal/src/storage/mmap.rs",
     "alloy-bin/src/allocator.rs",
-    "alloy-bin/crates/components/prometheus-exporter/src/exporter_unix/adjtimex.rs",
+    "alloy-bin/crates/components/prometheus-exporter/src/exporter_unix/system_calls.rs",
 ];
 
 #[test]

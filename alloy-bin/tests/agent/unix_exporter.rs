@@ -27,7 +27,6 @@ const APART: &[&str] = &[
     "node_btrfs_",
     "node_infiniband_",
     "node_ipvs_",
-    "node_nfs_",
     "node_nfsd_",
     "node_systemd_",
     "node_xfs_",
@@ -38,7 +37,22 @@ const NEWER: &[&str] = &[
     "node_cpu_scaling_governor",
     "node_pressure_irq_stalled_seconds_total",
     "node_network_receive_nohandler_total",
+    "node_cpu_frequency_avg_hertz",
+    "node_cpu_online",
+    "node_filesystem_mount_info",
+    "node_kernel_hung_tasks_total",
+    "node_md_degraded",
+    "node_md_raid_disks",
+    "node_nvme_namespace_",
+    "node_os_support_end_timestamp_seconds",
+    "node_softnet_backlog_len",
+    "node_softnet_cpu_collision_total",
+    "node_softnet_flow_limit_count_total",
+    "node_softnet_received_rps_total",
+    "node_watchdog_",
 ];
+/// The labels that node_exporter 1.5 does not have.
+const NEWER_LABELS: &[&str] = &["adminstate", "cntlid", "device_error", "rotational"];
 
 /// The type of each family. Help texts are not compared: ours are our own.
 type Families = BTreeMap<String, String>;
@@ -61,6 +75,7 @@ fn read(page: &str) -> (Families, Series) {
             Item::Series(one) => {
                 let labels = one.labels.iter().filter(|(_, value)| !value.is_empty());
                 let labels = labels
+                    .filter(|(name, _)| !NEWER_LABELS.contains(&&**name))
                     .map(|(name, value)| (name.to_string(), value.to_string()))
                     .collect();
                 let before = series.insert((one.name.to_owned(), labels), one.value);
@@ -92,10 +107,13 @@ fn differences(theirs: &str, ours: &str, is_same: impl Fn(&str, f64, f64) -> boo
             ours => found.push(format!("{key:?}: {value}, ours {ours:?}")),
         }
     }
-    let is_newer = |name: &str| NEWER.contains(&name) && !their_families.contains_key(name);
+    let is_newer = |name: &str| {
+        NEWER.iter().any(|newer| name.starts_with(newer)) && !their_families.contains_key(name)
+    };
     let more = our_series
         .keys()
-        .filter(|key| !their_series.contains_key(key) && !is_newer(&key.0));
+        .filter(|key| !their_series.contains_key(key) && !is_newer(&key.0))
+        .filter(|(_, labels)| labels.get("state").is_none_or(|state| state != "suspended"));
     found.extend(more.map(|key| format!("{key:?} is ours alone")));
     found
 }
@@ -203,7 +221,6 @@ fn page_of_made_up_machine(folder: &Path) -> String {
         sysfs_path     = "{sys}"
         rootfs_path    = "{root}"
         udev_data_path = "{udev}"
-        enable_collectors  = ["processes"]
         disable_collectors = ["filesystem", "uname", "timex", "selinux"]
         cpu {{
           guest         = true
@@ -295,6 +312,8 @@ fn this_machine_looks_the_same_to_both() {
                     overlay|proc|procfs|pstore|rpc_pipefs|securityfs|selinuxfs|squashfs|sysfs|tracefs)$";
     let arguments = [
         "--collector.cpu.guest".to_owned(),
+        "--collector.ethtool".to_owned(),
+        "--no-collector.processes".to_owned(),
         "--collector.netdev.device-exclude=^$".to_owned(),
         "--collector.netdev.address-info".to_owned(),
         "--collector.filesystem.mount-points-exclude=^/(dev|proc|run/credentials/.+|sys|var/lib/docker/.+)($|/)".to_owned(),
@@ -305,7 +324,7 @@ fn this_machine_looks_the_same_to_both() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let agent = agent(
         folder.path(),
-        "cpu {\nguest = true\n}\nnetdev {\naddress_info = true\n}",
+        "enable_collectors = [\"ethtool\"]\ndisable_collectors = [\"processes\"]\ncpu {\nguest = true\n}\nnetdev {\naddress_info = true\n}",
     );
     let deadline = Instant::now() + PATIENCE;
     loop {

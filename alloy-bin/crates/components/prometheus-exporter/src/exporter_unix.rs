@@ -2,10 +2,10 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `adjtimex.rs` | the system call for the state of the clock |
 //! | `arguments.rs` | the arguments |
 //! | `collectors.rs` | the list of collectors, and the selection of those that run |
 //! | `host.rs` | access to the machine's files, and helpers for tables of metrics |
+//! | `system_calls.rs` | the system calls that need unsafe code |
 //! | other files | the collectors: each reads files and writes their values to the page |
 
 use std::collections::BTreeMap;
@@ -29,10 +29,10 @@ const COLLECTOR_FAILS: Fault = Fault::warning(
     "Give the agent the rights and mounts that it needs, or name it in `disable_collectors`.",
 );
 
-mod adjtimex;
 mod arguments;
 mod collectors;
 mod disks;
+mod ethtool;
 mod filesystem;
 mod hardware;
 mod host;
@@ -40,9 +40,12 @@ mod hwmon;
 mod kernel;
 mod memory;
 mod network;
+mod nfs;
 mod processes;
 mod processors;
+mod system_calls;
 mod systemd;
+mod tcpstat;
 mod textfile;
 mod zfs;
 

@@ -44,7 +44,8 @@ impl Names {
                     self.here.iter().map(|(here, _)| *here).chain(elsewhere()),
                 );
                 let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-                body.error_at(list, format!("there is no collector {name:?}{hint}"));
+                // Alloy ignores such a name, too.
+                body.warn_at(list, format!("there is no collector {name:?} here{hint}"));
             } else if !is_here && unknown == Unknown::Refused {
                 let program = (self.program)(name);
                 let message = format!(

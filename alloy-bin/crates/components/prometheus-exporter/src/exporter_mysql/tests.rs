@@ -66,10 +66,6 @@ fn errors_say_what_to_do() {
         "data_source_name = \"/\"\nenable_collectors = [\"binlog_size\"]",
         "--collect.binlog_size",
     );
-    check(
-        "data_source_name = \"/\"\nenable_collectors = [\"mysql.users\"]",
-        "did you mean \"mysql.user\"?",
-    );
 }
 
 /// The answers of the server: the beginning of a query, the columns, and the rows. A query without

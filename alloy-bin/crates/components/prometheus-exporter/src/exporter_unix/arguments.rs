@@ -6,6 +6,7 @@ use std::time::Duration;
 use regex::Regex;
 
 use super::collectors::{self, Collector};
+use alloy_config::internal::default_for_zero;
 use alloy_config::{Body, Decode};
 use alloy_go_compat::regex::go_regex;
 
@@ -58,6 +59,13 @@ pub struct Arguments {
     pub textfile_directory: Option<String>,
     /// The fields of `/proc/vmstat` that are shown.
     pub vmstat: Filter,
+    pub(super) ethtool: Ethtool,
+}
+
+/// The devices and the counters of the collector `ethtool`.
+pub(super) struct Ethtool {
+    pub(super) devices: Filter,
+    pub(super) metrics: Filter,
 }
 
 /// Selects names by regular expressions.
@@ -113,17 +121,13 @@ impl Filter {
                 .is_some_and(|exclude| exclude.is_match(name))
     }
 
-    /// Reads the two attributes, of which only one may be set. If `include` is set, the default of
-    /// `exclude` does not apply.
+    /// Reads both attributes. As in Alloy, an `exclude` that has a default does not apply beside `include`.
     fn decode(body: &mut Body<'_>, include: &str, exclude: &str, default: &str) -> Self {
-        let filter = Filter {
-            include: pattern(body, include, ""),
-            exclude: pattern(body, exclude, if body.has(include) { "" } else { default }),
-        };
-        if filter.include.is_some() && filter.exclude.is_some() {
-            body.error_at(exclude, format!("either {include} or {exclude}"));
+        let (include, exclude) = (pattern(body, include, ""), pattern(body, exclude, default));
+        Filter {
+            exclude: exclude.filter(|_| include.is_none() || default.is_empty()),
+            include,
         }
-        filter
     }
 
     fn only_included(body: &mut Body<'_>, name: &str, default: &str) -> Self {
@@ -173,7 +177,6 @@ impl Decode for Arguments {
         let none = "there is no such collector here";
         let collectors = [
             "bcache",
-            "ethtool",
             "ipvs",
             "ntp",
             "perf",
@@ -213,11 +216,12 @@ impl Decode for Arguments {
             disk: body.block_or_empty("disk", |body| {
                 Filter::decode(body, "device_include", "device_exclude", DISKS_EXCLUDE)
             }),
+            ethtool: body.block_or_empty("ethtool", |body| Ethtool {
+                devices: Filter::decode(body, "device_include", "device_exclude", ""),
+                metrics: Filter::only_included(body, "metrics_include", ".*"),
+            }),
             filesystem: body.block_or_empty("filesystem", |body| {
-                let mount_timeout = body.optional("mount_timeout", Duration::from_secs(5));
-                if mount_timeout.is_zero() {
-                    body.error_at("mount_timeout", "must be longer than nothing");
-                }
+                let mount_timeout = default_for_zero(body, "mount_timeout", Duration::from_secs(5));
                 Filesystem {
                     fs_types: Filter::all_but(body, "fs_types_exclude", FS_TYPES_EXCLUDE),
                     mount_points: Filter::all_but(

@@ -4,8 +4,8 @@ use std::io;
 
 use super::host::Host;
 use super::{
-    disks, filesystem, hardware, hwmon, kernel, memory, network, processes, processors, systemd,
-    textfile, zfs,
+    disks, ethtool, filesystem, hardware, hwmon, kernel, memory, network, nfs, processes,
+    processors, systemd, tcpstat, textfile, zfs,
 };
 use crate::selection::Names;
 use alloy_config::Body;
@@ -18,7 +18,7 @@ pub struct Collector {
     pub(super) collect: fn(&Host, &mut Page) -> io::Result<()>,
 }
 
-/// The collectors that run by default.
+/// The collectors that run by default. As in Alloy, and unlike in node_exporter, `processes` is one of them.
 const COLLECTORS: &[Collector] = &[
     Collector {
         name: "arp",
@@ -73,6 +73,10 @@ const COLLECTORS: &[Collector] = &[
         collect: hwmon::hwmon,
     },
     Collector {
+        name: "kernel_hung",
+        collect: kernel::kernel_hung,
+    },
+    Collector {
         name: "loadavg",
         collect: processors::loadavg,
     },
@@ -97,6 +101,10 @@ const COLLECTORS: &[Collector] = &[
         collect: network::netstat,
     },
     Collector {
+        name: "nfs",
+        collect: nfs::nfs,
+    },
+    Collector {
         name: "nvme",
         collect: disks::nvme,
     },
@@ -111,6 +119,10 @@ const COLLECTORS: &[Collector] = &[
     Collector {
         name: "pressure",
         collect: processors::pressure,
+    },
+    Collector {
+        name: "processes",
+        collect: processes::processes,
     },
     Collector {
         name: "rapl",
@@ -169,6 +181,10 @@ const COLLECTORS: &[Collector] = &[
         collect: memory::vmstat,
     },
     Collector {
+        name: "watchdog",
+        collect: hardware::watchdog,
+    },
+    Collector {
         name: "zfs",
         collect: zfs::zfs,
     },
@@ -177,19 +193,23 @@ const COLLECTORS: &[Collector] = &[
 /// The collectors that run only if the configuration enables them, as in node_exporter.
 const BY_CHOICE: &[Collector] = &[
     Collector {
-        name: "processes",
-        collect: processes::processes,
+        name: "ethtool",
+        collect: ethtool::ethtool,
     },
     Collector {
         name: "systemd",
         collect: systemd::systemd,
     },
+    Collector {
+        name: "tcpstat",
+        collect: tcpstat::tcpstat,
+    },
 ];
 
-/// Other collectors of node_exporter, on Linux or other systems, which are not available here.
-const ELSEWHERE: &str = "bcache boottime btrfs buddyinfo cgroups devstat drbd drm ethtool exec infiniband interrupts ipvs \
-     kernel_hung ksmd lnstat logind meminfo_numa mountstats netisr network_route nfs nfsd ntp pcidevice perf qdisc \
-     runit slabinfo softirqs supervisord swap sysctl tcpstat thermal watchdog wifi xfrm xfs zoneinfo";
+/// Other collectors of node_exporter on Linux, which are not available here.
+const ELSEWHERE: &str = "bcache bcachefs btrfs buddyinfo cgroups cpu_vulnerabilities dmmultipath drbd drm infiniband interrupts \
+     ipvs ksmd lnstat logind meminfo_numa mountstats network_route nfsd ntp nvmesubsystem pcidevice perf qdisc runit \
+     slabinfo softirqs supervisord swap sysctl wifi xfrm xfs zoneinfo";
 
 /// Selects the collectors that run.
 pub(super) fn decode(body: &mut Body<'_>) -> Vec<&'static Collector> {

@@ -71,6 +71,10 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
             .filter_map(|line| line.strip_prefix("E:")?.split_once('='))
             .collect();
         let known = |name: &str| udev.get(name).copied().unwrap_or_default();
+        let sys = host.sys("block").join(device);
+        let rotational = text(&sys.join("queue/rotational")).unwrap_or_else(|_| "0".to_owned());
+        let serials = ["SCSI_IDENT_SERIAL", "ID_SERIAL_SHORT", "ID_SERIAL"].map(known);
+        let serial = serials.into_iter().find(|serial| !serial.is_empty());
         let labels = [
             ("device", *device),
             ("major", major),
@@ -78,8 +82,9 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
             ("path", known("ID_PATH")),
             ("wwn", known("ID_WWN")),
             ("model", known("ID_MODEL")),
-            ("serial", known("ID_SERIAL_SHORT")),
+            ("serial", serial.unwrap_or_default()),
             ("revision", known("ID_REVISION")),
+            ("rotational", &rotational),
         ];
         info.put(page, &labels, 1.0);
         columns(page, counts.iter().copied(), &labels[..1], &TABLE)?;
@@ -114,6 +119,11 @@ pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
+    #[rustfmt::skip]
+    const FROM_SYSFS: [(&str, Metric); 2] = [
+        ("raid_disks", gauge("node_md_raid_disks", "Members that the RAID array is configured with.")),
+        ("degraded", gauge("node_md_degraded", "Members that the RAID array lacks.")),
+    ];
     const STATES: [(&str, &str); 5] = [
         ("active", "active"),
         ("inactive", "inactive"),
@@ -205,6 +215,12 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
         }
         blocks.put(page, &labels, size);
         synced.put(page, &labels, done);
+        files(
+            page,
+            &host.sys("block").join(device).join("md"),
+            &labels,
+            &FROM_SYSFS,
+        );
     }
     Ok(())
 }
@@ -215,16 +231,53 @@ pub(super) fn nvme(host: &Host, page: &mut Page) -> io::Result<()> {
         "Always 1; the labels describe the NVMe controller.",
     );
     for (device, folder) in folders(&host.sys("class/nvme"), "")? {
-        let [firmware, model, serial, state] = ["firmware_rev", "model", "serial", "state"]
-            .map(|file| text(&folder.join(file)).unwrap_or_default());
+        let [id, firmware, model, serial, state] =
+            ["cntlid", "firmware_rev", "model", "serial", "state"]
+                .map(|file| text(&folder.join(file)).unwrap_or_default());
         let labels = [
             ("device", device.as_str()),
             ("firmware_revision", &firmware),
             ("model", &model),
             ("serial", &serial),
             ("state", &state),
+            ("cntlid", &id),
         ];
         info.put(page, &labels, 1.0);
+        nvme_namespaces(page, &device, &folder)?;
+    }
+    Ok(())
+}
+
+/// Writes the namespaces of a controller, whose folders have names such as `nvme0c0n1`.
+fn nvme_namespaces(page: &mut Page, device: &str, controller: &std::path::Path) -> io::Result<()> {
+    #[rustfmt::skip]
+    const IN_BLOCKS: [(&str, Metric); 3] = [
+        ("size", gauge("node_nvme_namespace_capacity_bytes", "Bytes that the namespace can store.")),
+        ("size", gauge("node_nvme_namespace_size_bytes", "Size of the namespace in bytes.")),
+        ("nuse", gauge("node_nvme_namespace_used_bytes", "Bytes of the namespace that are in use.")),
+    ];
+    let info = gauge(
+        "node_nvme_namespace_info",
+        "Always 1; the labels describe the namespace.",
+    );
+    let block = gauge(
+        "node_nvme_namespace_logical_block_size_bytes",
+        "Size of a block of the namespace in bytes.",
+    );
+    for (name, folder) in folders(controller, "nvme")? {
+        let (Some((_, id)), Some(block_bytes)) = (
+            name.rsplit_once('n')
+                .filter(|(before, _)| before.contains('c')),
+            read_number(&folder.join("queue/logical_block_size")),
+        ) else {
+            continue;
+        };
+        let state = text(&folder.join("ana_state")).unwrap_or_else(|_| "unknown".to_owned());
+        let labels = [("device", device), ("nsid", id), ("ana_state", &state)];
+        info.put(page, &labels, 1.0);
+        block.put(page, &labels[..2], block_bytes);
+        let table = IN_BLOCKS.map(|(file, metric)| (file, metric.times(block_bytes)));
+        files(page, &folder, &labels[..2], &table);
     }
     Ok(())
 }

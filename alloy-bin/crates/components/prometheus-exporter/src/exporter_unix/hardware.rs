@@ -205,3 +205,32 @@ pub(super) fn thermal_zone(host: &Host, page: &mut Page) -> io::Result<()> {
     }
     Ok(())
 }
+
+pub(super) fn watchdog(host: &Host, page: &mut Page) -> io::Result<()> {
+    #[rustfmt::skip]
+    const TABLE: [(&str, &str, f64); 7] = [
+        ("access_cs0", "access_cs0", 1.0), ("bootstatus", "bootstatus", 1.0), ("fw_version", "fw_version", 1.0),
+        ("nowayout", "nowayout", 1.0), ("pretimeout", "pretimeout_seconds", 1.0), ("timeleft", "timeleft_seconds", 1.0),
+        ("timeout", "timeout_seconds", 1.0),
+    ];
+    const TEXTS: [&str; 5] = [
+        "options",
+        "identity",
+        "state",
+        "status",
+        "pretimeout_governor",
+    ];
+    let info = gauge(
+        "node_watchdog_info",
+        "Always 1; the labels describe the watchdog.",
+    );
+    for (name, folder) in folders(&host.sys("class/watchdog"), "")? {
+        let mut labels = vec![("name", name.as_str())];
+        let help: fn(&str) -> String = |name| format!("The watchdog's property {name}.");
+        properties(page, &folder, &labels, ("node_watchdog_", help), &TABLE);
+        let texts = TEXTS.map(|file| text(&folder.join(file)).unwrap_or_default());
+        labels.extend(TEXTS.into_iter().zip(texts.iter().map(String::as_str)));
+        info.put(page, &labels, 1.0);
+    }
+    Ok(())
+}

@@ -6,10 +6,10 @@ use std::io;
 use nix::libc::{STA_NANO, TIME_ERROR};
 use rustix::system::uname as kernel_name;
 
-use super::adjtimex::read_clock;
 use super::host::{
     Host, Metric, columns, counter, gauge, nothing, numbered, read, read_number, required, text,
 };
+use super::system_calls::read_clock;
 use alloy_formats::telemetry::Page;
 
 pub(super) fn entropy(host: &Host, page: &mut Page) -> io::Result<()> {
@@ -44,6 +44,16 @@ pub(super) fn filefd(host: &Host, page: &mut Page) -> io::Result<()> {
     columns(page, file.split_ascii_whitespace().step_by(2), &[], &TABLE)
 }
 
+pub(super) fn kernel_hung(host: &Host, page: &mut Page) -> io::Result<()> {
+    let count = required(&host.proc("sys/kernel/hung_task_detect_count"))?;
+    counter(
+        "node_kernel_hung_tasks_total",
+        "Times that the kernel has found a task hanging.",
+    )
+    .put(page, &[], count);
+    Ok(())
+}
+
 pub(super) fn os(host: &Host, page: &mut Page) -> io::Result<()> {
     const FIELDS: [&str; 12] = [
         "build_id",
@@ -76,6 +86,10 @@ pub(super) fn os(host: &Host, page: &mut Page) -> io::Result<()> {
         "Always 1; the labels have the fields of os-release.",
     )
     .put(page, &FIELDS.map(field), 1.0);
+    if let Ok(end) = format!("{}T00:00:00Z", field("support_end").1).parse::<jiff::Timestamp>() {
+        let help = "Unix time at which the support for the operating system ends.";
+        gauge("node_os_support_end_timestamp_seconds", help).put(page, &[], end.as_second() as f64);
+    }
     let version = field("version_id").1;
     let end = version
         .find(|c: char| !c.is_ascii_digit() && c != '.')

@@ -132,6 +132,13 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
         let mut texts =
             BTreeMap::from(TEXTS.map(|name| (name, text(&folder.join(name)).unwrap_or_default())));
         texts.insert("device", device.clone());
+        // The lowest flag is `IFF_UP`.
+        let state = match read_number(&folder.join("flags")).map(|flags| flags as u64 & 1) {
+            Some(1) => "up",
+            Some(_) => "down",
+            None => "unknown",
+        };
+        texts.insert("adminstate", state.to_owned());
         let labels = [("device", device.as_str())];
         up.put(page, &labels, f64::from(texts["operstate"] == "up"));
         info.put(

@@ -76,6 +76,15 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
     for cpu in ranges(&text(&host.sys("devices/system/cpu/isolated")).unwrap_or_default())? {
         isolated.put(page, &[("cpu", &cpu.to_string())], 1.0);
     }
+    let cpus = numbered(&host.sys("devices/system/cpu"), "cpu")?;
+    let is_online = |folder: &std::path::PathBuf| read_number(&folder.join("online"));
+    // Like node_exporter, this shows the state only on machines whose first CPU can be switched off.
+    if cpus.get("0").and_then(is_online).is_some() {
+        let online = gauge("node_cpu_online", "1 for a CPU that is online.");
+        for (cpu, folder) in &cpus {
+            online.put(page, &[("cpu", cpu)], is_online(folder).unwrap_or(0.0));
+        }
+    }
     throttles(host, page)
 }
 
@@ -162,7 +171,8 @@ fn cpu_info(host: &Host, page: &mut Page) -> io::Result<()> {
 
 pub(super) fn cpufreq(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
-    const TABLE: [(&str, Metric); 6] = [
+    const TABLE: [(&str, Metric); 7] = [
+        ("cpuinfo_avg_freq", gauge("node_cpu_frequency_avg_hertz", "Average hertz of the CPU over a short time.").times(1e3)),
         ("cpuinfo_cur_freq", gauge("node_cpu_frequency_hertz", "Hertz at which the CPU runs, by the hardware.").times(1e3)),
         ("cpuinfo_min_freq", gauge("node_cpu_frequency_min_hertz", "Lowest frequency of the hardware in hertz.").times(1e3)),
         ("cpuinfo_max_freq", gauge("node_cpu_frequency_max_hertz", "Highest frequency of the hardware in hertz.").times(1e3)),
@@ -253,23 +263,23 @@ pub(super) fn schedstat(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn softnet(host: &Host, page: &mut Page) -> io::Result<()> {
-    const TABLE: [Metric; 3] = [
-        counter(
-            "node_softnet_processed_total",
-            "Received packets that the CPU has handled.",
-        ),
-        counter(
-            "node_softnet_dropped_total",
-            "Received packets that the CPU's full backlog has lost.",
-        ),
-        counter(
-            "node_softnet_times_squeezed_total",
-            "Times that the CPU's budget ended before the received packets did.",
-        ),
+    #[rustfmt::skip]
+    const TABLE: [(usize, Metric); 7] = [
+        (0, counter("node_softnet_processed_total", "Received packets that the CPU has handled.")),
+        (1, counter("node_softnet_dropped_total", "Received packets that the CPU's full backlog has lost.")),
+        (2, counter("node_softnet_times_squeezed_total", "Times that the CPU's budget ended before the received packets did.")),
+        (8, counter("node_softnet_cpu_collision_total", "Times that the CPU found a device locked when it sent.")),
+        (9, counter("node_softnet_received_rps_total", "Times that another CPU woke this one up to handle packets.")),
+        (10, counter("node_softnet_flow_limit_count_total", "Times that a flow has reached its limit.")),
+        (11, gauge("node_softnet_backlog_len", "Packets that wait in the CPU's backlog.")),
     ];
-    for (cpu, line) in read(&host.proc("net/softnet_stat"))?.lines().enumerate() {
-        for (field, metric) in line.split_ascii_whitespace().zip(TABLE) {
-            metric.put(page, &[("cpu", &cpu.to_string())], hex(field)?);
+    for (row, line) in read(&host.proc("net/softnet_stat"))?.lines().enumerate() {
+        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        // Offline CPUs have no line, so newer kernels name the CPU.
+        let cpu = fields.get(12).map_or(Ok(row as f64), |cpu| hex(cpu))?;
+        for (column, metric) in TABLE {
+            let value = hex(fields.get(column).unwrap_or(&"0"))?;
+            metric.put(page, &[("cpu", &cpu.to_string())], value);
         }
     }
     Ok(())

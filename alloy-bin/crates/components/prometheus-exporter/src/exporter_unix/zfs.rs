@@ -9,12 +9,18 @@ use alloy_formats::telemetry::Page;
 /// The middle part of the metric names, and the file that has the values.
 #[rustfmt::skip]
 const FILES: [(&str, &str); 11] = [
-    ("abd", "abdstats"), ("arc", "arcstats"), ("dbuf", "dbuf_stats"), ("dmu_tx", "dmu_tx"), ("dnode", "dnodestats"), ("fm", "fm"),
+    ("abd", "abdstats"), ("arc", "arcstats"), ("dbuf", "dbufstats"), ("dmu_tx", "dmu_tx"), ("dnode", "dnodestats"), ("fm", "fm"),
     ("vdev_cache", "vdev_cache_stats"), ("vdev_mirror", "vdev_mirror_stats"), ("xuio", "xuio_stats"), ("zfetch", "zfetchstats"),
     ("zil", "zil"),
 ];
-const STATES: [&str; 6] = [
-    "online", "degraded", "faulted", "offline", "removed", "unavail",
+const STATES: [&str; 7] = [
+    "online",
+    "degraded",
+    "faulted",
+    "offline",
+    "removed",
+    "unavail",
+    "suspended",
 ];
 
 pub(super) fn zfs(host: &Host, page: &mut Page) -> io::Result<()> {
@@ -53,9 +59,12 @@ pub(super) fn zfs(host: &Host, page: &mut Page) -> io::Result<()> {
         }
         for stats in datasets(folder)? {
             let name = stats.lines().find_map(|line| {
-                line.strip_prefix("dataset_name")?
-                    .split_ascii_whitespace()
-                    .nth(1)
+                // The name follows its type, and may contain spaces.
+                let (_, name) = line
+                    .strip_prefix("dataset_name")?
+                    .trim_start()
+                    .split_once(' ')?;
+                Some(name.trim_start())
             });
             let labels = [labels[0], ("dataset", name.unwrap_or_default())];
             for (field, value) in counters(&stats) {
@@ -93,11 +102,11 @@ fn datasets(pool: &Path) -> io::Result<Vec<String>> {
     Ok(found)
 }
 
-/// Returns names and values from the lines `name type data` of a table whose type is that of counters.
+/// Returns names and values from the lines `name type data` of a table whose type is a 64-bit integer.
 fn counters(table: &str) -> impl Iterator<Item = (&str, &str)> {
     table.lines().filter_map(
         |line| match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
-            [name, "4", value] => Some((name, value)),
+            [name, "3" | "4", value] => Some((name, value)),
             _ => None,
         },
     )
