@@ -244,9 +244,9 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
     world.until("an endpoint has failed", || {
         world.agent.last_words(100).contains("127.0.0.1:1")
     });
-    // A password in a URL is refused, and the answer and the log say so without it.
+    // A wrong URL is refused, and the answer and the log say so without its password.
     let refused = format!(
-        "{SECRETIVE}\ndiscovery.http \"bad\" {{\n\turl = \"http://me:hunter2@127.0.0.1:1/\"\n}}\n"
+        "{SECRETIVE}\ndiscovery.http \"bad\" {{\n\turl = \"ftp://me:hunter2@127.0.0.1:1/\"\n}}\n"
     );
     assert!(!world.reload(&refused));
     let ask = |address, path: &str| {
@@ -317,7 +317,7 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
             "HTTP_PROXY=http://me:(secret)@127.0.0.1:1",
         ),
         ("alloy-logs.txt", "the agent is running"),
-        ("alloy-logs.txt", "a user and password in a URL"),
+        ("alloy-logs.txt", "is not a URL"),
         (
             "components/library.store.one/prometheus.remote_write.inner.json",
             "(secret)",

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use alloy_go_compat::internal::{to_lower, to_upper};
 use alloy_go_compat::regex::Replacement;
 use md5::{Digest, Md5};
 use regex::Regex;
@@ -27,8 +28,8 @@ impl Rules {
         Capsule::new(Arc::new(Rules::default())).into()
     }
 
-    /// Reads all blocks with that name. The rules can set only labels with classic names, which
-    /// every receiver accepts.
+    /// Reads all blocks with that name. As in Alloy, the action `replace` sets only labels
+    /// with classic names.
     pub fn read(body: &mut Body<'_>, block: &str) -> Self {
         Rules(Arc::new(body.blocks(block)))
     }
@@ -178,6 +179,12 @@ impl Rule {
         };
         if let Some((attribute, problem)) = rule.problem() {
             body.error_at(attribute, problem);
+        } else if action == Action::Replace && !target.contains('$') && !names.have(&target) {
+            let message = format!(
+                "the rule has no effect, as in Alloy: target_label {target:?} must have only letters, digits \
+                 and \"_\", and no digit first"
+            );
+            body.warn_at("target_label", message);
         }
         rule
     }
@@ -206,10 +213,8 @@ impl Rule {
                 format!("relabel configuration for {name} action requires 'target_label' value");
             return Some(("target_label", problem));
         }
-        let may_have_groups = action == Replace && target.contains('$');
-        if needs_target
-            && !(self.names.have(target) || may_have_groups && self.names.have_template(target))
-        {
+        let is_template = action == Replace && self.names.have_template(target);
+        if needs_target && target.contains('$') && !is_template && !self.names.have(target) {
             return Some((
                 "target_label",
                 format!("{target:?} is invalid 'target_label' for {name} action"),
@@ -253,8 +258,8 @@ impl Rule {
             Action::KeepEqual => return labels.get(self.target.text()) == text,
             Action::DropEqual => return labels.get(self.target.text()) != text,
             Action::Replace => self.replace(labels, &text),
-            Action::Lowercase => labels.set(self.target.text(), map_chars(&text, lowercase)),
-            Action::Uppercase => labels.set(self.target.text(), map_chars(&text, uppercase)),
+            Action::Lowercase => labels.set(self.target.text(), to_lower(&text)),
+            Action::Uppercase => labels.set(self.target.text(), to_upper(&text)),
             Action::HashMod => {
                 labels.set(self.target.text(), (hash(&text) % self.modulus).to_string())
             }
@@ -328,31 +333,6 @@ impl fmt::Display for Rule {
 fn hash(text: &str) -> u64 {
     let digest: [u8; 16] = Md5::digest(text).into();
     u64::from_be_bytes(digest[8..].try_into().expect("eight of sixteen bytes"))
-}
-
-fn map_chars(text: &str, map: impl Fn(char) -> char) -> String {
-    text.chars().map(map).collect()
-}
-
-/// Go maps one character to exactly one: where Unicode has several, Go uses a different one or
-/// leaves the character unchanged.
-fn lowercase(c: char) -> char {
-    if c == 'İ' {
-        'i'
-    } else {
-        single(c, c.to_lowercase())
-    }
-}
-
-fn uppercase(c: char) -> char {
-    single(c, c.to_uppercase())
-}
-
-fn single(c: char, mut mapped: impl Iterator<Item = char>) -> char {
-    match (mapped.next(), mapped.next()) {
-        (Some(only), None) => only,
-        _ => c,
-    }
 }
 
 /// True for a classic name: `[a-zA-Z_][a-zA-Z0-9_]*`.

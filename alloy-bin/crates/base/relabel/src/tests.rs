@@ -303,10 +303,6 @@ fn what_prometheus_refuses_is_refused() {
         "requires non-zero modulus",
     );
     check(
-        r#"target_label = "0a""#,
-        "\"0a\" is invalid 'target_label' for replace action",
-    );
-    check(
         r#"target_label = "a-${1}""#,
         "is invalid 'target_label' for replace action",
     );

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use self::limits::Limits;
 use alloy_component::{ConsumeError, Context, ExportType, Reason, discard, export};
+use alloy_config::internal::default_for_zero;
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
     Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit,
@@ -48,9 +49,8 @@ struct EndpointArguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let streams =
-            "what came for other streams would be lost: leave it out, and limit streams in Loki";
-        alloy_config::only(body, "max_streams", 0, streams);
+        let streams = "no line is dropped for its stream; limit streams in Loki";
+        alloy_config::always(body, "max_streams", 0_i64, streams);
         let max_line_size = body.optional("max_line_size", ByteSize(limits::LINE_BYTES));
         if (1..64).contains(&max_line_size.0) {
             body.error_at(
@@ -82,18 +82,14 @@ impl Decode for EndpointArguments {
                 "the queue is the WAL on disk, which max_bytes in the block wal limits",
             )],
         );
-        let arguments = EndpointArguments {
+        EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
-            batch_size: body.optional("batch_size", ByteSize(1 << 20)),
+            batch_size: default_for_zero(body, "batch_size", ByteSize(1 << 20)),
             batch_wait: body.optional("batch_wait", Duration::from_secs(1)),
             retry: Retry::read(body),
             retry_limit: RetryLimit::read(body),
             tenant_id: body.optional("tenant_id", None),
-        };
-        if arguments.batch_size.0 == 0 {
-            body.error_at("batch_size", "must be above zero");
         }
-        arguments
     }
 }
 
@@ -232,13 +228,17 @@ impl Sink for Endpoints {
                     /// Lines taken into the log.
                     counter("alloy_loki_write_accepted_entries_total") = metrics.accepted_items,
                     /// Bytes of lines that the endpoint refused for good.
-                    counter("loki_write_dropped_bytes_total") = metrics.rejected_bytes,
+                    counter("loki_write_dropped_bytes_total", reason = "ingester_error") = metrics.rejected_bytes,
                     /// Size of one request in bytes.
                     histogram("loki_write_request_size_bytes") = metrics.request_bytes,
                     /// Time from a line's timestamp until the endpoint has acknowledged it.
                     histogram("loki_write_entry_propagation_latency_seconds") = metrics.latency_seconds,
-                    /// Time of one request.
-                    histogram("loki_write_request_duration_seconds") = metrics.request_seconds,
+                }
+                for (status_code, seconds) in outbox.request_seconds() {
+                    write_metrics! { page,
+                        /// Time of one request.
+                        histogram("loki_write_request_duration_seconds", status_code = status_code) = *seconds,
+                    }
                 }
             });
         }

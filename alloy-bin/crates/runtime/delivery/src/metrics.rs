@@ -120,6 +120,23 @@ impl EndpointMetrics {
     }
 }
 
+/// The durations of requests, by their result.
+#[derive(Debug, Default)]
+pub(crate) struct RequestSeconds {
+    pub(crate) taken: Histogram,
+    pub(crate) failed: Histogram,
+}
+
+impl crate::Outbox {
+    /// Returns the durations of the requests that the endpoint took and of the others, each with a value for the
+    /// label `status_code` that Alloy's dashboards understand.
+    #[doc(hidden)]
+    pub fn request_seconds(&self) -> [(&'static str, &Histogram); 2] {
+        let seconds = &self.endpoint_log.request_seconds;
+        [("2xx", &seconds.taken), ("error", &seconds.failed)]
+    }
+}
+
 /// Adds to a counter.
 pub(super) fn add(counter: &AtomicU64, amount: u64) {
     counter.fetch_add(amount, Ordering::Relaxed);

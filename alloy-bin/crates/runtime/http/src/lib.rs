@@ -24,6 +24,7 @@
 //! | `polled_url.rs` | a URL whose text is fetched repeatedly |
 //! | `in_memory.rs` | the metrics of the agent and its exporters, served without the network |
 //! | `watched.rs` | values that are built from files, and rebuilt when the files change |
+//! | `user_in_url.rs` | a user and a password in a URL |
 //!
 //! Secrets are never printed: they are stored as [`Secret`](alloy_config::Secret) and sent as
 //! sensitive header values.
@@ -49,6 +50,7 @@ mod sockets;
 mod stream;
 mod tls;
 mod transport;
+mod user_in_url;
 mod version_1;
 mod watched;
 

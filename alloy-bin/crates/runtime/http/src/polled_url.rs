@@ -30,7 +30,9 @@ pub struct PolledUrl {
 
 impl Decode for PolledUrl {
     fn decode(body: &mut Body<'_>) -> Self {
-        let url: String = body.required("url");
+        let mut url: String = body.required("url");
+        let mut client: HttpClientOptions = body.block("client").unwrap_or_default();
+        client.take_user_from(&mut url);
         checked_url(body, "url", &url);
         let method = body.optional("method", "GET".to_owned());
         let method = Method::from_bytes(method.as_bytes()).unwrap_or_else(|_| {
@@ -55,7 +57,6 @@ impl Decode for PolledUrl {
         }
         let poll_frequency = positive(body, "poll_frequency", Duration::from_secs(60));
         let poll_timeout = positive(body, "poll_timeout", Duration::from_secs(10));
-        let client = body.block("client").unwrap_or_default();
         let body = body.optional("body", String::new());
         PolledUrl {
             url,

@@ -130,13 +130,7 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
                 body.optional("custom_lookups", BTreeMap::new()),
             )?)
         }
-        "stage.json" => {
-            body.unsupported(&["regex"]);
-            let expressions: BTreeMap<String, String> = body.required("expressions");
-            let source = text(body, "source");
-            let drop_malformed = body.optional("drop_malformed", false);
-            Stage::Json(Json::new(expressions, some(source), drop_malformed)?)
-        }
+        "stage.json" => Stage::Json(json(body)?),
         "stage.label_drop" => Stage::LabelDrop(names(body)?),
         "stage.label_keep" => Stage::LabelKeep(names(body)?),
         "stage.labels" => {
@@ -154,10 +148,12 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             Stage::Limit(Limit::new(rate, burst, drop, some(by_label), labels_max)?)
         }
         "stage.logfmt" => {
-            body.unsupported(&["regex"]);
-            let mapping: BTreeMap<String, String> = body.required("mapping");
-            let source = text(body, "source");
-            Stage::Logfmt(Logfmt::new(mapping, some(source))?)
+            let mapping: BTreeMap<String, String> = body.optional("mapping", BTreeMap::new());
+            let (regex, source) = (regex(body), text(body, "source"));
+            if mapping.is_empty() && regex.is_none() {
+                return Err("at least one mapping is needed, or a regex".to_owned());
+            }
+            Stage::Logfmt(Logfmt::with_regex(mapping, regex, some(source)))
         }
         "stage.luhn" => {
             let replacement = body.optional("replacement", Luhn::REPLACEMENT.to_owned());
@@ -234,8 +230,8 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             )
         }
         "stage.structured_metadata" => {
-            body.unsupported(&["regex"]);
-            Stage::StructuredMetadata(Mapping::metadata(body.required("values"))?)
+            let (values, regex) = (body.optional("values", BTreeMap::new()), regex(body));
+            Stage::StructuredMetadata(Mapping::metadata(values)?.with_regex(regex))
         }
         "stage.structured_metadata_drop" => Stage::MetadataDrop(names(body)?),
         "stage.template" => {
@@ -300,6 +296,37 @@ fn names(body: &mut Body<'_>) -> Result<Vec<String>, String> {
     }
 }
 
+fn json(body: &mut Body<'_>) -> Result<Json, String> {
+    let mut expressions: BTreeMap<String, String> = body.optional("expressions", BTreeMap::new());
+    let (regex, source) = (regex(body), text(body, "source"));
+    let drop_malformed = body.optional("drop_malformed", false);
+    if expressions.is_empty() && regex.is_none() {
+        return Err("at least one expression is needed, or a regex".to_owned());
+    }
+    expressions.retain(|name, expression| {
+        let expression = if expression.is_empty() { name } else { &*expression };
+        let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+        let subtracts = expression.contains('-') && expression.chars().all(is_in_name);
+        if subtracts {
+            let message = format!(
+                "{name:?} gets no value, because \"-\" subtracts; put a key with it in quotes: `\"a-b\"`"
+            );
+            body.warn_at("expressions", message);
+        }
+        !subtracts
+    });
+    let source = Some(source).filter(|source| !source.is_empty());
+    Json::with_regex(expressions, regex, source, drop_malformed)
+}
+
+/// Reads the attribute `regex`, which selects names.
+fn regex(body: &mut Body<'_>) -> Option<::regex::Regex> {
+    let text = text(body, "regex");
+    let regex =
+        alloy_go_compat::regex::go_regex(&text).map_err(|error| body.error_at("regex", error));
+    regex.ok().filter(|_| !text.is_empty())
+}
+
 fn mapping(body: &mut Body<'_>) -> Result<Mapping, String> {
     Mapping::new(body.required("values"))
 }
@@ -347,10 +374,21 @@ fn timestamp(body: &mut Body<'_>) -> Result<Timestamp, String> {
         return Err("source and format must not be empty".to_owned());
     }
     let location = location.filter(|location| !location.is_empty());
-    let all = std::iter::once(&format).chain(&fallbacks);
-    let formats = all
-        .map(|format| TimeFormat::new(format, location.as_deref()))
-        .collect::<Result<_, _>>()?;
+    let mut formats = Vec::new();
+    for (index, format) in std::iter::once(&format).chain(&fallbacks).enumerate() {
+        match TimeFormat::new(format, None) {
+            Ok(_) => formats.push(TimeFormat::new(format, location.as_deref())?),
+            // Alloy accepts such a format, and no time matches it.
+            Err(error) => body.warn_at(
+                if index == 0 {
+                    "format"
+                } else {
+                    "fallback_formats"
+                },
+                error,
+            ),
+        }
+    }
     Ok(Timestamp {
         source,
         formats,

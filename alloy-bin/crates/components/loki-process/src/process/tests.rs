@@ -92,8 +92,8 @@ fn what_is_wrong_with_a_stage_is_said() {
             "calls lowercase, which is no function",
         ),
         (
-            "stage.timestamp {\nsource = \"t\"\nformat = \"yyyy-MM-dd HH:mm:ss,SSS\"\n}",
-            "names no part of a time",
+            "stage.logfmt {\nregex = \"(\"\n}",
+            "is not a regular expression",
         ),
         (
             "stage.drop { }",
@@ -336,6 +336,31 @@ fn made(stages: &str, labels: &[(&str, &str)], lines: &[&str]) -> Vec<(String, S
         )
     })
     .collect()
+}
+
+#[test]
+fn a_regex_selects_keys_values_and_labels() {
+    for (stage, line) in [
+        (
+            "stage.json",
+            r#"{"pod_name": "a", "pod_port": 80, "other": 1}"#,
+        ),
+        ("stage.logfmt", "pod_name=a pod_port=80 other=1"),
+    ] {
+        let stages = format!(
+            "{stage} {{\nregex = \"^pod_\"\n}}\nstage.structured_metadata {{\nregex = \"o\"\n}}"
+        );
+        let made = made(&stages, &[("app", "web"), ("zone", "z")], &[line]);
+        let metadata = r#"{pod_name="a", pod_port="80", zone="z"}"#;
+        assert_eq!(
+            made,
+            [(
+                r#"{app="web"}"#.to_owned(),
+                line.to_owned(),
+                metadata.to_owned()
+            )]
+        );
+    }
 }
 
 #[test]

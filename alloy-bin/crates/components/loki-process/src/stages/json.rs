@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use regex::Regex;
 use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value as Document;
 
 use super::jmespath;
-use super::line::{Line, Value, input, text};
+use super::line::{Line, SELECTED_MAX, Value, input, text};
 use alloy_formats::{go_json, mended_json};
 
 /// The stage's arguments.
@@ -17,6 +18,8 @@ pub struct Json {
     drop_malformed: bool,
     /// The only fields that the expressions need, or `None` if an expression may need any field.
     fields: Option<Vec<String>>,
+    /// Selects further fields, which are extracted under their own names.
+    regex: Option<Regex>,
 }
 
 enum Expression {
@@ -40,6 +43,16 @@ impl Json {
         if expressions.is_empty() {
             return Err("at least one expression is needed".to_owned());
         }
+        Json::with_regex(expressions, None, source, drop_malformed)
+    }
+
+    /// Does the same as `new`, for a stage that may have a regular expression instead of expressions.
+    pub(crate) fn with_regex(
+        expressions: BTreeMap<String, String>,
+        regex: Option<Regex>,
+        source: Option<String>,
+        drop_malformed: bool,
+    ) -> Result<Self, String> {
         let mut compiled = Vec::new();
         for (name, text) in expressions {
             let text = if text.is_empty() { name.clone() } else { text };
@@ -49,12 +62,13 @@ impl Json {
             Expression::Path(path) => Some(path[0].clone()),
             Expression::Query(_) => None,
         };
-        let fields = compiled.iter().map(first).collect();
+        let fields: Option<Vec<String>> = compiled.iter().map(first).collect();
         Ok(Json {
             expressions: compiled,
             source,
             drop_malformed,
-            fields,
+            fields: fields.filter(|_| regex.is_none()),
+            regex,
         })
     }
 
@@ -86,6 +100,12 @@ impl Json {
         for (name, expression) in &self.expressions {
             if let Some(value) = expression.search(object) {
                 line.extracted.set(name.as_str(), value);
+            }
+        }
+        if let (Some(regex), Some(fields)) = (&self.regex, object.as_object()) {
+            let selected = fields.iter().filter(|(name, _)| regex.is_match(name));
+            for (name, field) in selected.take(SELECTED_MAX) {
+                line.extracted.set(name.clone(), value(field));
             }
         }
     }

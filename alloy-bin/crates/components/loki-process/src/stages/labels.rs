@@ -3,13 +3,26 @@
 
 use std::collections::BTreeMap;
 
+use regex::Regex;
+
 use super::label_sets::LabelSets;
 use super::line::Line;
 use alloy_formats::telemetry::Labels;
 
 /// The labels to set, each with the name of its value.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Mapping(Vec<(String, String)>);
+#[derive(Debug, Clone)]
+pub struct Mapping {
+    pairs: Vec<(String, String)>,
+    /// Selects further values and labels that become structured metadata under their own names.
+    regex: Option<Regex>,
+}
+
+impl PartialEq for Mapping {
+    fn eq(&self, other: &Self) -> bool {
+        self.pairs == other.pairs
+            && self.regex.as_ref().map(Regex::as_str) == other.regex.as_ref().map(Regex::as_str)
+    }
+}
 
 /// The place from which values are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -25,13 +38,11 @@ impl Mapping {
     /// Creates a mapping from labels to names of values. An empty name stands for the name of the
     /// label. Labels get names that Loki accepts. The error is human-readable.
     pub fn new(values: BTreeMap<String, Option<String>>) -> Result<Self, String> {
-        let Mapping(pairs) = Mapping::metadata(values)?;
-        Ok(Mapping(
-            pairs
-                .into_iter()
-                .map(|(label, source)| (label_name(&label), source))
-                .collect(),
-        ))
+        let mut mapping = Mapping::metadata(values)?;
+        for (label, _) in &mut mapping.pairs {
+            *label = label_name(label);
+        }
+        Ok(mapping)
     }
 
     /// Creates a mapping for structured metadata. Its names are not changed, because Loki itself
@@ -47,11 +58,22 @@ impl Mapping {
                 .unwrap_or_else(|| name.clone());
             pairs.push((name, source));
         }
-        Ok(Mapping(pairs))
+        Ok(Mapping { pairs, regex: None })
+    }
+
+    /// Adds the names that a regular expression matches to a mapping for structured metadata.
+    pub(crate) fn with_regex(self, regex: Option<Regex>) -> Self {
+        Mapping { regex, ..self }
+    }
+
+    fn selects(&self, name: &str) -> bool {
+        self.regex
+            .as_ref()
+            .is_some_and(|regex| regex.is_match(name))
     }
 
     pub(super) fn set_labels(&self, line: &mut Line<'_>, from: LabelSource, sets: &mut LabelSets) {
-        for (label, source) in &self.0 {
+        for (label, source) in &self.pairs {
             let value = match from {
                 LabelSource::Extracted => line.extracted.text(source),
                 LabelSource::StructuredMetadata => line
@@ -70,15 +92,23 @@ impl Mapping {
     /// from the line's labels.
     pub(super) fn set_metadata(&self, line: &mut Line<'_>, sets: &mut LabelSets) {
         let mut found: Vec<(String, String)> = Vec::new();
-        for (name, source) in &self.0 {
+        for (name, source) in &self.pairs {
             let value = line
                 .extracted
                 .text(source)
                 .filter(|value| !value.is_empty());
             found.extend(value.map(|value| (name.clone(), value.into_owned())));
         }
+        if self.regex.is_some() {
+            for name in line.extracted.names().filter(|name| self.selects(name)) {
+                let value = line.extracted.text(name).filter(|value| !value.is_empty());
+                found.extend(value.map(|value| (name.to_owned(), value.into_owned())));
+            }
+            let labels = line.labels.iter().filter(|(name, _)| self.selects(name));
+            found.extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
         let moved = self
-            .0
+            .pairs
             .iter()
             .filter_map(|(name, source)| Some((name, line.labels.get(source)?)));
         found.extend(moved.map(|(name, value)| (name.clone(), value.to_owned())));
@@ -90,7 +120,9 @@ impl Mapping {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .chain(found);
         line.metadata = Some(Labels::new(all));
-        let is_moved = |label: &str| self.0.iter().any(|(_, source)| source == label);
+        let is_moved = |label: &str| {
+            self.selects(label) || self.pairs.iter().any(|(_, source)| source == label)
+        };
         line.labels = sets.retain(&line.labels, |label| !is_moved(label));
     }
 }

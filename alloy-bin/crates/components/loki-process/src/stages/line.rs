@@ -33,6 +33,10 @@ pub(super) struct Extracted<'p> {
     initial: Labels,
 }
 
+/// The maximum number of values that the `regex` of a stage extracts from one line. Setting a value compares its name
+/// with all others, so a line with a million keys would stop the pipeline.
+pub(super) const SELECTED_MAX: usize = 1000;
+
 /// An extracted value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Value {

@@ -6,14 +6,17 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use regex::Regex;
 
-use super::line::{Line, Value, input, text};
+use super::line::{Line, SELECTED_MAX, Value, input, text};
 
 /// The stage's arguments.
 #[derive(Debug, Clone)]
 pub struct Logfmt {
     /// The keys in the line, each with the name of its extracted value.
     names: BTreeMap<String, String>,
+    /// Selects further keys, which are extracted under their own names.
+    regex: Option<Regex>,
     source: Option<String>,
 }
 
@@ -24,12 +27,22 @@ impl Logfmt {
         if mapping.is_empty() {
             return Err("at least one mapping is needed".to_owned());
         }
+        Ok(Logfmt::with_regex(mapping, None, source))
+    }
+
+    /// Does the same as `new`, for a stage that may have a regular expression instead of a mapping.
+    pub(crate) fn with_regex(
+        mapping: BTreeMap<String, String>,
+        regex: Option<Regex>,
+        source: Option<String>,
+    ) -> Self {
         let inverse =
             |(name, key): (String, String)| (if key.is_empty() { name.clone() } else { key }, name);
-        Ok(Logfmt {
+        Logfmt {
             names: mapping.into_iter().map(inverse).collect(),
+            regex,
             source,
-        })
+        }
     }
 
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
@@ -37,10 +50,14 @@ impl Logfmt {
             return;
         };
         let whole = text(&input);
+        let mut selected = 0;
         for (key, value) in pairs(&whole) {
-            let Some(name) = self.names.get(key) else {
+            let name = self.names.get(key);
+            let is_selected = selected < SELECTED_MAX
+                && self.regex.as_ref().is_some_and(|regex| regex.is_match(key));
+            if name.is_none() && !is_selected {
                 continue;
-            };
+            }
             // Most values are slices of the line, which need no copy.
             let begin = (value.as_ptr() as usize).wrapping_sub(input.as_ptr() as usize);
             let bytes = match &value {
@@ -49,7 +66,14 @@ impl Logfmt {
                 }
                 value => Bytes::copy_from_slice(value.as_bytes()),
             };
-            line.extracted.set(name.as_str(), Value::Text(bytes));
+            if is_selected {
+                selected += 1;
+                line.extracted
+                    .set(key.to_owned(), Value::Text(bytes.clone()));
+            }
+            if let Some(name) = name {
+                line.extracted.set(name.as_str(), Value::Text(bytes));
+            }
         }
     }
 }

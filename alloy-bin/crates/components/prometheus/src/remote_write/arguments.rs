@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{self, EndpointBlock, WalSettings};
 use alloy_formats::Sends;
@@ -152,19 +153,15 @@ impl Default for MetadataConfig {
 impl Decode for MetadataConfig {
     fn decode(body: &mut Body<'_>) -> Self {
         let default = MetadataConfig::default();
-        let config = MetadataConfig {
+        MetadataConfig {
             send: body.optional("send", default.send),
-            send_interval: body.optional("send_interval", default.send_interval),
-            max_samples_per_send: body
-                .optional("max_samples_per_send", default.max_samples_per_send),
-        };
-        if config.send_interval.is_zero() {
-            body.error_at("send_interval", "must be above zero");
+            send_interval: default_for_zero(body, "send_interval", default.send_interval),
+            max_samples_per_send: default_for_zero(
+                body,
+                "max_samples_per_send",
+                default.max_samples_per_send,
+            ),
         }
-        if config.max_samples_per_send == 0 {
-            body.error_at("max_samples_per_send", "must be at least 1");
-        }
-        config
     }
 }
 
@@ -196,39 +193,34 @@ impl Decode for Queue {
             )],
         );
         let default = Queue::default();
-        let queue = Queue {
-            max_shards: body.optional("max_shards", default.max_shards),
-            min_shards: body.optional("min_shards", default.min_shards),
-            max_samples_per_send: body
-                .optional("max_samples_per_send", default.max_samples_per_send),
-            batch_send_deadline: body.optional("batch_send_deadline", default.batch_send_deadline),
-            min_backoff: body.optional("min_backoff", default.min_backoff),
-            max_backoff: body.optional("max_backoff", default.max_backoff),
-            retry_on_http_429: body.optional("retry_on_http_429", default.retry_on_http_429),
-            sample_age_limit: body.optional("sample_age_limit", default.sample_age_limit),
-        };
-        alloy_config::check_backoff(
-            body,
-            ("min_backoff", queue.min_backoff),
-            ("max_backoff", queue.max_backoff),
-        );
-        if queue.min_shards > queue.max_shards {
-            body.error_at("min_shards", "min_shards must not be above max_shards");
-        }
-        if queue.max_shards > SHARDS_MAX {
-            body.error_at(
+        let min_shards = body.optional("min_shards", default.min_shards);
+        let max_shards = default_for_zero(body, "max_shards", default.max_shards);
+        let max_shards = at_least(body, ("min_shards", min_shards), ("max_shards", max_shards));
+        if max_shards > SHARDS_MAX {
+            body.warn_at(
                 "max_shards",
-                format!("max_shards must not be above {SHARDS_MAX}"),
+                format!("at most {SHARDS_MAX} shards are used"),
             );
         }
-        for (name, value) in [
-            ("max_shards", queue.max_shards),
-            ("max_samples_per_send", queue.max_samples_per_send),
-        ] {
-            if value == 0 {
-                body.error_at(name, "must be at least 1");
-            }
+        let min_backoff = default_for_zero(body, "min_backoff", default.min_backoff);
+        let max_backoff = body.optional("max_backoff", default.max_backoff);
+        Queue {
+            max_shards: max_shards.min(SHARDS_MAX),
+            min_shards: min_shards.min(SHARDS_MAX),
+            max_samples_per_send: default_for_zero(
+                body,
+                "max_samples_per_send",
+                default.max_samples_per_send,
+            ),
+            batch_send_deadline: body.optional("batch_send_deadline", default.batch_send_deadline),
+            min_backoff,
+            max_backoff: at_least(
+                body,
+                ("min_backoff", min_backoff),
+                ("max_backoff", max_backoff),
+            ),
+            retry_on_http_429: body.optional("retry_on_http_429", default.retry_on_http_429),
+            sample_age_limit: body.optional("sample_age_limit", default.sample_age_limit),
         }
-        queue
     }
 }

@@ -108,22 +108,6 @@ fn what_cannot_be_is_an_error_that_says_why() {
         "send_native_histograms",
     );
     check(
-        endpoint("metadata_config {\nsend_interval = \"0s\"\n}"),
-        "must be above zero",
-    );
-    check(
-        endpoint("metadata_config {\nmax_samples_per_send = 0\n}"),
-        "must be at least 1",
-    );
-    check(
-        endpoint("remote_timeout = \"0s\""),
-        "remote_timeout must be above zero",
-    );
-    check(
-        endpoint("headers = {\"Content-Type\" = \"x\"}"),
-        "content-type is set by the protocol",
-    );
-    check(
         endpoint("headers = {\"a b\" = \"x\"}"),
         "is not a header's name",
     );
@@ -139,25 +123,6 @@ fn what_cannot_be_is_an_error_that_says_why() {
     );
     let both = format!("bearer_token = \"t\"\nsigv4 {{\n{keys}\n}}");
     check(endpoint(&both), "at most one of sigv4, basic_auth");
-    let queue = |line: &str| endpoint(&format!("queue_config {{\n{line}\n}}"));
-    check(
-        queue("max_shards = 0\nmin_shards = 0"),
-        "must be at least 1",
-    );
-    check(queue("max_shards = 1001"), "must not be above 1000");
-    check(
-        queue("min_shards = 51"),
-        "min_shards must not be above max_shards",
-    );
-    check(queue("max_samples_per_send = 0"), "must be at least 1");
-    check(
-        queue("min_backoff = \"0s\""),
-        "min_backoff must be above zero",
-    );
-    check(
-        queue("max_backoff = \"1ms\""),
-        "max_backoff must not be shorter than min_backoff",
-    );
     let wal = |line: &str| {
         decode(&format!(
             "endpoint {{\nurl = \"http://a\"\n}}\nwal {{\n{line}\n}}"
@@ -168,7 +133,6 @@ fn what_cannot_be_is_an_error_that_says_why() {
     check(decode(twice), "two endpoints are called");
     let alike = "endpoint {\nurl = \"http://a\"\nname = \"a/b\"\n}\nendpoint {\nurl = \"http://b\"\nname = \"a_b\"\n}";
     check(decode(alike), "give each its own name");
-    check(decode(""), "missing required block \"endpoint\"");
 }
 
 #[test]

@@ -414,6 +414,11 @@ impl Delivery {
         );
         let outcome = post.await;
         metrics.request_seconds.observe(began.elapsed());
+        let by_result = &self.endpoint_log.request_seconds;
+        match &outcome {
+            Outcome::Taken { .. } => by_result.taken.observe(began.elapsed()),
+            _ => by_result.failed.observe(began.elapsed()),
+        }
         add(&metrics.requests, 1);
         if let Outcome::Taken { rejected, .. } = &outcome {
             self.client.endpoint_status.takes();

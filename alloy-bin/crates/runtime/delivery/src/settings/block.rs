@@ -9,9 +9,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
 use crate::wal::reassignment;
 use crate::wal::unowned::Unowned;
+use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{
-    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, check_backoff,
-    ignore_with_warning,
+    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
 };
 use alloy_http::{HttpClientOptions, checked_url, parse_url};
 
@@ -33,8 +33,7 @@ pub struct EndpointBlock {
 /// The authentication methods of cloud providers, which are not supported here.
 const UNSUPPORTED: &[&str] = &["azuread", "google_iam"];
 
-/// Headers that belong to the protocol or to the connection. Prometheus does not allow to configure
-/// them either.
+/// Headers that belong to the protocol or to the connection. They cannot be configured.
 const RESERVED: &[&str] = &[
     "connection",
     "content-encoding",
@@ -50,28 +49,39 @@ impl EndpointBlock {
     /// is the default of `enable_http2`.
     pub fn read(body: &mut Body<'_>, timeout: Duration, http2: bool) -> Self {
         body.unsupported(UNSUPPORTED);
-        let block = EndpointBlock {
+        let name: Option<String> = body.optional("name", None);
+        let mut block = EndpointBlock {
             url: body.required("url"),
-            name: body.optional("name", None),
+            name: name.filter(|name| !name.is_empty()),
             headers: body.optional("headers", BTreeMap::new()),
-            timeout: body.optional("remote_timeout", timeout),
+            timeout: default_for_zero(body, "remote_timeout", timeout),
             http: HttpClientOptions::read(body, http2),
         };
+        block.http.take_user_from(&mut block.url);
+        block.headers.retain(|name, _| {
+            let is_reserved = RESERVED
+                .iter()
+                .any(|other| name.eq_ignore_ascii_case(other));
+            if is_reserved {
+                body.warn_at(
+                    "headers",
+                    format!("{name} has no effect: the protocol sets it"),
+                );
+            }
+            !is_reserved
+        });
         checked_url(body, "url", &block.url);
         if let Err(reason) = block.header_map() {
             body.error_at("headers", reason);
         }
-        if block.timeout.is_zero() {
-            body.error_at("remote_timeout", "remote_timeout must be above zero");
-        }
         block
     }
 
-    /// Reads the `endpoint` blocks of a component, of which there must be at least one.
+    /// Reads the `endpoint` blocks of a component, of which Alloy requires none.
     pub fn read_all<E: Decode + AsRef<EndpointBlock>>(body: &mut Body<'_>) -> Vec<E> {
         let endpoints: Vec<E> = body.blocks("endpoint");
         if endpoints.is_empty() {
-            body.error("missing required block \"endpoint\"");
+            body.warn_at("endpoint", "there is no endpoint, so all data is dropped");
         }
         EndpointBlock::check_names(body, endpoints.iter().map(E::as_ref));
         endpoints
@@ -190,11 +200,11 @@ impl Retry {
 
     /// Reads the attributes of an `endpoint` block of `loki.write` or `pyroscope.write`.
     pub fn read(body: &mut Body<'_>) -> Self {
-        let min_backoff = body.optional("min_backoff_period", Duration::from_millis(500));
+        let min_backoff = default_for_zero(body, "min_backoff_period", Duration::from_millis(500));
         let max_backoff = body.optional("max_backoff_period", Retry::MAX_BACKOFF);
         let on_too_many_requests =
             OnTooManyRequests::from_flag(body.optional("retry_on_http_429", true));
-        check_backoff(
+        let max_backoff = at_least(
             body,
             ("min_backoff_period", min_backoff),
             ("max_backoff_period", max_backoff),

@@ -30,7 +30,7 @@ use super::bases::{self, Bases};
 use super::budget;
 use super::copies::Copies;
 use super::flusher::Flusher;
-use crate::metrics::EndpointMetrics;
+use crate::metrics::{EndpointMetrics, RequestSeconds};
 use crate::settings::options::WithPoints;
 use crate::{LogLimits, LogState, Options};
 use alloy_formats::telemetry::{Page, write_metrics};
@@ -98,6 +98,7 @@ pub(crate) struct EndpointLog {
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
     metrics: Arc<EndpointMetrics>,
+    pub(crate) request_seconds: Arc<RequestSeconds>,
     /// The log's share of the disk space for all logs. This field comes after the log, so that the
     /// log is dropped before its share is given to the other logs. An adopted log has none of its own.
     _share: Option<budget::Share>,
@@ -163,6 +164,7 @@ impl EndpointLog {
             EndpointLog::start(log, directory, &endpoint.name, limits, with_points)
                 .with_context(of)?;
         endpoint_log.metrics = own.metrics.clone();
+        endpoint_log.request_seconds = own.request_seconds.clone();
         Ok(endpoint_log)
     }
 
@@ -218,6 +220,7 @@ impl EndpointLog {
             released_at_refusal: Mutex::default(),
             batch_bytes: limits.batch_bytes(),
             metrics: Arc::default(),
+            request_seconds: Arc::default(),
             _share: None,
         })
     }

@@ -10,6 +10,7 @@
 //! | `reassignment.rs` | which endpoint gets the log of an endpoint that was removed |
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
+//! | `predecessor.rs` | the WALs that Grafana Alloy or Prometheus has left |
 //! | `stored.rs` | reads the bodies in a log for tools, without opening it |
 //! | `budget.rs` | the disk space that all logs may use together |
 //! | `account.rs`, `backlog.rs` | the items of a log in its component's account; a backlog as a problem |
@@ -23,6 +24,7 @@ pub(crate) mod endpoint_log;
 pub(crate) mod flusher;
 pub(crate) mod journal;
 pub(crate) mod open_logs;
+mod predecessor;
 pub(crate) mod reassignment;
 pub(crate) mod record;
 pub(crate) mod stored;

@@ -205,6 +205,7 @@ impl UnownedLogs {
     }
 
     pub(crate) fn look(&self) {
+        super::predecessor::report(&self.storage);
         let mut logs = Vec::new();
         find_logs(&self.storage, DEPTH_MAX, &mut logs);
         logs.retain(|log| !open_logs::is_open(log));

@@ -31,7 +31,9 @@ pub(crate) struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let url: String = body.optional("url", String::new());
+        let mut url: String = body.optional("url", String::new());
+        let mut client = HttpClientOptions::read(body, true);
+        client.take_user_from(&mut url);
         if !url.is_empty() {
             checked_url(body, "url", &url);
         }
@@ -51,7 +53,7 @@ impl Decode for Arguments {
             name: body.optional("name", String::new()),
             attributes,
             poll_frequency,
-            client: HttpClientOptions::read(body, true),
+            client,
         }
     }
 }

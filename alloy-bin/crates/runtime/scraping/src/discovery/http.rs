@@ -22,7 +22,9 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let url: String = body.required("url");
+        let mut url: String = body.required("url");
+        let mut http = HttpClientOptions::read(body, true);
+        http.take_user_from(&mut url);
         let url = checked_url(body, "url", &url);
         let refresh_interval = body.optional("refresh_interval", Duration::from_secs(60));
         if refresh_interval.is_zero() {
@@ -31,7 +33,7 @@ impl Decode for Arguments {
         Arguments {
             url,
             refresh_interval,
-            http: HttpClientOptions::read(body, true),
+            http,
         }
     }
 }

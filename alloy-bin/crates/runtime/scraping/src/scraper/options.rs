@@ -35,6 +35,8 @@ pub struct Options {
 /// the agent. The largest pages in practice have about 100 MB.
 const BODY_SIZE_LIMIT: ByteSize = ByteSize(256 << 20);
 
+const TIMEOUT: Duration = Duration::from_secs(10);
+
 impl Decode for Options {
     fn decode(body: &mut Body<'_>) -> Self {
         for name in UNSUPPORTED_FLAGS {
@@ -56,13 +58,22 @@ impl Decode for Options {
             Escaping::default()
         };
         let EscapingName(escaping) =
-            body.optional("metric_name_escaping_scheme", EscapingName(default));
+            body.optional("metric_name_escaping_scheme", EscapingName(Some(default)));
+        let escaping = escaping.unwrap_or(default);
         let interval = body.optional("scrape_interval", Duration::from_secs(60));
-        let timeout = body.optional("scrape_timeout", Duration::from_secs(10));
+        let timeout = body.optional("scrape_timeout", TIMEOUT);
+        // As in Prometheus, zero stands for the default, as far as the interval allows.
+        let timeout = if timeout.is_zero() {
+            TIMEOUT.min(interval)
+        } else {
+            timeout
+        };
         let body_size_limit = body.optional("body_size_limit", BODY_SIZE_LIMIT);
         let compression = body.optional("enable_compression", true);
         let options = Options {
-            job_name: body.optional("job_name", None),
+            job_name: body
+                .optional("job_name", None)
+                .filter(|name: &String| !name.is_empty()),
             scheme: body.optional("scheme", "http".to_owned()),
             metrics_path: body.optional("metrics_path", "/metrics".to_owned()),
             params: body.optional("params", BTreeMap::new()),
@@ -97,7 +108,7 @@ impl Decode for Options {
         if interval < INTERVAL_MIN {
             body.error_at("scrape_interval", "must be at least 10ms");
         }
-        if timeout > interval || timeout.is_zero() {
+        if timeout > interval {
             let message = "must be above zero and not longer than scrape_interval";
             body.error_at("scrape_timeout", format!("scrape_timeout {message}"));
         }
@@ -192,6 +203,10 @@ fn protocols(body: &mut Body<'_>, wants_protobuf: bool, histograms: Histograms) 
         .iter()
         .filter_map(|name| protocol(body, "scrape_protocols", name))
         .collect();
+    // Alloy does not know whether the default is written out.
+    if protocols == Protocol::DEFAULT && (wants_protobuf || histograms != Histograms::Classic) {
+        return Protocol::ALL.into();
+    }
     if wants_protobuf {
         body.error_at(
             "enable_protobuf_negotiation",
@@ -306,15 +321,18 @@ impl Decode for Clustering {
     }
 }
 
-/// An escaping scheme, with the name that the configuration uses.
+/// An escaping scheme, with the name that the configuration uses. An empty name stands for the default.
 #[derive(Clone, Copy, PartialEq)]
-struct EscapingName(Escaping);
+struct EscapingName(Option<Escaping>);
 
 impl FromValue for EscapingName {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
+        if *value == Value::from("") {
+            return Ok(EscapingName(None));
+        }
         ConversionError::one_of(
             value,
-            &Escaping::ALL.map(|escaping| (escaping.name(), EscapingName(escaping))),
+            &Escaping::ALL.map(|escaping| (escaping.name(), EscapingName(Some(escaping)))),
         )
     }
 }
