@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `run.rs` | `alloy run`: its flags |
 //! | `validate.rs` | `alloy validate`: checks whether a configuration would run |
+//! | `differences.rs` | the differences from Alloy that it prints |
 //! | `fmt.rs` | `alloy fmt`: formats configurations in the standard layout |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
@@ -13,6 +14,7 @@
 //! | `elsewhere.rs` | Alloy's flags and commands that are not supported |
 
 mod cluster;
+mod differences;
 mod doctor;
 mod elsewhere;
 mod fmt;

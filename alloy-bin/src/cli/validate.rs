@@ -75,6 +75,10 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             reports.push(Report::new(path.display().to_string(), is_valid, &checkup));
             continue;
         }
+        let differences = super::differences::find(&checkup.sources);
+        if is_valid && !differences.is_empty() {
+            super::complain(&super::differences::render(&differences, &checkup.sources));
+        }
         if !checkup.diagnostics.is_empty() {
             super::complain(&checkup.diagnostics.render(&checkup.sources));
         }
@@ -106,6 +110,9 @@ struct Report {
     path: String,
     valid: bool,
     components: usize,
+    /// The differences from Alloy that change what is stored. They refuse nothing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    differences: Vec<Message>,
     diagnostics: Vec<Message>,
 }
 
@@ -126,7 +133,7 @@ struct Message {
 
 impl Report {
     fn new(path: String, valid: bool, checkup: &Checkup) -> Report {
-        let messages = checkup.diagnostics.iter().map(|diagnostic| {
+        let message = |diagnostic: &crate::syntax::Diagnostic| {
             let start = checkup.sources.location(diagnostic.span);
             let end = checkup.sources.location(diagnostic.span.behind());
             Message {
@@ -142,9 +149,12 @@ impl Report {
                 message: diagnostic.message.clone(),
                 hint: diagnostic.hint.clone(),
             }
-        });
+        };
+        let messages = checkup.diagnostics.iter().map(message);
+        let differences = super::differences::find(&checkup.sources);
         Report {
             path,
+            differences: differences.iter().map(message).collect(),
             valid,
             components: checkup.blocks,
             diagnostics: messages.collect(),

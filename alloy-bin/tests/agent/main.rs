@@ -33,6 +33,7 @@ mod secrets;
 mod service_manager;
 mod shared_files;
 mod stored;
+mod swap;
 mod syntax_diagnostics;
 mod syntax_properties;
 mod traces;

@@ -1,0 +1,294 @@
+//! The differences from Grafana Alloy that change what is stored, and the places in a configuration where they apply.
+//! `docs/guides/from-alloy.md` has the same table.
+
+use crate::config::references;
+use crate::syntax::ast::{Block, Statement};
+use crate::syntax::{Diagnostic, Sources, Span, parse};
+
+/// The condition under which a difference applies to a block.
+enum When {
+    Always,
+    /// The block has this attribute.
+    With(&'static str),
+    /// The block lacks this attribute.
+    Without(&'static str),
+}
+
+/// Each difference with its block or function. A name that ends with `*` stands for all that begin so.
+const DIFFERENCES: &[(&str, When, &str)] = &[
+    (
+        "prometheus.scrape",
+        When::Always,
+        "`scrape_series_added` and the other `scrape_*` counts can differ around failed scrapes. A page above 256 MiB \
+         fails unless `body_size_limit` allows it",
+    ),
+    (
+        "prometheus.scrape",
+        When::With("enable_protobuf_negotiation"),
+        "Classic histograms are kept beside native ones",
+    ),
+    (
+        "prometheus.scrape",
+        When::With("honor_metadata"),
+        "A series that a rule renames loses its type and help",
+    ),
+    (
+        "prometheus.operator.*",
+        When::Always,
+        "Fields that Alloy ignores take effect, such as `bodySizeLimit`, those for histograms, and `jobName`",
+    ),
+    (
+        "prometheus.exporter.unix",
+        When::Always,
+        "The collectors `bcache`, `btrfs`, `infiniband`, `ipvs`, `nfsd` and `xfs`, and `node_exporter_build_info` are \
+         missing. As in newer node_exporters, there are more series, and the labels `rotational`, `cntlid` and \
+         `device_error`",
+    ),
+    (
+        "prometheus.exporter.cadvisor",
+        When::Always,
+        "The times of disks are seconds, a million times Alloy's values. `container_health_state` exists only with a \
+         health check",
+    ),
+    (
+        "prometheus.exporter.blackbox",
+        When::Always,
+        "A probe fails if the server offers only CBC, the RSA key exchange, or TLS below 1.2",
+    ),
+    (
+        "prometheus.exporter.self",
+        When::Always,
+        "There are no `go_*` series, and the metrics of the WAL and the cluster are others",
+    ),
+    (
+        "prometheus.remote_write",
+        When::Always,
+        "Samples that are only in Alloy's WAL are not sent. Let Alloy send them before you stop it",
+    ),
+    (
+        "loki.write",
+        When::Without("max_line_size"),
+        "Lines above 256 KiB are split, and invalid names of labels are corrected. Alloy sends both as they are",
+    ),
+    (
+        "loki.write",
+        When::With("max_streams"),
+        "No line is dropped for its stream",
+    ),
+    (
+        "loki.source.file",
+        When::Always,
+        "A file is not read again when its labels change, or when it is renamed within a glob. A very long line is \
+         split before the stages see it",
+    ),
+    (
+        "loki.source.docker",
+        When::With("relabel_rules"),
+        "Lines that a rule drops are dropped. Alloy sends them without labels",
+    ),
+    (
+        "loki.source.syslog",
+        When::Always,
+        "Messages in another form than `syslog_format` are accepted, and a rule with `drop` drops lines",
+    ),
+    (
+        "loki.source.api",
+        When::Always,
+        "A request with an invalid tenant is refused. Rules and the tenant also apply to `/raw`",
+    ),
+    (
+        "loki.secretfilter",
+        When::Always,
+        "The rules are fewer and written anew, so other texts may be hidden",
+    ),
+    (
+        "stage.cri",
+        When::Always,
+        "A partial line that continues after 3 seconds, or after a rotation, becomes several lines",
+    ),
+    (
+        "stage.multiline",
+        When::Always,
+        "`max_wait_time` counts from the first line of a block, in Alloy from the last. A rotation ends a block",
+    ),
+    (
+        "stage.json",
+        When::Always,
+        "Integers above 2^53 keep all their digits",
+    ),
+    (
+        "stage.labels",
+        When::Always,
+        "A name such as `a.b` becomes `a_b`, and a label with an empty value is removed",
+    ),
+    (
+        "stage.timestamp",
+        When::Always,
+        "Lines without a time, or with equal times, can get other nanoseconds",
+    ),
+    (
+        "otelcol.exporter.prometheus",
+        When::Without("include_scope_labels"),
+        "Every series gets `otel_scope_name` and `otel_scope_version`, which Alloy leaves out. Set \
+         `include_scope_labels = false` to keep your series",
+    ),
+    (
+        "otelcol.exporter.loki",
+        When::Always,
+        "The escaping in JSON lines, the quotes in logfmt and the attributes of scopes differ",
+    ),
+    (
+        "otelcol.exporter.loadbalancing",
+        When::Always,
+        "A trace goes to another endpoint than with Alloy. Replace all senders together",
+    ),
+    (
+        "otelcol.connector.spanlogs",
+        When::Always,
+        "Lists and objects in attributes become several values",
+    ),
+    (
+        "otelcol.connector.spanmetrics",
+        When::Always,
+        "`collector.instance.id` survives restarts, and members of a cluster add it by default",
+    ),
+    (
+        "otelcol.processor.tail_sampling",
+        When::Always,
+        "`upper_threshold_ms` applies to the whole trace, and `composite` follows `policy_order`",
+    ),
+    (
+        "otelcol.receiver.filelog",
+        When::Always,
+        "Alloy's positions are not read, so `start_at` decides where each file begins",
+    ),
+    (
+        "pyroscope.scrape",
+        When::Always,
+        "Profiles without an increase are not sent, and a restart gives no negative values",
+    ),
+    (
+        "array.combine_maps",
+        When::Always,
+        "With the fourth argument, an object without a match is kept once. Alloy repeats it for each object that does \
+         not match",
+    ),
+    (
+        "encoding.from_json",
+        When::Always,
+        "Integers above 2^53 stay exact. As a label of a target, a million is `1000000`, in Alloy `1e+06`",
+    ),
+    (
+        "encoding.from_yaml",
+        When::Always,
+        "A date such as `2024-01-31` stays as it is written. Alloy appends a time",
+    ),
+    (
+        "constants.version",
+        When::Always,
+        "It is the version of this agent",
+    ),
+];
+
+/// Returns each difference that applies to a configuration or its modules once, at its first place.
+pub(super) fn find(sources: &Sources) -> Vec<Diagnostic> {
+    let files: Vec<_> = sources.ids().map(|id| parse(sources, id).0).collect();
+    let (mut blocks, mut names) = (Vec::new(), Vec::new());
+    for file in &files {
+        collect_blocks(&file.statements, &mut blocks);
+        names.extend(references(&file.statements));
+    }
+    let mut found = Vec::new();
+    for (name, when, text) in DIFFERENCES {
+        let block = blocks.iter().find_map(|block| place_in(block, name, when));
+        let function = || {
+            let mut uses = names.iter();
+            uses.find(|used| used.path.iter().eq(name.split('.')))
+                .map(|used| used.span)
+        };
+        if let Some(span) = block.or_else(function) {
+            found.push(Diagnostic::warning(span, format!("{name}: {text}.")));
+        }
+    }
+    found.sort_by_key(|difference| difference.span);
+    found
+}
+
+/// Returns one line for each difference.
+pub(super) fn render(differences: &[Diagnostic], sources: &Sources) -> String {
+    let line = |difference: &Diagnostic| {
+        let place = sources.location(difference.span);
+        format!("Differs from Alloy: {place}: {}\n", difference.message)
+    };
+    differences.iter().map(line).collect()
+}
+
+fn collect_blocks<'a>(statements: &'a [Statement], blocks: &mut Vec<&'a Block>) {
+    for block in statements.iter().filter_map(Statement::as_block) {
+        blocks.push(block);
+        collect_blocks(&block.statements, blocks);
+    }
+}
+
+/// Returns the place in a block to which a difference applies, if it does.
+fn place_in(block: &Block, name: &str, when: &When) -> Option<Span> {
+    let own = block.full_name();
+    let is_named = name
+        .strip_suffix('*')
+        .map_or(own == name, |prefix| own.starts_with(prefix));
+    if !is_named {
+        return None;
+    }
+    let attribute = |name: &str| {
+        block
+            .attributes()
+            .find(|attribute| attribute.name.text == name)
+    };
+    match when {
+        When::Always => Some(block.header()),
+        When::With(name) => attribute(name).map(|attribute| attribute.name.span),
+        When::Without(name) => attribute(name).is_none().then(|| block.header()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_differences_that_apply_are_found_once_also_in_modules() {
+        let mut sources = Sources::default();
+        let main = "loki.write \"a\" {\nmax_line_size = 0\nmax_streams = 1\n}\nlocal.file \"stage_cri\" { }\n";
+        sources.add("main", main);
+        let module = "declare \"m\" {\nloki.process \"p\" {\nstage.cri { }\nstage.cri { }\n}\n\
+                      prometheus.operator.probes \"o\" { a = encoding.from_yaml(b).c }\n}\n";
+        sources.add("module", module);
+        let text = render(&find(&sources), &sources);
+        let places: Vec<Vec<&str>> = text
+            .lines()
+            .map(|line| line.split(": ").skip(1).take(2).collect())
+            .collect();
+        let expected = [
+            ["main:3:1", "loki.write"],
+            ["module:3:1", "stage.cri"],
+            ["module:6:1", "prometheus.operator.*"],
+            ["module:6:38", "encoding.from_yaml"],
+        ];
+        assert_eq!(places, expected);
+    }
+
+    #[test]
+    fn the_guide_has_the_same_table() {
+        let guide = include_str!("../../../docs/guides/from-alloy.md");
+        let (_, table) = guide
+            .split_once("| where | difference |\n| --- | --- |\n")
+            .unwrap();
+        let rows: Vec<&str> = table.lines().take_while(|row| !row.is_empty()).collect();
+        let row = |(name, when, text): &(&str, When, &str)| match when {
+            When::Always => format!("| `{name}` | {text} |"),
+            When::With(attribute) => format!("| `{name}` with `{attribute}` | {text} |"),
+            When::Without(attribute) => format!("| `{name}` without `{attribute}` | {text} |"),
+        };
+        assert_eq!(rows, DIFFERENCES.iter().map(row).collect::<Vec<_>>());
+    }
+}
