@@ -35,6 +35,7 @@ mod secrets;
 mod service_manager;
 mod shared_files;
 mod stored;
+mod swap;
 mod syntax_diagnostics;
 mod syntax_properties;
 mod traces;
