@@ -103,7 +103,7 @@ impl Parsed {
 
     pub(super) fn new(original: Arc<Original>) -> Parsed {
         let (mut sources, mut syntax) = (Sources::default(), Diagnostics::default());
-        let statements = load::parse_all(&original.texts, &mut sources, &mut syntax);
+        let statements = super::foreign::parse(&original, &mut sources, &mut syntax);
         Parsed {
             original,
             sources,
@@ -131,7 +131,7 @@ impl Parsed {
         contents: &Contents,
     ) -> (Checkup, Contents) {
         let sources = self.sources.clone();
-        if !self.syntax.is_empty() {
+        if self.syntax.has_errors() {
             // The parser has skipped some statements, so every reference to them would cause
             // another error.
             return (
@@ -152,6 +152,8 @@ impl Parsed {
         );
         walk.root(&self.statements, &self.module_path());
         let mut all = walk.diagnostics;
+        // A conversion may have warnings.
+        all.extend(self.syntax.clone());
         let mut known = HashSet::new();
         for module in walk.faulty {
             // A module that another unused one uses has the same error.

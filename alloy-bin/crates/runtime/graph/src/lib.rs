@@ -3,6 +3,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `load.rs` | reads files and parses them into statements |
+//! | `foreign.rs` | configurations of other programs, which are converted |
 //! | `check.rs` | checks a configuration without creating anything |
 //! | `plan.rs` | sorts the blocks of one body by their dependencies |
 //! | `left_out.rs` | components that the user leaves out |
@@ -25,6 +26,7 @@ mod check;
 mod definitions;
 mod discovery;
 mod expand;
+mod foreign;
 mod git;
 mod imports;
 mod left_out;
@@ -45,6 +47,8 @@ mod unfold;
 mod watch;
 
 pub use check::{Checkup, Settings, check};
+#[doc(hidden)]
+pub use foreign::{check_text, convert_with};
 pub use left_out::leave_out;
 pub use make::Host;
 pub use running::{Checked, Graph};

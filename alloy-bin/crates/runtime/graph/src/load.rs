@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
+use alloy_config::decode_text;
 use alloy_config::syntax::ast::Statement;
 use alloy_config::syntax::{Diagnostics, Sources, parse};
 
@@ -32,10 +33,18 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Texts> {
         }
         texts.push((
             name.display().to_string(),
-            std::fs::read_to_string(&file).with_context(of)?.into(),
+            read_text(&file).with_context(of)?.into(),
         ));
     }
     Ok(texts)
+}
+
+/// Reads a file in UTF-8, or in UTF-16 with a byte-order mark.
+fn read_text(file: &Path) -> std::io::Result<String> {
+    std::fs::read_to_string(file).or_else(|error| {
+        let bytes = std::fs::read(file)?;
+        decode_text(&bytes).map(String::from).ok_or(error)
+    })
 }
 
 /// Returns the display name of each file, and the path from which it is read.
