@@ -67,6 +67,8 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
 
     // 1. Check everything that can be checked without changing anything.
     flags.left_out.apply();
+    let format = more.format.clone().in_cluster(flags.cluster.enabled);
+    format.apply(&flags.config)?;
     let hostname = hostname();
     let checked =
         Checked::load(&flags.config, &registrations(), &hostname).map_err(anyhow::Error::msg)?;

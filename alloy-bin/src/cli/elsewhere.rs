@@ -38,24 +38,6 @@ const FLAGS: &[(&str, bool, Fate)] = &[
         Passed("there is only one way to find members"),
     ),
     (
-        "config.bypass-conversion-errors",
-        true,
-        Only(FALSE, "nothing is converted here"),
-    ),
-    (
-        "config.extra-args",
-        false,
-        Only(&[""], "nothing is converted here"),
-    ),
-    (
-        "config.format",
-        false,
-        Only(
-            &["alloy"],
-            "only Alloy's own format is read; convert the file with Alloy first",
-        ),
-    ),
-    (
         "disable-reporting",
         true,
         Passed("this agent sends no usage reports"),
@@ -105,10 +87,6 @@ const FLAGS: &[(&str, bool, Fate)] = &[
 
 /// Alloy's commands that are not supported here, with the alternative.
 const COMMANDS: &[(&str, &str)] = &[
-    (
-        "convert",
-        "convert the file with Alloy; `alloy validate` checks the result",
-    ),
     ("gql", "there is no GraphQL; see /api/v0"),
     ("otel", "only Alloy's own configuration is read"),
 ];
@@ -215,7 +193,7 @@ mod tests {
             Ok("alloy run x"),
         );
         check(
-            "alloy run x --config.format=static --config.format=alloy --cluster.enable-tls=false",
+            "alloy run x --cluster.enable-tls=true --cluster.enable-tls=false",
             Ok("alloy run x"),
         );
         check(
@@ -232,22 +210,14 @@ mod tests {
         );
         check("alloy run x --unknown=1", Ok("alloy run x --unknown=1"));
         check(
-            "alloy run x --config.format=promtail",
-            Err(
-                "--config.format=promtail is not supported: only Alloy's own format is read; convert the file with Alloy first",
-            ),
-        );
-        check(
             "alloy run x --cluster.enable-tls",
             Err(
                 "--cluster.enable-tls=true is not supported: members encrypt their traffic with --cluster.keys-file, not with TLS",
             ),
         );
         check(
-            "alloy convert x",
-            Err(
-                "`alloy convert` is not here: convert the file with Alloy; `alloy validate` checks the result",
-            ),
+            "alloy gql x",
+            Err("`alloy gql` is not here: there is no GraphQL; see /api/v0"),
         );
     }
 

@@ -5,6 +5,7 @@
 //! | `run.rs` | `alloy run`: its flags |
 //! | `validate.rs` | `alloy validate`: checks whether a configuration would run |
 //! | `fmt.rs` | `alloy fmt`: formats configurations in the standard layout |
+//! | `convert.rs` | `alloy convert`, `--config.format`: configurations of Prometheus and Promtail |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
 //! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
@@ -13,6 +14,7 @@
 //! | `elsewhere.rs` | Alloy's flags and commands that are not supported |
 
 mod cluster;
+mod convert;
 mod doctor;
 mod elsewhere;
 mod fmt;
@@ -85,6 +87,9 @@ enum Command {
     /// Formats configuration files.
     #[command(after_help = fmt::AFTER_HELP)]
     Fmt(fmt::Flags),
+    /// Converts a configuration of Prometheus or Promtail.
+    #[command(after_help = convert::AFTER_HELP)]
+    Convert(convert::Flags),
     /// Shows the members of a cluster, the owners of targets and files, and planned moves.
     #[command(after_help = cluster::AFTER_HELP)]
     Cluster(cluster::Flags),
@@ -155,6 +160,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),
         Command::Fmt(flags) => fmt::run(&flags),
+        Command::Convert(flags) => convert::run(&flags),
         #[cfg(feature = "manual")]
         Command::Completion(flags) => manual::completion(&flags, command()),
         #[cfg(feature = "manual")]
@@ -236,7 +242,7 @@ fn command() -> clap::Command {
         })
     };
     let as_in_alloy = |command: clap::Command| match command.get_name() {
-        "run" | "fmt" => command.mut_args(as_in_go),
+        "run" | "fmt" | "convert" => command.mut_args(as_in_go),
         _ => command,
     };
     Cli::command()
@@ -286,6 +292,7 @@ mod tests {
                 ["1", "2"],
                 ["true", "false"],
                 ["lan", "wan"],
+                ["alloy", "promtail"],
                 [":1", ":2"],
                 ["1GiB", "2GiB"],
             ];

@@ -10,6 +10,7 @@ use crate::outbox::{self, MaxSize};
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
 use alloy_server::PathPrefix;
 
+use super::convert::FormatFlags;
 use super::left_out::LeftOut;
 
 pub(super) const AFTER_HELP: &str = "\
@@ -74,6 +75,8 @@ pub struct RunFlags {
 /// create it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MoreFlags {
+    #[command(flatten)]
+    pub(crate) format: FormatFlags,
     /// The path below which the pages and /api/v0/web are served.
     #[arg(
         long = "server.http.ui-path-prefix",
@@ -121,6 +124,7 @@ pub(crate) struct MoreFlags {
 impl Default for MoreFlags {
     fn default() -> Self {
         MoreFlags {
+            format: FormatFlags::default(),
             ui_path_prefix: PathPrefix::default(),
             previous_storage: None,
             advertise_interfaces: Vec::new(),

@@ -33,6 +33,8 @@ pub(super) struct Flags {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     left_out: LeftOut,
+    #[command(flatten)]
+    foreign: super::convert::FormatFlags,
     /// The format of the report.
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -63,6 +65,7 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         flags.format
     };
     for path in &flags.paths {
+        flags.foreign.apply(path)?;
         let checkup = check(path, &registrations(), &hostname);
         let is_refused = if flags.strict {
             !checkup.diagnostics.is_empty()

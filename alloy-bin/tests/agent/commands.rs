@@ -412,6 +412,86 @@ fn help_teaches_and_flags_have_variables() {
 }
 
 #[test]
+fn the_components_accept_the_converted_settings() {
+    let world = World::new(&[
+        (
+            "prometheus.yml",
+            include_str!("../fixtures/convert/rare_prometheus.yml"),
+        ),
+        (
+            "promtail.yml",
+            include_str!("../fixtures/convert/rare_promtail.yml"),
+        ),
+    ]);
+    for format in ["prometheus", "promtail"] {
+        let (code, _, err) = world.run(&format!(
+            "convert -f {format} --clustering -o a.alloy {format}.yml"
+        ));
+        assert_eq!(code, 0, "{err}");
+        assert!(world.read("a.alloy").contains("\tclustering {"));
+        let (code, _, err) = world.run("validate --strict a.alloy");
+        assert_eq!(code, 0, "{err}");
+        world.check("fmt -t a.alloy", 0, "", "");
+    }
+}
+
+#[test]
+fn convert_writes_a_result_only_without_errors_or_if_they_are_bypassed() {
+    let job = "remote_write: [{url: 'http://a'}]\nscrape_configs:\n- job_name: a\n";
+    let consul = format!("{job}  consul_sd_configs: [{{}}]\n");
+    let invalid = format!("{job}  relabel_configs:\n  - action: keep\n    regex: (\n");
+    let world = World::new(&[("consul.yml", &consul), ("invalid.yml", &invalid)]);
+
+    let (code, out, err) = world.run("convert -f prometheus -r report consul.yml");
+    assert!(
+        code == 1 && out.is_empty() && err.contains("--bypass-errors"),
+        "{err}"
+    );
+    let refusal = "\"consul_sd_configs\" cannot be converted";
+    assert!(
+        world
+            .read("report")
+            .starts_with(&format!("Error: consul.yml:4:3: {refusal} (let "))
+    );
+    let (code, out, err) = world.run("convert -f prometheus -b consul.yml");
+    assert!(
+        code == 0 && err.starts_with("Warning: consul.yml:4:3"),
+        "{err}"
+    );
+    assert!(
+        out.starts_with(&format!("// Left out, line 4: {refusal}\n")),
+        "{out}"
+    );
+
+    // The message of a component points at the original.
+    for command in [
+        "convert -b -f prometheus",
+        "validate --config.format=prometheus",
+    ] {
+        let (code, out, err) = world.run(&format!("{command} invalid.yml"));
+        assert!(
+            code == 1 && out.is_empty() && err.starts_with("Error: invalid.yml:6:5: "),
+            "{err}"
+        );
+    }
+    let refusal = "./consul.yml is the original; choose another file to write\n";
+    world.check(
+        "convert -f prometheus -b -o ./consul.yml consul.yml",
+        1,
+        "",
+        refusal,
+    );
+}
+
+#[test]
+fn validate_points_from_yaml_to_convert() {
+    let world = World::new(&[("a.yml", "global: {}\nscrape_configs:\n- job_name: a\n")]);
+    let (code, _, err) = world.run("validate a.yml");
+    assert_eq!((code, err.matches("Error").count()), (1, 1), "{err}");
+    assert!(err.contains("alloy convert"), "{err}");
+}
+
+#[test]
 fn flags_of_alloy_are_noted_or_refused() {
     let world = World::new(&[("a.alloy", VALID)]);
     world.check(
@@ -423,9 +503,7 @@ fn flags_of_alloy_are_noted_or_refused() {
     let (code, _, err) = world.run("validate a.alloy --config.format=otelcol");
     assert_eq!(code, 2);
     assert!(
-        err.starts_with(
-            "error: --config.format=otelcol is not supported: only Alloy's own format is read"
-        ),
+        err.contains("[possible values: alloy, prometheus, promtail]"),
         "{err}"
     );
     let (code, _, err) = world.run("run a.alloy --storage.pth=x");

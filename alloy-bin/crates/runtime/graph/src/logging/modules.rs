@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 32] = [
+const CRATES: [&str; 33] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
+    "alloy_convert",
     "alloy_delivery",
     "alloy_docker",
     "alloy_docker_client",
