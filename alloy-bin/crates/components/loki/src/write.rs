@@ -10,7 +10,7 @@ use bytes::Bytes;
 use self::limits::Limits;
 use self::pace::Pace;
 use self::routes::{Route, Routes};
-use alloy_component::{ConsumeError, Context, ExportType, Reason, discard, export};
+use alloy_component::{Attempt, ConsumeError, Context, ExportType, Reason, discard, export};
 use alloy_config::internal::default_for_zero;
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
