@@ -70,7 +70,7 @@ paths:
         - { name: component, in: query, description: Only keys of this component., schema: { type: string } }
         - { name: owner, in: query, description: Only keys of this owner., schema: { type: string } }
         - { name: search, in: query, description: Only names that contain this text., schema: { type: string } }
-        - { name: key, in: query, description: A name or a key in hexadecimal. The response then explains its owner., schema: { type: string } }
+        - { name: key, in: query, description: "A name, host:port, the name of a file, or a key in hexadecimal. The response then explains its owner.", schema: { type: string } }
         - { name: facts, in: query, description: "Include the last result of each key, for at most 1,000 keys.", schema: { type: boolean, default: false } }
         - { name: failing, in: query, description: "Only keys whose last scrape or read failed, with the error.", schema: { type: boolean, default: false } }
         - { name: offset, in: query, schema: { type: integer, minimum: 0, maximum: 4294967295, default: 0 } }
@@ -89,6 +89,10 @@ paths:
                       total: { type: integer, description: The number of matching keys. }
                       keys: { type: array, items: { $ref: "#/components/schemas/Key" } }
                       explained: { type: array, items: { $ref: "#/components/schemas/Explanation" } }
+                      dropped:
+                        type: array
+                        description: The targets with the name in `key` that rules drop, at most 100.
+                        items: { type: object, required: [component, name, reason], properties: { component: { type: string }, name: { type: string }, reason: { type: string } } }
         "400": { $ref: "#/components/responses/Text" }
   /api/v0/cluster/simulation:
     get:
@@ -230,7 +234,8 @@ paths:
         "200":
           description: >-
             Server-sent events. `item` has `kind` (sample, line, metrics, logs, traces, target), `labels`, `text` and mostly `time_ms`. With
-            relabelling rules it also has `after`, the new labels, or `is_dropped`. `left_out` has `items`, the number of skipped items. `end` has
+            relabelling rules it also has `after`, the new labels, or `is_dropped`. Stages add `is_dropped`, or what they change: `after`,
+            `after_text`, `after_time_ms`. `left_out` has `items`, the number of skipped items. `end` has
             `reason`.
           content: { text/event-stream: { schema: { type: string } } }
         "400": { $ref: "#/components/responses/Text" }

@@ -26,6 +26,9 @@
 
 mod advertise;
 pub mod cli;
+mod offline;
+#[cfg(feature = "pipeline_tests")]
+mod pipeline_tests;
 pub mod run;
 pub mod service_manager;
 

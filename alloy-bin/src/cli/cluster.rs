@@ -21,7 +21,7 @@ Examples:
   alloy cluster status                                members and recent events
   alloy cluster owners --search=node-7                owners of some targets
   alloy cluster owners --failing                      targets that are down, with the errors
-  alloy cluster explain http://node-7:9100/metrics    why a member owns a target
+  alloy cluster explain node-7:9100                   why a member owns a target, or which rule drops it
   alloy cluster simulate --kill=alloy-1               targets that would move
   alloy cluster simulate --join=alloy-3:zone-c:2      a new member in a zone, with the weight 2
   alloy cluster status --url=https://alloy-0:12345 --http.config-file=client.alloy
@@ -88,7 +88,7 @@ enum Command {
     },
     /// Explains why a member owns a target or file, and who would be next.
     Explain {
-        /// The name, or the key in hexadecimal, as `owners` prints them.
+        /// A URL, host:port, the path or name of a file, or a key in hexadecimal as `owners` prints it.
         key: String,
     },
     /// Computes which targets would move if members joined, left or failed. Nothing is changed.
@@ -353,7 +353,8 @@ fn health(fact: &Value) -> String {
 
 fn explain(answer: &Value) -> anyhow::Result<String> {
     let explained = items(answer, "explained");
-    if explained.is_empty() {
+    let dropped = items(answer, "dropped");
+    if explained.is_empty() && dropped.is_empty() {
         bail!(
             "no component of the agent knows that name or key; `alloy cluster owners` prints those it knows"
         );
@@ -398,7 +399,13 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
         }
         shown
     };
-    Ok(explained.iter().map(one).collect::<Vec<_>>().join("\n"))
+    let dropped = dropped.iter().map(|target| {
+        let [name, component, reason] =
+            ["name", "component", "reason"].map(|field| text(target, field));
+        format!("{name} does not pass {component}\n  - {reason}\n")
+    });
+    let all: Vec<String> = explained.iter().map(one).chain(dropped).collect();
+    Ok(all.join("\n"))
 }
 
 fn simulation(answer: &Value) -> anyhow::Result<String> {

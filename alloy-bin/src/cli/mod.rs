@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `run.rs` | `alloy run`: its flags |
 //! | `validate.rs` | `alloy validate`: checks whether a configuration would run |
+//! | `test.rs` | `alloy test`: its flags |
 //! | `fmt.rs` | `alloy fmt`: formats configurations in the standard layout |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
@@ -20,9 +21,10 @@ mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
 mod run;
-mod selector;
+pub(crate) mod selector;
 mod series;
 mod table;
+pub(crate) mod test;
 mod validate;
 
 pub use left_out::LeftOut;
@@ -82,6 +84,9 @@ enum Command {
     /// Checks configurations and reports all errors, without running anything.
     #[command(after_help = validate::AFTER_HELP)]
     Validate(validate::Flags),
+    /// Sends test data through the components of a configuration, and compares what arrives.
+    #[command(after_help = test::AFTER_HELP)]
+    Test(test::Flags),
     /// Formats configuration files.
     #[command(after_help = fmt::AFTER_HELP)]
     Fmt(fmt::Flags),
@@ -152,6 +157,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
     let result = match cli.command {
         Command::Run { flags, more } => crate::run::run_with(*flags, more),
         Command::Validate(flags) => validate::run(&flags),
+        Command::Test(flags) => test::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),
         Command::Fmt(flags) => fmt::run(&flags),
@@ -172,7 +178,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
 }
 
 /// Writes to standard output, with styles only on a terminal. A closed pipe, as with `| head`, is not an error.
-fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
+pub(crate) fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
     match anstream::stdout().write_all(text) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(error).context("cannot write to standard output")
@@ -202,7 +208,7 @@ fn flags_shown(matches: &clap::ArgMatches) -> Vec<String> {
 
 /// Prints a message to standard error. On a terminal the severity has a colour, unless NO_COLOR is
 /// set.
-fn complain(text: &str) {
+pub(crate) fn complain(text: &str) {
     let colour = |colour: AnsiColor| Style::new().bold().fg_color(Some(colour.into()));
     for line in text.trim_end().lines() {
         let style = match line.split_once(": ") {

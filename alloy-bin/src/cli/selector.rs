@@ -10,7 +10,7 @@ const EXPECTED: &str = r#"expected a selector such as up{job="node", instance=~"
 
 /// The conditions that a series must all meet.
 #[derive(Debug, Clone)]
-pub(super) struct Selector(Vec<Matcher>);
+pub(crate) struct Selector(Vec<Matcher>);
 
 #[derive(Debug, Clone)]
 struct Matcher {
@@ -21,7 +21,7 @@ struct Matcher {
 
 impl Selector {
     /// Returns true if the series is selected. A missing label counts as an empty one.
-    pub(super) fn matches(&self, labels: &Labels) -> bool {
+    pub(crate) fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|matcher| {
             matcher
                 .pattern
@@ -83,8 +83,9 @@ fn matcher(label: &str, operator: &str, value: &str) -> Result<Matcher, String> 
 /// Splits the name at the beginning, which may be empty, from the rest.
 fn split_name(text: &str) -> (&str, &str) {
     let text = text.trim();
+    // The attributes of OTLP have dots.
     let end = text
-        .find(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c))
+        .find(|c: char| !c.is_ascii_alphanumeric() && !"_:.".contains(c))
         .unwrap_or(text.len());
     (&text[..end], text[end..].trim())
 }

@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use alloy_formats::telemetry::Labels;
-use alloy_formats::{RemoteWriteVersion, decompress, read_remote_write, with_points};
+use alloy_formats::with_points;
 use alloy_wal::Inspection;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 
 use super::selector::Selector;
 use super::table::table;
+use crate::tools::stored::samples_of;
 
-/// The most memory for the samples of one record. A record has at most a few thousand.
-const RECORD_BYTES_MAX: usize = 256 << 20;
 /// The most series of a report. Each takes about 400 bytes.
 const SERIES_MAX: usize = 10_000_000;
 
@@ -162,21 +161,10 @@ fn time(ms: i64) -> String {
 fn read(directory: &Path, is_wanted: impl Fn(&Labels) -> bool) -> anyhow::Result<Series> {
     let (mut series, mut foreign, mut is_cut) = (Series::new(), 0, false);
     let unreadable = alloy_delivery::read_bodies(&open(directory)?, with_points, |body| {
-        let written = decompress(body).and_then(|plain| {
-            // The two versions have no field in common, so a body has samples in only one of them.
-            let read =
-                |version| read_remote_write(&plain, version, false, &[0], RECORD_BYTES_MAX).ok();
-            let first = read(RemoteWriteVersion::First)?;
-            if first.batches.is_empty() {
-                read(RemoteWriteVersion::Second)
-            } else {
-                Some(first)
-            }
-        });
-        let Some(written) = written else {
+        let Some(batches) = samples_of(body) else {
             return foreign += 1;
         };
-        for sample in written.batches.iter().flat_map(|batch| batch.iter()) {
+        for sample in batches.iter().flat_map(|batch| batch.iter()) {
             let (labels, at_ms) = (sample.labels.to_owned(), sample.timestamp_ms);
             is_cut |= series.len() >= SERIES_MAX;
             if !is_cut && is_wanted(&labels) {

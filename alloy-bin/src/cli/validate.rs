@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use super::left_out::LeftOut;
 use crate::components::registrations;
-use crate::graph::{Checkup, check};
+use crate::graph::Checkup;
+use crate::offline::{Mapping, PathMap, Unchecked, validate};
 use crate::syntax::Severity;
 
 pub(super) const AFTER_HELP: &str = "\
@@ -16,14 +17,16 @@ Examples:
   alloy validate config.alloy
   alloy validate prod/ staging/              each folder is one configuration
   alloy validate --format=json config.alloy  for programs
+  alloy validate --map=/etc/alloy=. .        in a checkout of the folder /etc/alloy
 
-It checks syntax, names, references, cycles, types and values. It starts nothing and opens no network connections.
+It checks syntax, names, references, cycles, types, values, and the files that components load. It starts nothing and
+opens no network connections. Unset variables, missing files and modules on the network are listed as not checked.
 
 Warnings are about arguments that have no effect here, such as the sizes of queues that do not exist.
 
 Exit codes:
   0  all configurations are valid
-  1  one is invalid, or has a warning and --strict is set; standard error has the reason, with --format=json standard output
+  1  one is invalid, or --strict or --complete refuses it; standard error has the reason, with --format=json standard output
   2  the command line is invalid";
 
 #[derive(Debug, Args)]
@@ -39,6 +42,12 @@ pub(super) struct Flags {
     /// Refuse configurations with warnings.
     #[arg(long)]
     strict: bool,
+    /// Refuse configurations of which a part cannot be checked.
+    #[arg(long)]
+    complete: bool,
+    /// Read the files and modules below a path or a URL from this folder instead. It can be repeated.
+    #[arg(long, value_name = "FROM=TO")]
+    map: Vec<Mapping>,
     /// The same as --format=json.
     #[arg(long)]
     json: bool,
@@ -62,21 +71,28 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     } else {
         flags.format
     };
+    let map = PathMap(flags.map.clone());
     for path in &flags.paths {
-        let checkup = check(path, &registrations(), &hostname);
+        let (checkup, unchecked) = validate(path, &registrations(), &hostname, &map)?;
         let is_refused = if flags.strict {
             !checkup.diagnostics.is_empty()
         } else {
             checkup.diagnostics.has_errors()
         };
-        let is_valid = !is_refused;
+        let is_valid = !is_refused && (unchecked.is_empty() || !flags.complete);
         valid &= is_valid;
         if format == Format::Json {
-            reports.push(Report::new(path.display().to_string(), is_valid, &checkup));
+            reports.push(Report {
+                unchecked,
+                ..Report::new(path.display().to_string(), is_valid, &checkup)
+            });
             continue;
         }
         if !checkup.diagnostics.is_empty() {
             super::complain(&checkup.diagnostics.render(&checkup.sources));
+        }
+        for part in &unchecked {
+            super::complain(&format!("Not checked: {part}"));
         }
         if is_valid {
             let components = if checkup.blocks == 1 {
@@ -84,7 +100,14 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             } else {
                 "components"
             };
-            println!("{}: valid, {} {components}", path.display(), checkup.blocks);
+            let rest = match unchecked.len() {
+                0 => String::new(),
+                parts => format!(", {parts} not checked"),
+            };
+            let (path, blocks) = (path.display(), checkup.blocks);
+            println!("{path}: valid, {blocks} {components}{rest}");
+        } else if !is_refused {
+            super::complain(&format!("{}: --complete refuses it", path.display()));
         }
     }
     if format == Format::Json {
@@ -107,6 +130,8 @@ struct Report {
     valid: bool,
     components: usize,
     diagnostics: Vec<Message>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unchecked: Vec<Unchecked>,
 }
 
 /// A message with its position. Lines and columns count from 1; the end is the column after the
@@ -148,6 +173,7 @@ impl Report {
             valid,
             components: checkup.blocks,
             diagnostics: messages.collect(),
+            unchecked: Vec::new(),
         }
     }
 }

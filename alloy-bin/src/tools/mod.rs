@@ -4,9 +4,11 @@
 //! | file | tool |
 //! | --- | --- |
 //! | `ready.rs` | `alloy tools ready`: waits until an agent is ready |
+//! | `stored.rs` | finds WALs, and decodes their records |
 //! | `wal.rs` | `alloy tools wal`: inspects a log, whether an agent has it open or not |
 
 pub mod ready;
+pub(crate) mod stored;
 pub mod wal;
 
 use std::process::ExitCode;

@@ -6,14 +6,19 @@
 
 use std::io::{IsTerminal, Write};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use alloy_delivery::Piece;
+use alloy_delivery::internal::PieceReader;
+use alloy_formats::telemetry::STALE_NAN;
 use alloy_wal::{CursorsState, Inspection, Item, SegmentEntry, SegmentReport, SegmentState};
 use anstyle::{AnsiColor, Style};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+
+use super::stored::{find_wals, samples_of, streams_of};
 
 /// The default number of payload bytes that `dump` shows.
 const SHOWN_BYTES: usize = 64;
@@ -34,7 +39,7 @@ enum Command {
     Stats(Place),
     /// Reads the whole WAL and checks all checksums. The exit code is 1 if something is damaged.
     Verify(Place),
-    /// Prints records, oldest first.
+    /// Prints records with their samples or lines, oldest first.
     Dump(Dump),
     /// Prints the position of each consumer.
     Cursors(Place),
@@ -42,7 +47,7 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Place {
-    /// The WAL's directory.
+    /// The WAL's directory, or a folder above it, such as that of --storage.path.
     directory: PathBuf,
     /// Print JSON instead of a table.
     #[arg(long)]
@@ -59,9 +64,9 @@ struct Dump {
     /// The number of records and gaps to print.
     #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
     limit: u64,
-    /// The number of bytes to print of each payload.
-    #[arg(long, default_value_t = SHOWN_BYTES)]
-    bytes: usize,
+    /// Print this many bytes of each payload instead of its samples or lines. Of other records, 64 bytes are printed.
+    #[arg(long)]
+    bytes: Option<usize>,
 }
 
 /// Runs the tool.
@@ -69,28 +74,65 @@ struct Dump {
 /// # Errors
 /// An error if a directory or file cannot be read, or the output cannot be written.
 pub fn run(flags: &Flags, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
-    let (Command::Stats(place) | Command::Verify(place) | Command::Cursors(place)) = &flags.command
-    else {
-        let Command::Dump(dump) = &flags.command else {
-            unreachable!("the three others are above")
-        };
-        return closed_is_fine(self::dump(dump, &open(&dump.place)?, out));
-    };
-    let log = open(place)?;
-    closed_is_fine(match flags.command {
-        Command::Stats(_) => stats(&log, place.json, out),
-        Command::Verify(_) => verify(&log, place.json, out),
-        _ => cursors(&log, place.json, out),
+    closed_is_fine(match &flags.command {
+        Command::Stats(place) => report_each(place, stats, out),
+        Command::Verify(place) => report_each(place, verify, out),
+        Command::Cursors(place) => report_each(place, cursors, out),
+        Command::Dump(flags) => match &wals(&flags.place.directory)?[..] {
+            [only] => dump(flags, &open(only)?, out),
+            several => {
+                let names: Vec<_> = several.iter().map(|wal| wal.to_string_lossy()).collect();
+                anyhow::bail!("there are several WALs; name one of {}", names.join(", "))
+            }
+        },
     })
 }
 
-fn open(place: &Place) -> anyhow::Result<Inspection> {
-    let shown = place.directory.display();
-    let log =
-        Inspection::open(&place.directory).with_context(|| format!("cannot look at {shown}"))?;
-    let empty = log.segments.is_empty() && log.cursors == CursorsState::Missing;
-    anyhow::ensure!(!empty, "there is no WAL in {shown}");
-    Ok(log)
+/// Writes a report about one WAL, in JSON if the flag is set.
+type Report = fn(&Inspection, bool, &mut dyn Write) -> anyhow::Result<ExitCode>;
+
+/// Writes the report about the WAL in a folder, or about each WAL below it.
+fn report_each(place: &Place, report: Report, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
+    let wals = wals(&place.directory)?;
+    if wals[0] == place.directory {
+        return report(&open(&place.directory)?, place.json, out);
+    }
+    let (mut code, mut documents) = (ExitCode::SUCCESS, Vec::new());
+    for wal in &wals {
+        let mut text = Vec::new();
+        if report(&open(wal)?, place.json, &mut text)? != ExitCode::SUCCESS {
+            code = ExitCode::FAILURE;
+        }
+        if place.json {
+            let mut document: Value = serde_json::from_slice(&text)?;
+            document["directory"] = wal.to_string_lossy().into();
+            documents.push(document);
+        } else {
+            let text = String::from_utf8_lossy(&text);
+            writeln!(
+                out,
+                "{HEAD}{}{HEAD:#}
+{text}",
+                wal.display()
+            )?;
+        }
+    }
+    if place.json {
+        writeln!(out, "{:#}", json!({ "wals": documents }))?;
+    }
+    Ok(code)
+}
+
+/// Returns the WALs in or below a folder: at least one.
+fn wals(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    open(folder)?;
+    let wals = find_wals(folder);
+    anyhow::ensure!(!wals.is_empty(), "there is no WAL in {}", folder.display());
+    Ok(wals)
+}
+
+fn open(folder: &Path) -> anyhow::Result<Inspection> {
+    Inspection::open(folder).with_context(|| format!("cannot look at {}", folder.display()))
 }
 
 /// Ignores the error of a closed output, as in `alloy tools wal dump DIR | head`.
@@ -165,7 +207,7 @@ fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<Ex
         cursors_word(log.cursors)
     )?;
     for other in &log.others {
-        writeln!(out, "not read   {other}")?;
+        writeln!(out, "other file {other}")?;
     }
     writeln!(
         out,
@@ -332,9 +374,16 @@ fn damage(report: &SegmentReport) -> impl Iterator<Item = &std::ops::Range<u64>>
 
 fn dump(flags: &Dump, log: &Inspection, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
     let mut left = flags.limit;
-    for segment in good(log).filter(|segment| segment.ends.is_none_or(|end| end > flags.from)) {
+    let mut reader = PieceReader::new(alloy_formats::with_points);
+    // The labels of samples may stand in a record of an earlier segment.
+    let from = flags.bytes.map_or(0, |_| flags.from);
+    for segment in good(log).filter(|segment| segment.ends.is_none_or(|end| end > from)) {
         let mut written = Ok(());
         let mut visit = |item: Item| {
+            let piece = match &item {
+                Item::Record(record) if flags.bytes.is_none() => reader.read(record),
+                _ => None,
+            };
             if item.next() <= flags.from {
                 return ControlFlow::Continue(());
             }
@@ -342,7 +391,7 @@ fn dump(flags: &Dump, log: &Inspection, out: &mut dyn Write) -> anyhow::Result<E
                 return ControlFlow::Break(());
             }
             left -= 1;
-            written = show(&item, flags, out);
+            written = show(&item, piece.as_ref(), flags, out);
             if written.is_ok() {
                 ControlFlow::Continue(())
             } else {
@@ -359,15 +408,62 @@ fn dump(flags: &Dump, log: &Inspection, out: &mut dyn Write) -> anyhow::Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-fn show(item: &Item, flags: &Dump, out: &mut dyn Write) -> std::io::Result<()> {
+/// Returns a line of text for each sample or log line of a piece, or `None` if it has something else.
+fn contents(piece: &Piece) -> Option<Vec<String>> {
+    let time = |ns: i128| jiff::Timestamp::from_nanosecond(ns).unwrap_or_default();
+    let mut lines = Vec::new();
+    if let Some(streams) = streams_of(&piece.body) {
+        for stream in &streams {
+            for entry in &stream.entries {
+                let (at, labels) = (time(entry.timestamp_ns.into()), stream.labels.as_ref());
+                let metadata = entry.metadata.as_ref().map(|more| format!("+{more:?}"));
+                let text = String::from_utf8_lossy(&entry.line);
+                let metadata = metadata.unwrap_or_default();
+                lines.push(format!("{at} {labels}{metadata} {text:?}"));
+            }
+        }
+        return Some(lines);
+    }
+    let batches = samples_of(&piece.body)?;
+    for sample in batches.iter().flat_map(|batch| batch.iter()) {
+        let value = match sample.histogram() {
+            Some(histogram) => format!("{histogram:?}"),
+            None if sample.value.to_bits() == STALE_NAN.to_bits() => "stale".to_owned(),
+            None => sample.value.to_string(),
+        };
+        let at = time(i128::from(sample.timestamp_ms) * 1_000_000);
+        lines.push(format!("{at} {} {value}", sample.labels));
+    }
+    (!lines.is_empty()).then_some(lines)
+}
+
+fn show(
+    item: &Item,
+    piece: Option<&Piece>,
+    flags: &Dump,
+    out: &mut dyn Write,
+) -> std::io::Result<()> {
     match item {
         Item::Record(record) => {
-            let shown = &record.payload[..record.payload.len().min(flags.bytes)];
+            let contents = piece.and_then(contents);
+            let tenant = piece.and_then(|piece| piece.tenant.as_deref());
+            let bytes = flags.bytes.unwrap_or(SHOWN_BYTES);
+            let shown = &record.payload[..record.payload.len().min(bytes)];
             let (text, length) = (shown.escape_ascii(), record.payload.len());
             if flags.place.json {
                 let text = text.to_string();
-                let line = json!({"position": record.position, "stamp_ms": record.stamp_ms, "bytes": length, "payload": text});
+                let mut line = json!({"position": record.position, "stamp_ms": record.stamp_ms, "bytes": length, "payload": text});
+                if let Some(contents) = contents {
+                    line["items"] = contents.into();
+                    line["tenant"] = tenant.into();
+                }
                 return writeln!(out, "{line}");
+            }
+            if let Some(contents) = contents {
+                let tenant = tenant.map(|tenant| format!(", tenant {tenant:?}"));
+                let (position, tenant) = (record.position, tenant.unwrap_or_default());
+                writeln!(out, "record {position}, {length} bytes{tenant}")?;
+                return writeln!(out, "  {}", contents.join("\n  "));
             }
             let more = if shown.len() < length { "..." } else { "" };
             writeln!(

@@ -1,5 +1,9 @@
 //! The commands beside `alloy run`, as a shell sees them: what they print, where, and how they end.
 
+mod offline;
+mod pipeline_tests;
+mod running_agent;
+
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -209,7 +213,8 @@ fn configurations_for_alloy_are_valid() {
         .output()
         .expect("it starts");
     let (code, out, err) = told(output);
-    assert_eq!((code, err.as_str()), (0, ""), "{out}");
+    let is_only_unchecked = err.lines().all(|line| line.starts_with("Not checked: "));
+    assert!(code == 0 && is_only_unchecked, "{out}{err}");
     assert_eq!(out.lines().count(), names.len());
 }
 

@@ -127,11 +127,22 @@ fn what_comes_into_components_is_seen_as_it_comes_where_that_is_allowed() {
         true
     )));
     push("the second");
-    inner.next(|name, data| is_item(name, data, "the second"));
+    let item = inner.next(|name, data| is_item(name, data, "the second"));
+    assert_eq!(item["after"], "{app=\"a\", b=\"c\"}");
     let mut end = world.watch("loki.echo.end");
     push("the third");
     let item = end.next(|name, data| is_item(name, data, "the third"));
     assert_eq!(item["labels"], "{app=\"a\", b=\"c\"}");
+
+    // Stages show the line that they make, or that they drop it.
+    let stages = "stage.drop {\n expression = \"noise\"\n}\nstage.replace {\n expression = \"(fourth)\"\n replace = \"4th\"\n}";
+    assert!(world.reload(&configuration(true, stages, true)));
+    push("noise");
+    let item = inner.next(|name, data| is_item(name, data, "noise"));
+    assert_eq!(item["is_dropped"], true);
+    push("the fourth");
+    let item = inner.next(|name, data| is_item(name, data, "the fourth"));
+    assert_eq!(item["after_text"], "the 4th");
 
     let mut samples = world.watch("prometheus.echo.end?sampleProb=1");
     let up = samples.next(|name, data| {

@@ -61,5 +61,11 @@ pub use statements::{
 };
 pub use time::TimeFormat;
 
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::time::fix_clock;
+}
+
 #[cfg(test)]
 mod tests;

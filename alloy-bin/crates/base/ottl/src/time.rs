@@ -1,9 +1,28 @@
 //! Points in time as values of OTTL, and the time formats that other code shares with it.
 
+use std::sync::atomic::{AtomicI64, Ordering};
+
 use alloy_go_compat::time::strptime;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
+
+/// The time at which the clock was stopped, in nanoseconds since the Unix epoch. Zero: the clock runs.
+static FIXED_NS: AtomicI64 = AtomicI64::new(0);
+
+/// Stops the clock of all statements in the process, for `alloy test`. Zero lets it run again.
+#[doc(hidden)]
+pub fn fix_clock(at_ns: i64) {
+    FIXED_NS.store(at_ns, Ordering::Relaxed);
+}
+
+/// Returns the current time.
+pub(crate) fn now() -> Timestamp {
+    match FIXED_NS.load(Ordering::Relaxed) {
+        0 => Timestamp::now(),
+        fixed_ns => Timestamp::from_nanosecond(fixed_ns.into()).unwrap_or_default(),
+    }
+}
 
 /// A point in time with the offset from UTC at which it is shown.
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +66,7 @@ impl Time {
 
     /// Reads a time by directives such as `%Y`. `zone` is used if the text names none.
     pub(crate) fn parse(format: &str, text: &str, zone: &TimeZone) -> Result<Self, String> {
-        strptime::parse(format, text, zone, Timestamp::now).map(|(at, offset)| Time { at, offset })
+        strptime::parse(format, text, zone, now).map(|(at, offset)| Time { at, offset })
     }
 }
 

@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use self::watchers::Watchers;
+use crate::internal::process_traced;
 use crate::stages::Pipeline;
 use alloy_component::log_source::internal::Question;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow,
-    LogsReceiver, Unfinished, export, report,
+    LogsReceiver, Unfinished, Watcher, export, report,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
@@ -29,6 +31,7 @@ const NO_RESULT: Fault = Fault::warning(
 
 mod blocks;
 mod databases;
+mod watchers;
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -60,6 +63,7 @@ metrics! {
     struct Receiver {
         /// The ID of the component.
         now: Current<ActiveSettings>,
+        watchers: Watchers,
         /// A count of all log lines dropped as a result of a pipeline stage.
         dropped: Mutex<BTreeMap<String, u64>> = counter("loki_process_dropped_lines_total", reason),
         /// A count of all log lines, labels, extracted values and metadata that were truncated.
@@ -86,6 +90,7 @@ impl Receiver {
     fn new(now: ActiveSettings) -> Self {
         Receiver {
             now: Current::new(now),
+            watchers: Watchers::default(),
             dropped: Mutex::default(),
             cut: Mutex::default(),
         }
@@ -120,6 +125,14 @@ impl Component for Process {
         Ok(())
     }
 
+    fn watch(&self, watcher: Watcher) -> Result<(), Watcher> {
+        if watcher.is_counting() {
+            return Err(watcher);
+        }
+        self.receiver.watchers.add(watcher);
+        Ok(())
+    }
+
     fn collect(&self, page: &mut Page) {
         self.receiver.collect(page);
         let now = self.receiver.now.get();
@@ -138,7 +151,9 @@ impl Component for Process {
 impl Consumer<LogBatch> for Receiver {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
         let now = self.now.get();
-        let outcome = now.pipeline.process(batch);
+        let outcome =
+            process_traced(&now.pipeline, batch).unwrap_or_else(|| now.pipeline.process(batch));
+        self.watchers.show(batch, &outcome);
         if !outcome.wait.is_zero() {
             tokio::time::sleep(outcome.wait).await;
         }

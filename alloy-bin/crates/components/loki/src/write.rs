@@ -170,7 +170,19 @@ impl SinkArguments for Arguments {
         let all = Group::open(&self.endpoints, context, |endpoint| {
             endpoint.options(&self.wal, context)
         })?;
-        let all = all.when_full(self.wal.when_full);
+        Ok(self.sink(context.id.clone(), all.when_full(self.wal.when_full)))
+    }
+}
+
+impl Arguments {
+    /// Returns the records that each endpoint's WAL would get for a batch. This is for `alloy test`, and stores nothing.
+    #[doc(hidden)]
+    pub fn preview(&self, batch: &LogBatch) -> Vec<Piece> {
+        let sink = self.sink(Arc::default(), Group::default());
+        sink.pieces(&sink.limits.apply(batch)).0
+    }
+
+    fn sink(&self, id: Arc<str>, all: Group<String>) -> Endpoints {
         let encoder = LokiPushEncoder::new(&Labels::new(&self.external_labels));
         let sizes = self.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
         let record_bytes = sizes
@@ -185,13 +197,13 @@ impl SinkArguments for Arguments {
             },
             has_external_labels: !self.external_labels.is_empty(),
         };
-        Ok(Endpoints {
-            id: context.id.clone(),
+        Endpoints {
+            id,
             encoder,
             limits,
             record_bytes,
             all,
-        })
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -136,13 +136,11 @@ impl ConnectorHostInfo {
         if seen.is_empty() {
             return;
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now_ns = alloy_system::now_ns();
         let batch = metrics(
             seen.iter().map(String::as_str),
             self.instance.of_member(),
-            now.as_nanos() as u64,
+            now_ns as u64,
         );
         if let Err(error) = self.hosts.now().1.offer(&batch).await {
             tracing::warn!(problem = false, component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");

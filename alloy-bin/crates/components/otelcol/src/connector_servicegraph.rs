@@ -1,7 +1,6 @@
 //! `otelcol.connector.servicegraph`: makes metrics of the requests between services.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -75,10 +74,7 @@ impl Observer {
 }
 
 fn unix_ns() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_nanos() as u64
+    alloy_system::now_ns() as u64
 }
 
 #[async_trait]

@@ -1,7 +1,6 @@
 //! `otelcol.connector.spanlogs`: makes log lines of spans.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -130,10 +129,8 @@ impl Consumer<OtlpBatch> for Writer {
         if !has_spans(batch) || output.of(Signal::Logs).is_empty() {
             return Ok(());
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let logs = plan.logs(batch, now.as_nanos() as u64);
+        let now_ns = alloy_system::now_ns();
+        let logs = plan.logs(batch, now_ns as u64);
         if logs.items == 0 {
             Ok(())
         } else {

@@ -1,7 +1,6 @@
 //! `otelcol.connector.spanmetrics`: makes metrics of spans: how many there are, and how long they take.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -140,10 +139,7 @@ impl ConnectorSpanmetrics {
 }
 
 fn unix_ns() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_nanos() as u64
+    alloy_system::now_ns() as u64
 }
 
 #[async_trait]

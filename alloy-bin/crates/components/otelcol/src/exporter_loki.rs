@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -113,13 +112,11 @@ impl Consumer<OtlpBatch> for Bridge {
             );
             return Ok(());
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now_ns = alloy_system::now_ns();
         // The first resource usually identifies the sender. Lines of one sender share a lane and so
         // stay in order.
         let lane = twox_hash::XxHash3_64::oneshot(first_resource(batch));
-        let (lines, dropped, reason) = otlp_to_loki(batch, lane, now.as_nanos() as i64);
+        let (lines, dropped, reason) = otlp_to_loki(batch, lane, now_ns);
         if !lines.is_empty() {
             self.next().hand_on(&lines).await?;
         }

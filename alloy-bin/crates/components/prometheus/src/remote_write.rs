@@ -29,6 +29,7 @@ use alloy_formats::{
     REMOTE_WRITE_2_HEADERS, REMOTE_WRITE_HEADERS, is_remote_write_2, join, join_remote_write_2,
     older_remote_write, split, with_points,
 };
+use alloy_relabel::Rules;
 pub use arguments::Arguments;
 use arguments::{EndpointArguments, Message, MetadataConfig};
 use families::Families;
@@ -138,6 +139,22 @@ impl EndpointArguments {
             Policy::default().with_series().with_segments(wal),
             state,
         ))
+    }
+}
+
+impl Arguments {
+    /// Returns for each endpoint its rules, and the records that its WAL would get for a batch. This is for `alloy test`,
+    /// and stores nothing.
+    #[doc(hidden)]
+    pub fn preview(&self, batch: &SampleBatch) -> Vec<(&Rules, Vec<Piece>)> {
+        let external = Labels::new(&self.external_labels);
+        let mut previews = Vec::new();
+        for endpoint in &self.endpoints {
+            let shaping = Shaping::new(endpoint, &external);
+            let pieces = shaping.pieces(batch, endpoint.message, &mut Made::default());
+            previews.push((&endpoint.rules, pieces.to_vec()));
+        }
+        previews
     }
 }
 

@@ -18,6 +18,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, SampleBatch};
+use alloy_scraping::internal::scrape_given_page;
 use alloy_scraping::scraper::{Clustering, Options, Pace, Plan, Scraper, Way};
 use alloy_scraping::{Common, Spec, SpecError};
 
@@ -37,6 +38,26 @@ impl Decode for Arguments {
             clustering: body.block("clustering").unwrap_or_default(),
             options: Options::decode(body),
         }
+    }
+}
+
+impl Arguments {
+    /// Returns the samples that the component `id` makes of a target's page, and the reason if the target is down. This is
+    /// for `alloy test`, and sends no request.
+    #[doc(hidden)]
+    pub fn preview(
+        &self,
+        id: &str,
+        target: &Target,
+        page: &str,
+        time_ms: i64,
+    ) -> Result<(SampleBatch, Option<String>), SpecError> {
+        let common = self.options.common(id, &self.clustering.excluded_labels);
+        let pace = Pace::of(target, self.options.pace())
+            .map_err(|reason| SpecError::new(target, reason))?;
+        let settings = self.options.settings_for(self.targets.len(), pace);
+        let spec = Spec::new(target, &common)?;
+        Ok(scrape_given_page(spec, settings, page, time_ms))
     }
 }
 

@@ -81,8 +81,8 @@ pub trait Component: Send + Sync + Sized + 'static {
         None
     }
 
-    /// Shows a watcher the data that the component sends, if nothing is sent to it. Returns the
-    /// watcher if there is nothing to see.
+    /// Shows a watcher the data that the component sends. Returns the watcher if there is nothing to
+    /// see, or only what the component receives.
     fn watch(&self, watcher: Watcher) -> Result<(), Watcher> {
         Err(watcher)
     }

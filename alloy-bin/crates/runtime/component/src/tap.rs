@@ -112,15 +112,7 @@ impl Shown for LogBatch {
         for stream in &self.streams {
             for entry in &stream.entries {
                 watcher.offer(|| {
-                    let labels = match &entry.metadata {
-                        Some(metadata) => {
-                            format!("{} {}", stream.labels.as_ref(), metadata.as_ref())
-                        }
-                        None => stream.labels.as_ref().to_string(),
-                    };
-                    let line = String::from_utf8_lossy(&entry.line).into_owned();
-                    let item =
-                        Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line);
+                    let item = Item::of_line(&stream.labels, entry);
                     watcher.relabeled(item, stream.labels.as_ref().iter())
                 });
             }

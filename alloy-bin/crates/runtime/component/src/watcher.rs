@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::tap::Shown;
-use alloy_formats::telemetry::Labels;
+use alloy_formats::telemetry::{Labels, LogEntry};
 use alloy_relabel::{LabelSet, Rules};
 
 /// The most items that wait for one watcher.
@@ -24,10 +24,16 @@ pub struct Item {
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ms: Option<i64>,
     labels: String,
-    /// The labels after the component's relabelling rules.
+    /// The labels after the component's relabelling rules or stages.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<String>,
-    /// True if the rules drop the item.
+    /// The line after the stages, if they have changed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after_text: Option<String>,
+    /// The time after the stages, if they have changed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after_time_ms: Option<i64>,
+    /// True if the rules or stages drop the item.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_dropped: bool,
     text: String,
@@ -41,8 +47,39 @@ impl Item {
             time_ms,
             labels: cut(labels),
             after: None,
+            after_text: None,
+            after_time_ms: None,
             is_dropped: false,
             text: cut(text),
+        }
+    }
+
+    /// Creates the item of a line.
+    #[doc(hidden)]
+    pub fn of_line(labels: &Labels, entry: &LogEntry) -> Self {
+        let labels = match &entry.metadata {
+            Some(metadata) => format!("{} {}", labels.as_ref(), metadata.as_ref()),
+            None => labels.as_ref().to_string(),
+        };
+        let line = String::from_utf8_lossy(&entry.line).into_owned();
+        Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line)
+    }
+
+    /// Adds the item that the component makes of this one. `None` means that it drops it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn becoming(self, after: Option<Item>) -> Self {
+        let Some(after) = after else {
+            return Item {
+                is_dropped: true,
+                ..self
+            };
+        };
+        Item {
+            after: Some(after.labels).filter(|labels| *labels != self.labels),
+            after_text: Some(after.text).filter(|text| *text != self.text),
+            after_time_ms: after.time_ms.filter(|_| after.time_ms != self.time_ms),
+            ..self
         }
     }
 
@@ -182,6 +219,12 @@ impl Watcher {
             }
             None => item,
         }
+    }
+
+    /// True if the watcher only counts items.
+    #[doc(hidden)]
+    pub fn is_counting(&self) -> bool {
+        self.counts.is_some()
     }
 
     /// True if the client has disconnected.

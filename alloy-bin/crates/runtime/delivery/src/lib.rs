@@ -59,6 +59,12 @@ pub use wal::record::{Piece, Series};
 pub use wal::stored::read_bodies;
 pub use wal::unowned::{Unowned, UnownedLogs};
 
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::wal::stored::PieceReader;
+}
+
 // Released names.
 pub use wal::journal::StoredRecord as Found;
 

@@ -13,6 +13,7 @@ use alloy_server::{HttpBlock, LiveDebugging, Protection};
 use super::definitions::Definitions;
 use super::expand::Expansion;
 use super::imports::Contents;
+use super::internal::Visitor;
 use super::load::{self, Texts};
 use super::modules::folder_of;
 use alloy_component::Registration;
@@ -57,9 +58,20 @@ impl Checkup {
 /// component and sends no request. Values that depend on the network or on running components are
 /// assumed to be right.
 pub fn check(path: &Path, registrations: &[Registration], hostname: &str) -> Checkup {
-    let stdlib = Arc::new(stdlib(hostname));
+    check_with(path, registrations, stdlib(hostname), None)
+}
+
+/// Checks a configuration like [`check`], with this standard library, and shows its blocks to a visitor.
+#[doc(hidden)]
+pub fn check_with(
+    path: &Path,
+    registrations: &[Registration],
+    stdlib: Scope,
+    visitor: Option<&mut dyn Visitor>,
+) -> Checkup {
+    let (stdlib, contents) = (Arc::new(stdlib), Contents::default());
     match Parsed::read(path) {
-        Ok(parsed) => parsed.check(registrations, &stdlib, &Contents::default()).0,
+        Ok(parsed) => parsed.visit(registrations, &stdlib, &contents, visitor).0,
         Err(error) => {
             let mut sources = Sources::default();
             let source = sources.add(path.display().to_string(), "");
@@ -130,6 +142,16 @@ impl Parsed {
         stdlib: &Arc<Scope>,
         contents: &Contents,
     ) -> (Checkup, Contents) {
+        self.visit(registrations, stdlib, contents, None)
+    }
+
+    fn visit(
+        &self,
+        registrations: &[Registration],
+        stdlib: &Arc<Scope>,
+        contents: &Contents,
+        visitor: Option<&mut dyn Visitor>,
+    ) -> (Checkup, Contents) {
         let sources = self.sources.clone();
         if !self.syntax.is_empty() {
             // The parser has skipped some statements, so every reference to them would cause
@@ -150,6 +172,7 @@ impl Parsed {
             sources,
             None,
         );
+        walk.visitor = visitor.map(|visitor| visitor as &mut dyn Visitor);
         walk.root(&self.statements, &self.module_path());
         let mut all = walk.diagnostics;
         let mut known = HashSet::new();

@@ -15,6 +15,7 @@ use alloy_config::{Reference, Scope, Value, decode_block, did_you_mean, referenc
 
 use super::definitions::Definitions;
 use super::imports::Contents;
+use super::internal::{Site, Visitor};
 use super::live::Given;
 use super::make::Maker;
 use super::modules::Export;
@@ -30,6 +31,8 @@ pub(super) struct Expansion<'a> {
     pub(super) contents: Contents,
     /// The creator of components; `None` for a check.
     pub(super) maker: Option<Maker<'a>>,
+    /// The command that looks at the blocks of a check.
+    pub(super) visitor: Option<&'a mut dyn Visitor>,
     pub(super) sources: Sources,
     pub(super) diagnostics: Diagnostics,
     pub(super) nodes: Vec<Node>,
@@ -113,6 +116,7 @@ impl<'a> Expansion<'a> {
             stdlib,
             contents,
             maker,
+            visitor: None,
             sources,
             diagnostics: Diagnostics::default(),
             nodes: Vec::new(),
@@ -158,6 +162,15 @@ impl<'a> Expansion<'a> {
         let mut exports = Vec::new();
         for (block, kind) in plan.blocks {
             let id = block.id();
+            if let (Kind::Settings, Some(visitor)) = (kind, &mut self.visitor) {
+                let site = Site {
+                    id: &id,
+                    block,
+                    scope: &frame.definitions.base,
+                    sources: &self.sources,
+                };
+                visitor.settings(site, &mut self.diagnostics);
+            }
             let node = match kind {
                 Kind::Component(registration) => self.component(&frame, block, registration),
                 Kind::Custom => self.custom(&frame, block),
@@ -228,9 +241,22 @@ impl<'a> Expansion<'a> {
             .filter(|_| !self.diagnostics.has_errors())
         {
             None => {
-                self.diagnostics
-                    .extend((registration.check)(&block, &scope));
-                Ok(placeholder())
+                let found = (registration.check)(&block, &scope);
+                let is_shown = !found.has_errors() && !self.is_unused;
+                self.diagnostics.extend(found);
+                let site = Site {
+                    id: &id,
+                    block: &block,
+                    scope: &scope,
+                    sources: &self.sources,
+                };
+                let exports = match &mut self.visitor {
+                    Some(visitor) if is_shown => {
+                        visitor.component(site, registration, &mut self.diagnostics)
+                    }
+                    _ => None,
+                };
+                Ok(exports.map_or_else(placeholder, |exports| (exports, Role::Value)))
             }
             Some(maker) => formula(&scope).and_then(|arguments| {
                 let shows_metrics = frame.shows_metrics;

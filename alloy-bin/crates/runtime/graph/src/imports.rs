@@ -14,6 +14,7 @@ use alloy_config::{Scope, decode_block};
 
 use super::check::Original;
 use super::git::GitModule;
+use super::internal::{Site, Visitor};
 use super::live::blocking;
 use super::load::{self, Texts};
 use super::modules::{ImportFile, ImportString, ModuleSource};
@@ -70,12 +71,7 @@ impl Contents {
         scope: &Scope,
         storage: Option<&Path>,
     ) -> Result<Option<Module>, Diagnostics> {
-        let module_source = match block.full_name().as_str() {
-            "import.file" => ModuleSource::File(decode_block::<ImportFile>(block, scope)?.0),
-            "import.string" => ModuleSource::Text(decode_block::<ImportString>(block, scope)?.0),
-            "import.git" => ModuleSource::Git(Box::new(decode_block(block, scope)?)),
-            _ => ModuleSource::Http(Box::new(decode_block(block, scope)?)),
-        };
+        let module_source = module_source(block, scope)?;
         if content(&block.statements, scope)?.has_unknown() {
             return Ok(None);
         }
@@ -118,6 +114,27 @@ impl Contents {
         };
         self.read.insert(id.to_owned(), content);
         Ok(Some((texts, module_path)))
+    }
+
+    /// Reads the module of a block in a check, from the place that the visitor names.
+    pub(super) fn read_for(
+        &mut self,
+        site: Site<'_>,
+        visitor: &mut dyn Visitor,
+    ) -> Result<Option<Module>, Diagnostics> {
+        let Site {
+            id, block, scope, ..
+        } = site;
+        module_source(block, scope)?;
+        let Some(redirect) = visitor.import(site) else {
+            return self.read(id, block, scope, None);
+        };
+        let path = PathBuf::from(redirect.path);
+        let texts = load::read(&path).map_err(|error| {
+            Diagnostic::error(block.header(), format!("{}: {error:#}", block.id()))
+        })?;
+        let own_folder = ModuleSource::File(path).module_path(Path::new(""));
+        Ok(Some((Arc::new(texts), redirect.module_path.or(own_folder))))
     }
 
     /// Discards contents that the new configuration does not use.
@@ -169,6 +186,15 @@ impl Contents {
             content.texts = Arc::new(texts);
         }
     }
+}
+
+fn module_source(block: &Block, scope: &Scope) -> Result<ModuleSource, Diagnostics> {
+    Ok(match block.full_name().as_str() {
+        "import.file" => ModuleSource::File(decode_block::<ImportFile>(block, scope)?.0),
+        "import.string" => ModuleSource::Text(decode_block::<ImportString>(block, scope)?.0),
+        "import.git" => ModuleSource::Git(Box::new(decode_block(block, scope)?)),
+        _ => ModuleSource::Http(Box::new(decode_block(block, scope)?)),
+    })
 }
 
 /// Fetches the module of one `import` block from the network.

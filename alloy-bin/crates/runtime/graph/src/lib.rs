@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `load.rs` | reads files and parses them into statements |
 //! | `check.rs` | checks a configuration without creating anything |
+//! | `internal.rs` | the view of a check that `alloy validate` and `alloy test` have |
 //! | `plan.rs` | sorts the blocks of one body by their dependencies |
 //! | `left_out.rs` | components that the user leaves out |
 //! | `discovery.rs` | the discovery on which clustered components depend |
@@ -27,6 +28,8 @@ mod discovery;
 mod expand;
 mod git;
 mod imports;
+#[doc(hidden)]
+pub mod internal;
 mod left_out;
 mod live;
 mod live_debugging;

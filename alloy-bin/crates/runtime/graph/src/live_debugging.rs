@@ -14,6 +14,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Shows a watcher the component's data. Returns false if it has none to show.
 pub(super) fn watch(live: &Arc<Live>, watcher: Watcher) -> bool {
+    let Err(watcher) = live.watch(watcher) else {
+        return true;
+    };
     let exports = live.context.exports.value();
     if has_receiver(&exports) {
         let live = Arc::downgrade(live);
@@ -23,9 +26,6 @@ pub(super) fn watch(live: &Arc<Live>, watcher: Watcher) -> bool {
         };
         return alloy_component::watch(&exports, watcher.with_rules(rules));
     }
-    let Err(watcher) = live.watch(watcher) else {
-        return true;
-    };
     if export(&exports, "targets").is_none() && live.relabeled().is_none() {
         return false;
     }

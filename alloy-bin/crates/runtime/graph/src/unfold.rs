@@ -9,6 +9,7 @@ use alloy_config::{Scope, Value, decode_block, did_you_mean, evaluate, reference
 
 use super::definitions::{Definitions, Lookup};
 use super::expand::{Expansion, FaultyModule, Frame, Needs, formula_of};
+use super::internal::Site;
 use super::load;
 use super::modules::{Argument, Foreach};
 use super::node::{Formula, Role};
@@ -306,7 +307,22 @@ impl Expansion<'_> {
             .maker
             .as_ref()
             .map(|maker| maker.host.storage.as_path());
-        let read = self.contents.read(&id, block, &scope, storage);
+        let site = Site {
+            id: &id,
+            block,
+            scope: &scope,
+            sources: &self.sources,
+        };
+        let read = match &mut self.visitor {
+            Some(visitor) => {
+                let read = self.contents.read_for(site, &mut **visitor);
+                if matches!(read, Ok(None)) && !self.is_unused {
+                    visitor.unread(site);
+                }
+                read
+            }
+            None => self.contents.read(&id, block, &scope, storage),
+        };
         self.evaluated(
             frame,
             id.clone(),

@@ -85,7 +85,7 @@ pub struct Filter {
     pub owner: Option<String>,
     /// Only keys whose name contains this text; upper and lower case are treated alike.
     pub search: Option<String>,
-    /// Only the key with exactly this hexadecimal key or this name.
+    /// Only keys with this hexadecimal key or this name. The `host:port` of a URL and the name of a file count as names.
     pub key: Option<String>,
 }
 
@@ -97,7 +97,9 @@ impl Filter {
                 .as_ref()
                 .is_some_and(|known| known.as_str() == owner.as_str())
         };
-        let is_key = |key: &String| key == name || *key == hexadecimal(status.key);
+        let is_key = |key: &String| {
+            key == name || key == short_name(name) || *key == hexadecimal(status.key)
+        };
         let has = |search: &String| name.to_lowercase().contains(&search.to_lowercase());
         self.component
             .as_ref()
@@ -392,6 +394,14 @@ fn owned(core: &Core, name: &str, status: &KeyStatus) -> Owned {
         stands_in_for: status.stands_in_for.as_ref().map(ToString::to_string),
         here: status.activity.as_str(),
         here_seconds: status.since.elapsed().as_secs(),
+    }
+}
+
+/// Returns the `host:port` of a URL, or the last part of a path.
+fn short_name(name: &str) -> &str {
+    match name.split_once("://") {
+        Some((_, rest)) => rest.split('/').next().unwrap_or(rest),
+        None => name.rsplit('/').next().unwrap_or(name),
     }
 }
 

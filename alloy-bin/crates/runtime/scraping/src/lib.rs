@@ -67,3 +67,9 @@ pub use spec::{Common, Spec, SpecError, UrlError};
 pub(crate) use target::live_with;
 pub use target::{Before, Ended, Outcome, Series, can_scrape, live};
 pub use target_labels::TargetLabels;
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::target::given_page::scrape_given_page;
+}

@@ -1,5 +1,7 @@
 //! The main loop of a target: it takes slot after slot until it is stopped.
 
+pub(crate) mod given_page;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

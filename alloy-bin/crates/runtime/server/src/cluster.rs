@@ -1,6 +1,8 @@
 //! The API `/api/v0/cluster/*`: members, owners of keys and the reasons, simulated changes. Also
 //! Alloy's `/api/v0/web/peers`.
 
+mod dropped;
+
 use std::sync::Arc;
 
 use axum::extract::{Query, State as Extract};
@@ -140,6 +142,9 @@ struct OwnershipList {
     /// The reasons for the owner, if a single key was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     explained: Option<Vec<Explanation>>,
+    /// The targets with the requested name that rules drop.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped: Vec<dropped::Dropped>,
 }
 
 #[derive(Serialize)]
@@ -173,6 +178,10 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
         Some(_) => Some(state.ownership.explain_with_costs(&filter).await),
         None => None,
     };
+    let dropped = match &filter.key {
+        Some(name) => dropped::find(&*state.components, name),
+        None => Vec::new(),
+    };
     let keys = state.ownership.list(&filter);
     if failing {
         let mut keys = state.ownership.know(keys).await;
@@ -188,6 +197,7 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
             total,
             keys: Keys::WithFacts(keys),
             explained,
+            dropped,
         })
         .into_response();
     }
@@ -210,6 +220,7 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
         total,
         keys,
         explained,
+        dropped,
     })
     .into_response()
 }

@@ -1,7 +1,11 @@
 //! The current time, and the timestamps of new log entries.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The time at which `alloy test` has stopped the clock, in nanoseconds since the Unix epoch. Zero: the clock runs.
+pub(crate) static FIXED_NS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the nanoseconds since the Unix epoch.
 pub fn now_ns() -> i64 {
@@ -14,9 +18,12 @@ pub fn now_s() -> u64 {
 }
 
 fn since_epoch() -> Duration {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
+    match FIXED_NS.load(Ordering::Relaxed) {
+        0 => SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default(),
+        fixed_ns => Duration::from_nanos(fixed_ns),
+    }
 }
 
 /// A clock that is further behind the last timestamp was set back. Timestamps follow it then, because Loki refuses lines

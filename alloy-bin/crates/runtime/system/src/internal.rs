@@ -1,6 +1,12 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
+
+/// Stops the clock of [`now_ns`](crate::now_ns) for the whole process. Zero lets it run again.
+pub fn fix_clock(at_ns: u64) {
+    crate::clock::FIXED_NS.store(at_ns, Ordering::Relaxed);
+}
 
 /// A future whose code is compiled once, in the crate that makes it.
 ///

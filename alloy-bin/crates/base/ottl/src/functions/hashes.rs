@@ -96,7 +96,7 @@ pub(super) const ALL: &[Function] = &[
         Ok(Value::text(uuid(id)))
     }),
     function("UUIDv7", &[], |_, _| {
-        let millis = jiff::Timestamp::now().as_millisecond() as u128;
+        let millis = crate::time::now().as_millisecond() as u128;
         let id: u128 = rand::rng().random();
         let id =
             id & ((1 << 80) - 1) & !(0xf << 76) & !(0x3 << 62) | millis << 80 | 7 << 76 | 2 << 62;

@@ -15,7 +15,7 @@ const SECOND: i64 = 1_000_000_000;
 
 pub(super) const ALL: &[Function] = &[
     function("Now", &[], |_, _| {
-        let now = Timestamp::now();
+        let now = crate::time::now();
         Ok(Value::Time(Time {
             at: now,
             offset: TimeZone::system().to_offset(now),

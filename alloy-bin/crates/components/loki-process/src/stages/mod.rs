@@ -4,6 +4,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `pipeline.rs`, `run.rs` | the list of stages, and the processing of a batch |
+//! | `trace.rs` | the effect of each stage on each line |
 //! | `line.rs` | the state of a line: text, time, labels, and extracted values |
 //! | `label_sets.rs` | label sets that are created once for all lines of a batch that have them |
 //! | `cri.rs`, `docker.rs` | the formats of container runtimes, without a copy of the text |
@@ -59,6 +60,7 @@ mod sampling;
 mod selector;
 mod template;
 mod timestamp;
+pub(crate) mod trace;
 mod truncate;
 
 pub use alloy_go_compat::time::TimeFormat;

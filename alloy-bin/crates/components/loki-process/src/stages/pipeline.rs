@@ -11,6 +11,7 @@ use super::carried::{self, Carried, Updates};
 use super::equal_times::{Changes, EqualTimes};
 use super::limit::Taken;
 use super::run::{Purpose, Run};
+use super::trace::Seen;
 use super::{
     Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric,
     Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Series,
@@ -274,6 +275,15 @@ impl Pipeline {
         run.outcome()
     }
 
+    /// Processes a batch, and also returns each line before each step.
+    pub(crate) fn process_observed(&self, batch: &LogBatch) -> (Outcome, Vec<Seen>) {
+        let mut run = Run::new(self, batch, self.steps.len(), Purpose::Deliver);
+        run.seen = Some(Vec::new());
+        run.all(batch);
+        let seen = run.seen.take().unwrap_or_default();
+        (run.outcome(), seen)
+    }
+
     /// Returns true if the result for a line depends on earlier lines.
     pub fn remembers(&self) -> bool {
         self.remembers
@@ -430,6 +440,17 @@ impl Outcome {
     /// joined line.
     pub fn whole(&self, cut: usize) -> usize {
         whole(cut, &self.joined)
+    }
+
+    /// Returns for each of the original entries whether it lies inside a joined line, after its first part.
+    pub(crate) fn joined_to_earlier(&self, entries: usize) -> Vec<bool> {
+        let mut is_joined = vec![false; entries];
+        for (from, to) in &self.joined {
+            if let Some(parts) = is_joined.get_mut(from + 1..=*to) {
+                parts.fill(true);
+            }
+        }
+        is_joined
     }
 }
 

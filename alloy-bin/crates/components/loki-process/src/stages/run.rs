@@ -15,6 +15,7 @@ use super::pipeline::{
     CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, LIMITED, MALFORMED, Misread, Step,
 };
 use super::timestamp::Clocks;
+use super::trace::Seen;
 use super::{
     Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker,
     truncate,
@@ -81,6 +82,8 @@ pub(super) struct Run<'p> {
     dropped: Vec<(String, u64)>,
     wait: Duration,
     taken: Vec<(usize, Taken)>,
+    /// The lines before each step and at the end, if the run is traced.
+    pub(super) seen: Option<Vec<Seen>>,
 }
 
 impl<'p> Run<'p> {
@@ -132,6 +135,7 @@ impl<'p> Run<'p> {
             dropped: Vec::new(),
             wait: Duration::ZERO,
             taken: Vec::new(),
+            seen: None,
         }
     }
 
@@ -204,6 +208,7 @@ impl<'p> Run<'p> {
     fn go(&mut self, mut line: Line<'p>, mut at: usize) {
         let pipeline = self.pipeline;
         while at < self.end {
+            self.observe(&line, at);
             match &pipeline.steps[at] {
                 Step::Select { selector, jump } => {
                     if selector.matches(&line.labels, &line.text) {
@@ -227,7 +232,14 @@ impl<'p> Run<'p> {
             }
             at += 1;
         }
+        self.observe(&line, at);
         self.hand_on(line);
+    }
+
+    fn observe(&mut self, line: &Line<'_>, at: usize) {
+        if let Some(seen) = &mut self.seen {
+            seen.push(Seen::new(line, at));
+        }
     }
 
     /// Runs one stage. Returns `None` if the line is dropped, or kept for later.
@@ -430,6 +442,9 @@ impl<'p> Run<'p> {
     }
 
     fn drop(&mut self, reason: &str) -> Option<Line<'p>> {
+        if let Some(last) = self.seen.as_mut().and_then(|seen| seen.last_mut()) {
+            last.dropped = Some(reason.to_owned());
+        }
         match self.dropped.iter_mut().find(|(other, _)| other == reason) {
             Some((_, count)) => *count += 1,
             None => self.dropped.push((reason.to_owned(), 1)),

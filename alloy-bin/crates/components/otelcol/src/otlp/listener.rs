@@ -2,6 +2,7 @@
 //! asked to disconnect (GOAWAY, or 503 with `Connection: close`), and current requests are
 //! answered. Then the remaining connections are closed.
 
+use std::error::Error;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 use super::settings::Keepalive;
-use alloy_component::Account;
+use alloy_component::{Account, Fault, report};
 use alloy_server::sockets::bind_tcp;
 use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake};
 use hyper::StatusCode;
@@ -34,6 +35,17 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const NOTICE: Duration = Duration::from_millis(500);
 /// Longest time that current requests may take when the component stops.
 const DRAIN: Duration = Duration::from_secs(5);
+
+const NOT_GRPC: Fault = Fault::error(
+    "Wrong protocol",
+    "a client of the gRPC port does not speak gRPC, so its data is not received",
+    "Send OTLP over HTTP to the port of the block `http` (usually 4318), or switch the sender to gRPC. Check that both sides use TLS, or neither.",
+);
+const NOT_HTTP: Fault = Fault::error(
+    "Wrong protocol",
+    "a client of the HTTP port does not speak HTTP, so its data is not received",
+    "Check the sender's protocol and port, and that both sides use TLS, or neither.",
+);
 
 /// The address of the client, which is an extension of its requests.
 #[derive(Debug, Clone, Copy)]
@@ -187,6 +199,29 @@ fn early_refusal(response: &Response<Reply>) -> Option<StatusCode> {
     }
 }
 
+/// Reports a connection that has ended because the client uses another protocol. A client that only disconnects, such as
+/// a check of the port, is no fault.
+fn report_wrong_protocol(manners: &Manners, error: &(dyn Error + 'static)) {
+    let is_wrong_protocol = |cause: &(dyn Error + 'static)| {
+        if let Some(error) = cause.downcast_ref::<h2::Error>() {
+            return error.is_library() && error.reason() == Some(h2::Reason::PROTOCOL_ERROR);
+        }
+        cause
+            .downcast_ref::<hyper::Error>()
+            .is_some_and(|error| error.is_parse() && !error.is_parse_too_large())
+    };
+    if std::iter::successors(Some(error), |&cause| cause.source()).any(is_wrong_protocol) {
+        report(
+            if manners.is_grpc {
+                &NOT_GRPC
+            } else {
+                &NOT_HTTP
+            },
+            error,
+        );
+    }
+}
+
 async fn talk<F>(
     io: impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     manners: &Manners,
@@ -235,9 +270,13 @@ async fn talk<F>(
             None => std::future::pending().await,
         }
     };
-    // Connection errors are the client's fault: the client disconnected or uses another protocol.
     let patience = tokio::select! {
-        _ = connection.as_mut() => return,
+        ended = connection.as_mut() => {
+            if let Err(error) = ended {
+                report_wrong_protocol(manners, &*error);
+            }
+            return;
+        }
         () = closing.cancelled() => DRAIN,
         () = aged => grace,
     };

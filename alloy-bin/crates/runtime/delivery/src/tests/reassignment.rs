@@ -74,6 +74,37 @@ async fn what_waits_goes_to_the_endpoint_whose_url_or_name_was_corrected() {
 }
 
 #[tokio::test]
+async fn only_records_keep_a_log_without_an_endpoint_from_counting_as_delivered() {
+    use crate::wal::unowned::{Content, content};
+    let world = World::new().await;
+    let url = world.receiver.write_url();
+    let (done, behind) = (block(&url, Some("done")), block(&url, Some("behind")));
+    leave(&world, &[&done, &behind], 0..10).await;
+    let (outboxes, _) = open(&world, &[&done, &behind]).await;
+    let sending = send(&outboxes[0]);
+    bounded(outboxes[0].flush(PATIENCE)).await;
+    sending.stop().await;
+    drop(outboxes);
+    let wal = world.folder.path().join("component/wal");
+    let log = wal.join("done");
+    for name in ["lanes", "a file of a later version"] {
+        std::fs::write(log.join(name), "1").expect("writable");
+    }
+    std::fs::create_dir_all(log.join("adopted")).expect("writable");
+    let is_delivered = async || (content(&log) == Content::Delivered).then_some(());
+    eventually("the log counts as delivered", is_delivered).await;
+
+    let set_aside = log.join("00000000000000000000.wal.damaged");
+    std::fs::write(&set_aside, "records").expect("writable");
+    assert!(content(&log).waiting().is_some());
+    std::fs::remove_file(set_aside).expect("there");
+
+    std::fs::rename(wal.join("behind"), log.join("adopted/other")).expect("writable");
+    let waiting = content(&log).waiting().expect("the inner log has records");
+    assert_eq!(Unowned { path: log, waiting }.records(), 10);
+}
+
+#[tokio::test]
 async fn what_waits_for_an_endpoint_that_is_gone_stays_and_is_reported() {
     let world = World::new().await;
     let url = world.receiver.write_url();

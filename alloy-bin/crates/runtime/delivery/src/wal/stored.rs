@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use alloy_wal::{Inspection, Item, Position, SegmentState};
+use alloy_wal::{Inspection, Item, Position, Record, SegmentState};
 use bytes::Bytes;
 
 use super::record::{Refers, body_and_points};
@@ -13,6 +13,49 @@ use crate::{Piece, WithPoints};
 /// about 30 MiB, and the records between them at most sixteen times as much.
 const BASES_BYTES_MAX: usize = 1 << 30;
 
+/// Reads the records of one log, which must be given oldest first.
+#[doc(hidden)]
+pub struct PieceReader {
+    with_points: WithPoints,
+    bases: BTreeMap<Position, Bytes>,
+    bases_bytes: usize,
+}
+
+impl PieceReader {
+    /// Creates a reader for the first record of a log.
+    pub fn new(with_points: WithPoints) -> Self {
+        PieceReader {
+            with_points,
+            bases: BTreeMap::new(),
+            bases_bytes: 0,
+        }
+    }
+
+    /// Returns the piece of a record, with its whole body. `None`: it is none, or its base is not in the log any more.
+    pub fn read(&mut self, record: &Record) -> Option<Piece> {
+        let (mut piece, refers) = Piece::decode(&record.payload)?;
+        match refers {
+            Refers::Nothing | Refers::CopyOf(_) => {}
+            Refers::Floor(floor) => {
+                while let Some(oldest) = self.bases.first_entry()
+                    && (*oldest.key() < floor || self.bases_bytes > BASES_BYTES_MAX)
+                {
+                    self.bases_bytes -= oldest.remove().len();
+                }
+                self.bases_bytes += record.payload.len();
+                // A slice would keep the whole segment in memory.
+                let base = Bytes::copy_from_slice(&record.payload);
+                self.bases.insert(record.position, base);
+            }
+            Refers::Base(base) => {
+                let (body, points) = body_and_points(self.bases.get(&base)?, &record.payload)?;
+                piece.body = (self.with_points)(&body, &points)?;
+            }
+        }
+        Some(piece)
+    }
+}
+
 /// Calls `visit` with the body of each record, oldest first. Returns the number of records that cannot be read, because
 /// they are damaged or their base is not in the log any more.
 pub fn read_bodies(
@@ -20,38 +63,14 @@ pub fn read_bodies(
     with_points: WithPoints,
     mut visit: impl FnMut(&[u8]),
 ) -> anyhow::Result<u64> {
-    let mut bases = BTreeMap::<Position, Bytes>::new();
-    let mut bases_bytes = 0;
+    let mut reader = PieceReader::new(with_points);
     let mut unreadable = 0;
-    let mut read = |item: Item| {
-        let record = match item {
-            Item::Record(record) => record,
-            Item::Gap(gap) => return unreadable += gap.positions.end - gap.positions.start,
-        };
-        match Piece::decode(&record.payload) {
-            Some((piece, Refers::Nothing | Refers::CopyOf(_))) => visit(&piece.body),
-            Some((piece, Refers::Floor(floor))) => {
-                visit(&piece.body);
-                while let Some(oldest) = bases.first_entry()
-                    && (*oldest.key() < floor || bases_bytes > BASES_BYTES_MAX)
-                {
-                    bases_bytes -= oldest.remove().len();
-                }
-                bases_bytes += record.payload.len();
-                // A slice would keep the whole segment in memory.
-                bases.insert(record.position, Bytes::copy_from_slice(&record.payload));
-            }
-            Some((_, Refers::Base(base))) => {
-                let parts = bases
-                    .get(&base)
-                    .and_then(|base| body_and_points(base, &record.payload));
-                match parts.and_then(|(body, points)| with_points(&body, &points)) {
-                    Some(body) => visit(&body),
-                    None => unreadable += 1,
-                }
-            }
+    let mut read = |item: Item| match item {
+        Item::Record(record) => match reader.read(&record) {
+            Some(piece) => visit(&piece.body),
             None => unreadable += 1,
-        }
+        },
+        Item::Gap(gap) => unreadable += gap.positions.end - gap.positions.start,
     };
     for segment in log
         .segments

@@ -24,6 +24,8 @@ const UNOWNED: Fault = Fault::warning(
 
 /// A file that marks the folder of a log that was assigned to no endpoint.
 pub(crate) const MARK: &str = "unowned";
+/// The end of the name of a segment that the log has set aside, because it could not read it.
+const SET_ASIDE: &str = ".damaged";
 /// The interval of the checks. A log is reported when two consecutive checks find it without an
 /// endpoint: an endpoint that is being recreated does not have its log for a moment.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +33,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const DEPTH_MAX: usize = 8;
 
 /// The amount of undelivered data in a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Waiting {
     records: u64,
     disk_bytes: u64,
@@ -111,6 +113,38 @@ impl Content {
 /// Examines the folder of a log that is not open. If this fails, the log is assumed to contain
 /// undelivered data.
 pub(crate) fn content(directory: &Path) -> Content {
+    let mut all = own_content(directory);
+    if all == Content::Other {
+        return all;
+    }
+    let mut inner = Vec::new();
+    find_folders(directory, DEPTH_MAX, &mut inner);
+    // Logs inside the folder, such as those adopted from other members, are removed with it.
+    for waiting in inner.iter().filter_map(|log| own_content(log).waiting()) {
+        let before = all.waiting().unwrap_or_default();
+        all = Content::Waiting(Waiting {
+            records: before.records + waiting.records,
+            disk_bytes: before.disk_bytes + waiting.disk_bytes,
+        });
+    }
+    all
+}
+
+/// Finds all folders inside a folder. Symbolic links are not followed.
+fn find_folders(folder: &Path, depth: usize, folders: &mut Vec<PathBuf>) {
+    let Some(depth) = depth.checked_sub(1) else {
+        return;
+    };
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            find_folders(&entry.path(), depth, folders);
+            folders.push(entry.path());
+        }
+    }
+}
+
+/// Examines one log. Only segments hold records, so other files beside them do not count.
+fn own_content(directory: &Path) -> Content {
     let unknown = Content::Waiting(Waiting {
         records: 0,
         disk_bytes: 0,
@@ -129,7 +163,7 @@ pub(crate) fn content(directory: &Path) -> Content {
     };
     let is_clean = log.cursors == CursorsState::Saved
         && log.segments.iter().all(is_whole)
-        && log.others.iter().all(|name| name == MARK);
+        && !log.others.iter().any(|name| name.ends_with(SET_ASIDE));
     let good: Vec<&SegmentEntry> = log
         .segments
         .iter()

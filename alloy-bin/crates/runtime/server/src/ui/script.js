@@ -68,13 +68,15 @@
       stream.addEventListener("item", ({ data }) => {
         count += 1;
         if (paused) return;
-        const { time_ms, labels, after, is_dropped, text } = JSON.parse(data);
+        const { time_ms, labels, after, after_text, after_time_ms, is_dropped, text } = JSON.parse(data);
         const change = is_dropped ? " => dropped" : after === undefined || after === labels ? "" : ` => ${after}`;
         const row = document.createElement("li");
         const head = document.createElement("span");
         head.className = "faint";
         head.textContent = `${time_ms === undefined ? "" : `${new Date(time_ms).toISOString()}  `}${labels}${change}\n`;
         row.append(head, text);
+        if (after_text !== undefined) row.append(`\n=> ${after_text}`);
+        if (after_time_ms !== undefined) row.append(`\n=> time ${new Date(after_time_ms).toISOString()}`);
         row.hidden = !matches(row);
         items.prepend(row);
         if (items.children.length > shownMax) items.lastChild.remove();
