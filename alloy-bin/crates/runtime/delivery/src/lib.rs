@@ -59,11 +59,12 @@ pub use wal::record::{Piece, Series};
 pub use wal::stored::read_bodies;
 pub use wal::unowned::{Unowned, UnownedLogs};
 
-/// Items for the agent's own crates, which no release promises.
+/// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::refusals::store::{Entry, RefusedFolder, Selection};
     pub use crate::settings::policy::Protocol;
+    pub use crate::wal::stored::PieceReader;
 }
 
 // Released names.

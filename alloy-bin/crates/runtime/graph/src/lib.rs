@@ -5,6 +5,7 @@
 //! | `load.rs` | reads files and parses them into statements |
 //! | `foreign.rs` | configurations of other programs, which are converted |
 //! | `check.rs` | checks a configuration without creating anything |
+//! | `internal.rs` | the view of a check that `alloy validate` and `alloy test` have |
 //! | `plan.rs` | sorts the blocks of one body by their dependencies |
 //! | `left_out.rs` | components that the user leaves out |
 //! | `discovery.rs` | the discovery on which clustered components depend |
@@ -29,6 +30,8 @@ mod expand;
 mod foreign;
 mod git;
 mod imports;
+#[doc(hidden)]
+pub mod internal;
 mod left_out;
 mod live;
 mod live_debugging;
