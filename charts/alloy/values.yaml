@@ -47,6 +47,10 @@ alloy:
     name: null
     # -- The key of the configuration; `config.alloy` if not set.
     key: null
+    # -- Run `alloy validate` in a Job before each upgrade, and let `helm test` fail if the agents refuse the configuration.
+    check: true
+  # -- Try a changed configuration on one pod first, and go back if a pipeline stops there.
+  stagedRollout: false
   clustering:
     # -- Distribute targets and log files among the pods.
     enabled: false
@@ -180,8 +184,8 @@ serviceAccount:
   automountServiceAccountToken: null
 
 configReloader:
-  # -- The agent reloads a changed configuration itself, without a sidecar. `false` restarts the pods when `content`
-  # changes. Other values of this block have no effect.
+  # -- The agent reloads a changed configuration itself, without a sidecar. `false` turns that off, and restarts the
+  # pods when `content` changes. Other values of this block have no effect.
   enabled: true
 
 controller:

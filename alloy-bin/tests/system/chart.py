@@ -101,6 +101,10 @@ REFUSED = [
         settings=['alloy.configMap.files={"config.alloy":"a"}'],
         message="put its text into alloy.configMap.content",
     ),
+    Refused(
+        settings=["alloy.stagedRollout=true", "configReloader.enabled=false"],
+        message="needs configReloader.enabled",
+    ),
     Refused(settings=["alloy.configMap.folder=true"], message="needs alloy.configMap.files or"),
     Refused(
         settings=["alloy.clustering.keysSecret.name=x"],

@@ -68,7 +68,11 @@ def facts(release: Release) -> dict[str, Any]:
     ]
     return {
         "kind": release.workload["kind"],
-        "kinds": sorted(thing["kind"] for thing in release.objects),
+        "kinds": sorted(
+            thing["kind"]
+            for thing in release.objects
+            if "helm.sh/hook" not in thing["metadata"].get("annotations", {})
+        ),
         "image": release.alloy["image"].removesuffix(
             ":" + release.workload["metadata"]["labels"]["app.kubernetes.io/version"]
         ),

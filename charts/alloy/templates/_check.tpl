@@ -10,6 +10,9 @@
 {{- if and (kindIs "map" $alloy.controller) $alloy.controller.volumeClaimTemplates (not $controller.volumeClaimTemplates) (not $alloy.alloy) -}}
   {{- fail "alloy.controller has no effect, so no claim would hold the write-ahead logs: use controller. Write it beside `alloy:` and not below it:\n\nalloy:\n  clustering:\n    enabled: true\ncontroller:\n  type: statefulset\n  volumeClaimTemplates: ..." -}}
 {{- end -}}
+{{- if and $alloy.stagedRollout (not .Values.configReloader.enabled) -}}
+  {{- fail "alloy.stagedRollout needs configReloader.enabled: the running pods try a new configuration, and without it they never read one" -}}
+{{- end -}}
 {{- if and $alloy.clustering.zoneAware (not $alloy.clustering.enabled) -}}
   {{- fail "alloy.clustering.zoneAware needs alloy.clustering.enabled: without a cluster, each pod scrapes all its targets" -}}
 {{- end -}}
@@ -101,6 +104,12 @@ image.tag={{ .Values.image.tag }} looks like a version of Grafana's program. Unl
 {{- $agent := mergeOverwrite (deepCopy $security.pod) $security.agent -}}
 {{- if and $agent.runAsNonRoot (not $agent.runAsUser) (not (hasSuffix "-minimal" (include "alloy.image" .))) (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
 runAsNonRoot without runAsUser works only if the platform assigns a user, because the image runs as root: set global.podSecurityContext.runAsUser, or use the minimal image.
+{{- end }}
+{{- if and $alloy.stagedRollout (not $alloy.clustering.enabled) }}
+alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new configuration at the same time, each for itself.
+{{- end }}
+{{- if and $alloy.stagedRollout (not (include "alloy.storage" . | fromYaml).lasts) }}
+alloy.stagedRollout keeps the last good configuration on an emptyDir, so a new pod starts with the ConfigMap even if the others have refused it: use controller.volumeClaimTemplates.
 {{- end }}
 {{- if and $controller.volumeClaimTemplates (ne $controller.type "statefulset") }}
 controller.volumeClaimTemplates has no effect in a {{ include "alloy.kind" . }}: it needs controller.type=statefulset.

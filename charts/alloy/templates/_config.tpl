@@ -16,6 +16,24 @@
 {{- toYaml $files -}}
 {{- end }}
 
+{{- /* The `data` of a ConfigMap with these files. */}}
+{{- define "alloy.configData" }}
+  {{- range $name, $text := include "alloy.files" . | fromYaml }}
+  {{ $name | quote }}: |2
+    {{- $text | trimSuffix "\n" | nindent 4 }}
+  {{- end }}
+{{- end }}
+
+{{- /* The file or the folder that the agent runs. */}}
+{{- define "alloy.configPath" -}}
+{{ .Values.alloy.configMap.folder | ternary "/etc/alloy" (printf "/etc/alloy/%s" (include "alloy.config-map.key" .)) }}
+{{- end }}
+
+{{- /* "true" if the user's command starts the agent, perhaps with another configuration. */}}
+{{- define "alloy.hasOwnCommand" -}}
+{{- if regexMatch `\brun\b` (join " " .Values.alloy.command) }}true{{ end -}}
+{{- end }}
+
 {{- /* The regular expression of a string in the agent's language. */}}
 {{- define "alloy.stringPattern" }}"(?:\\.|[^"\\\n])*"|`[^`]*`{{ end }}
 
@@ -54,10 +72,16 @@
 
 {{- /* "true" if the agent gets a part of its configuration from a place that the chart cannot read. */}}
 {{- define "alloy.hasUnseenConfig" -}}
+{{- $text := include "alloy.configText" . -}}
+{{- if or (not .Values.alloy.configMap.create) (regexMatch `(^|\s)remotecfg\s*\{` $text)
+  (include "alloy.hasComponent" (list $text `import\.(git|http|string)`)) (include "alloy.hasUnseenFiles" .) }}true{{ end -}}
+{{- end }}
+
+{{- /* "true" if the configuration has files outside the ConfigMap. */}}
+{{- define "alloy.hasUnseenFiles" -}}
 {{- $alloy := .Values.alloy -}}
 {{- $text := include "alloy.configText" . -}}
-{{- $isUnseen := or (not $alloy.configMap.create) (regexMatch `(^|\s)remotecfg\s*\{` $text)
-  (include "alloy.hasComponent" (list $text `import\.(git|http|string)`)) (regexMatch `\brun\b` (join " " $alloy.command)) -}}
+{{- $isUnseen := include "alloy.hasOwnCommand" . -}}
 {{- range regexFindAll `import\.file\s*"[^}]*` $text -1 -}}
   {{- if not (and $alloy.configMap.files (regexMatch `/etc/alloy\b|module_path` .)) }}{{ $isUnseen = true }}{{ end -}}
 {{- end -}}

@@ -7,7 +7,7 @@
 {{- $service := include "alloy.clusterService" . -}}
 {{- $memberPort := include "alloy.memberPort" . | int -}}
 - run
-- {{ $alloy.configMap.folder | ternary "/etc/alloy" (printf "/etc/alloy/%s" (include "alloy.config-map.key" .)) }}
+- {{ include "alloy.configPath" . }}
 - --storage.path={{ (include "alloy.storage" . | fromYaml).path }}
 - --storage.max-size={{ (include "alloy.budget" . | fromYaml).size }}
 - --server.http.listen-addr={{ $host }}:{{ $alloy.listenPort }}
@@ -91,6 +91,14 @@
   valueFrom:
     fieldRef:
       fieldPath: metadata.labels['{{ .Values.alloy.clustering.zoneLabel }}']
+{{- end }}
+{{- if not .Values.configReloader.enabled }}
+- name: ALLOY_CONFIG_WATCH
+  value: "false"
+{{- end }}
+{{- if .Values.alloy.stagedRollout }}
+- name: ALLOY_CONFIG_STAGED_ROLLOUT
+  value: "true"
 {{- end }}
 {{- if .Values.alloy.clustering.zoneAware }}
 - name: ALLOY_CLUSTER_KUBERNETES_ZONES

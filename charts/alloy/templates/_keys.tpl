@@ -8,10 +8,10 @@
 alloy: >-
   clustering command configMap discoveryScope enableHttpServerPort enableReporting envFrom extraArgs extraEnv extraPorts hostAliases
   initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts resources securityContext stabilityLevel
-  startupFailureThreshold storage storagePath timeoutSeconds uiPathPrefix
+  stagedRollout startupFailureThreshold storage storagePath timeoutSeconds uiPathPrefix
 alloy.clustering: enabled keysSecret name portName zoneAware zoneLabel
 alloy.clustering.keysSecret: key name
-alloy.configMap: content create files folder key name tpl
+alloy.configMap: check content create files folder key name tpl
 alloy.mounts: dockercontainers extra varlog
 alloy.resources: claims limits requests
 alloy.storage: emptyDirSizeLimit hostPath maxSize

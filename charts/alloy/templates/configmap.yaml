@@ -3,9 +3,5 @@
 apiVersion: v1
 kind: ConfigMap
 {{ include "alloy.metadata" (list . (include "alloy.configMap" .) nil nil) }}
-data:
-  {{- range $name, $text := include "alloy.files" . | fromYaml }}
-  {{ $name | quote }}: |2
-    {{- $text | trimSuffix "\n" | nindent 4 }}
-  {{- end }}
+data: {{- include "alloy.configData" . }}
 {{- end }}

@@ -92,6 +92,157 @@ spec:
         capabilities:
           drop: [ALL]
 ---
+# Source: alloy/templates/tests/rollout.yaml
+apiVersion: v1
+kind: Pod
+metadata:
+  name: r-alloy-test-rollout
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/name: r-alloy-test
+    app.kubernetes.io/instance: r
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  restartPolicy: Never
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  securityContext:
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
+    runAsNonRoot: true
+    runAsUser: 65532
+    seccompProfile:
+      type: RuntimeDefault
+  containers:
+    - name: doctor
+      image: alloy:0.3.0
+      imagePullPolicy: IfNotPresent
+      terminationMessagePolicy: FallbackToLogsOnError
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: [ALL]
+      args:
+        - doctor
+        - --wait=280s
+        - --only-configuration
+        - --expect=/etc/alloy
+        - --insecure-skip-verify
+        - --url=http://r-alloy.monitoring:12345
+      volumeMounts:
+        - name: config
+          mountPath: /etc/alloy
+  volumes:
+    - name: config
+      configMap:
+        name: r-alloy
+---
+# Source: alloy/templates/validate.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: r-alloy-validate
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: r-alloy-validate
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+data:
+  "config.alloy": |2
+    logging {
+    	level  = "info"
+    	format = "logfmt"
+    }
+---
+# Source: alloy/templates/validate.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: r-alloy-validate
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: r-alloy-validate
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: alloy-0.3.0
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      annotations:
+        linkerd.io/inject: disabled
+      labels:
+        app.kubernetes.io/name: r-alloy-validate
+        app.kubernetes.io/instance: r
+        sidecar.istio.io/inject: "false"
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: alloy
+          image: alloy:0.3.0
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          args:
+            - validate
+            - /etc/alloy/config.alloy
+          env:
+            - name: K8S_NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: HOSTNAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+          resources:
+            requests:
+              cpu: 100m
+              memory: 128Mi
+          volumeMounts:
+            - mountPath: /etc/alloy
+              name: config
+      volumes:
+        - configMap:
+            name: r-alloy-validate
+          name: config
+---
 # Source: alloy/templates/workload.yaml
 apiVersion: apps/v1
 kind: DaemonSet

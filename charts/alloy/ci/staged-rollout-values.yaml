@@ -1,0 +1,17 @@
+# A cluster that tries each configuration on one pod first.
+alloy:
+  stagedRollout: true
+  clustering:
+    enabled: true
+  extraArgs: [--config.leave-out, pyroscope.ebpf]
+controller:
+  type: statefulset
+  replicas: 3
+  volumeClaimTemplates:
+    - metadata:
+        name: alloy-wal
+      spec:
+        accessModes: [ "ReadWriteOnce" ]
+        resources:
+          requests:
+            storage: 10Gi
