@@ -14,7 +14,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
-use alloy_system::now_ns;
+use alloy_system::{Account, now_ns};
 
 const MISREAD: Fault = Fault::warning(
     "Stage fails",
@@ -70,12 +70,15 @@ metrics! {
 /// The settings that result from the arguments.
 struct ActiveSettings {
     pipeline: Pipeline,
+    /// See [`Pipeline::parsers`].
+    parsers: Vec<(usize, String)>,
     next: Fanout<LogBatch>,
 }
 
 impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
         ActiveSettings {
+            parsers: arguments.pipeline.parsers(),
             pipeline: arguments.pipeline,
             next: Fanout::new(arguments.forward_to),
         }
@@ -147,6 +150,11 @@ impl Consumer<LogBatch> for Receiver {
         {
             now.pipeline.give_back(&outcome);
             return Err(error);
+        }
+        for (at, name) in &now.parsers {
+            Account::current()
+                .counts()
+                .add_attempts(name, outcome.parsed[*at]);
         }
         let misread = &outcome.misread;
         if misread.count > 0 {

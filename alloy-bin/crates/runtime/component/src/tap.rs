@@ -9,6 +9,7 @@ use async_trait::async_trait;
 
 use crate::{ConsumeError, Consumer, Fanout, Item, MetricsReceiver, TEXT_MAX, Watcher};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch, Signal};
+use alloy_system::{Account, Flow};
 
 static OTLP_PRINTER: OnceLock<fn(&OtlpBatch, usize) -> String> = OnceLock::new();
 
@@ -89,6 +90,9 @@ pub(crate) trait Shown {
 
     /// Offers each item of the batch to the watcher.
     fn show(&self, watcher: &Watcher);
+
+    /// Counts the streams of the batch in the account of a component that stores them.
+    fn count_streams(&self, _account: &Account) {}
 }
 
 /// Returns the number of items in a batch of one of the agent's types, and 0 for any other value.
@@ -106,6 +110,15 @@ pub(crate) fn items(batch: &dyn Any) -> u64 {
 impl Shown for LogBatch {
     fn count(&self) -> (&'static str, usize) {
         ("loki_log", self.len())
+    }
+
+    fn count_streams(&self, account: &Account) {
+        if matches!(account.flow(), Flow::Stores | Flow::FiltersAndStores) {
+            let mut counts = account.counts();
+            for stream in &self.streams {
+                counts.add_stream(stream.labels.as_ref().fingerprint(), stream.labels.iter());
+            }
+        }
     }
 
     fn show(&self, watcher: &Watcher) {

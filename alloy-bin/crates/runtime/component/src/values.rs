@@ -77,6 +77,7 @@ impl<B: Sync + 'static> Gate<B> {
 impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
     async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
         self.tap.pass(batch);
+        batch.count_streams(&self.account);
         let refusal = if Attempt::current() == Attempt::Last {
             &LOST
         } else {

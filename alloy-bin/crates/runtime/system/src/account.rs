@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
+use crate::internal::Counts;
 use crate::problems::{Discarded, Problem, Problems};
 use crate::rate::Rate;
 use crate::{Fate, Reason};
@@ -110,6 +111,9 @@ struct Inner {
     delivered: AtomicU64,
     /// Below zero for a moment if a record is delivered before its writer continues.
     waiting: AtomicI64,
+    /// The time of the last delivery, in seconds since the Unix epoch.
+    delivered_s: AtomicU64,
+    counts: Mutex<Counts>,
     senders: Mutex<BTreeMap<Arc<str>, Rate>>,
     problems: Mutex<Problems>,
     task_failed: Notify,
@@ -262,7 +266,22 @@ impl Account {
     /// Counts items that their destination has taken.
     pub fn delivered(&self, items: u64) {
         self.0.delivered.fetch_add(items, Relaxed);
+        if items > 0 {
+            self.0.delivered_s.store(crate::now_s(), Relaxed);
+        }
         self.settle(items);
+    }
+
+    /// Returns the time of the last delivery, in seconds since the Unix epoch.
+    #[doc(hidden)]
+    pub fn last_delivery_s(&self) -> Option<u64> {
+        Some(self.0.delivered_s.load(Relaxed)).filter(|time_s| *time_s > 0)
+    }
+
+    /// Locks the counts that are kept beside the balance.
+    #[doc(hidden)]
+    pub fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.0.counts)
     }
 
     /// Counts items that are written to a log, or are found in one.

@@ -1,6 +1,10 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
+mod counts;
+
 use std::pin::Pin;
+
+pub use counts::{Attempts, Counts, SCRAPES};
 
 /// A future whose code is compiled once, in the crate that makes it.
 ///

@@ -49,6 +49,7 @@ pub struct Problem {
     pub first_s: u64,
     /// The time of the last occurrence; `None` for a condition that lasts.
     pub last_s: Option<u64>,
+    is_symptom: bool,
 }
 
 /// The data that a component has discarded for one reason since its start.
@@ -70,6 +71,7 @@ pub fn report(fault: &Fault, detail: impl Display) {
         title,
         message,
         remedy,
+        ..
     } = *fault;
     let event = Event {
         severity,
@@ -154,6 +156,12 @@ impl Problem {
     /// True if the problem is only a [line of the log](list_log_line).
     pub fn is_log_line(&self) -> bool {
         self.remedy == LOGGED_REMEDY
+    }
+
+    /// True if another fault of the component can be the cause; see [`Fault::symptom`].
+    #[doc(hidden)]
+    pub fn is_symptom(&self) -> bool {
+        self.is_symptom
     }
 }
 
@@ -456,6 +464,7 @@ impl Problems {
             }
             problems.push(Problem {
                 last_s: None,
+                is_symptom: fault.is_symptom,
                 ..first
             });
         }
@@ -521,6 +530,7 @@ fn problem(
         items: 0,
         first_s,
         last_s,
+        is_symptom: false,
     }
 }
 

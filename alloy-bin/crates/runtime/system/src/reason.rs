@@ -114,6 +114,7 @@ pub struct Fault {
     pub message: &'static str,
     /// The remedy, in whole sentences.
     pub remedy: &'static str,
+    pub(crate) is_symptom: bool,
 }
 
 impl Fault {
@@ -124,6 +125,7 @@ impl Fault {
             title,
             message,
             remedy,
+            is_symptom: false,
         }
     }
 
@@ -134,6 +136,7 @@ impl Fault {
             title,
             message,
             remedy,
+            is_symptom: false,
         }
     }
 
@@ -144,6 +147,15 @@ impl Fault {
             title,
             message,
             remedy,
+            is_symptom: false,
         }
+    }
+
+    /// Marks a fault that another fault of its component can cause. The list then shows it as a part of that one.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn symptom(mut self) -> Self {
+        self.is_symptom = true;
+        self
     }
 }

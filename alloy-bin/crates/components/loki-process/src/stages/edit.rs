@@ -7,7 +7,7 @@ use alloy_formats::telemetry::{Labels, TENANT_LABEL};
 
 impl Stage {
     /// Changes the line. The error is the reason why a template has no result. Stages that drop,
-    /// join or count lines do nothing here.
+    /// join or count lines, and those whose results are counted, do nothing here.
     pub(super) fn edit<'p>(
         &'p self,
         line: &mut Line<'p>,
@@ -23,7 +23,6 @@ impl Stage {
                 line.labels = sets.retain(&line.labels, |name| contains(names, name));
             }
             Stage::Labels(mapping, source) => mapping.set_labels(line, *source, sets),
-            Stage::Logfmt(stage) => stage.apply(line),
             Stage::Luhn(stage) => stage.apply(line),
             Stage::MetadataDrop(names) => {
                 if let Some(metadata) = &line.metadata {
@@ -44,7 +43,6 @@ impl Stage {
                 }
             }
             Stage::Pattern(stage) => stage.apply(line, sets),
-            Stage::Regex(stage) => stage.apply(line, sets),
             Stage::Replace(stage) => return stage.apply(line),
             Stage::StaticLabels(labels) => {
                 for (name, value) in labels {

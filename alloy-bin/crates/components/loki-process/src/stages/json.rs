@@ -58,11 +58,13 @@ impl Json {
         })
     }
 
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), Malformed> {
-        if let Some(object) = self.read(line)? {
-            self.extract(&object, line);
+    /// Returns true if the line is a JSON object.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<bool, Malformed> {
+        let object = self.read(line)?;
+        if let Some(object) = &object {
+            self.extract(object, line);
         }
-        Ok(())
+        Ok(object.is_some())
     }
 
     /// Returns the JSON object in the line, with only the needed fields, or `None` if there is no

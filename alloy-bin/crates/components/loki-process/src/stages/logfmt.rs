@@ -32,11 +32,13 @@ impl Logfmt {
         })
     }
 
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
+    /// Returns true if the line has one of the keys.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> bool {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return;
+            return false;
         };
         let whole = text(&input);
+        let mut is_found = false;
         for (key, value) in pairs(&whole) {
             let Some(name) = self.names.get(key) else {
                 continue;
@@ -50,7 +52,9 @@ impl Logfmt {
                 value => Bytes::copy_from_slice(value.as_bytes()),
             };
             line.extracted.set(name.as_str(), Value::Text(bytes));
+            is_found = true;
         }
+        is_found
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `label_sets.rs` | label sets that are created once for all lines of a batch that have them |
 //! | `cri.rs`, `docker.rs` | the formats of container runtimes, without a copy of the text |
 //! | `json.rs`, `logfmt.rs`, `regex.rs`, `pattern.rs` | text -> extracted values |
+//! | `parsers.rs` | the names under which the results of these stages are counted |
 //! | `geoip.rs` | an address -> its place and network |
 //! | `jmespath.rs` | the functions of JMESPath expressions |
 //! | `timestamp.rs` | extracted text -> the line's time |
@@ -50,6 +51,7 @@ mod logfmt;
 mod luhn;
 mod metrics;
 mod pack;
+mod parsers;
 mod pattern;
 mod pipeline;
 mod regex;

@@ -160,6 +160,8 @@ pub struct Outcome {
     pub misread: Misread,
     /// The templates that had no result.
     pub failed: Misread,
+    /// The lines that each step has tried to parse.
+    pub(crate) parsed: Vec<alloy_system::internal::Attempts>,
     /// The changes to the metrics of `stage.metrics`, for [`Pipeline::series`].
     pub measured: Measured,
     /// The number of texts that `truncate` has cut, by kind.

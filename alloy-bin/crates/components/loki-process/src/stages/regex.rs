@@ -41,13 +41,14 @@ impl Regex {
         })
     }
 
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) {
+    /// Returns true if the expression matches.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) -> bool {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return;
+            return false;
         };
         let whole = text(&input);
         let Some(found) = self.regex.captures(&whole) else {
-            return;
+            return false;
         };
         for (index, name) in self.regex.capture_names().enumerate() {
             let Some(name) = name else { continue };
@@ -58,6 +59,7 @@ impl Regex {
             line.extracted
                 .set(name, Value::Text(slice(&input, &whole, range)));
         }
+        true
     }
 }
 

@@ -22,6 +22,7 @@ use super::{
 use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_go_compat::time::TimeFormat;
+use alloy_system::internal::Attempts;
 
 /// The state that a step keeps while a batch is processed.
 enum Memory<'p> {
@@ -74,6 +75,7 @@ pub(super) struct Run<'p> {
     movable: Vec<(usize, usize)>,
     misread: Misread,
     failed: Misread,
+    parsed: Vec<Attempts>,
     measured: Measured,
     /// The number of texts that `truncate` has cut, by kind.
     cut: BTreeMap<&'static str, u64>,
@@ -126,6 +128,7 @@ impl<'p> Run<'p> {
             movable: Vec::new(),
             misread: Misread::default(),
             failed: Misread::default(),
+            parsed: vec![Attempts::default(); pipeline.steps.len()],
             measured: Measured::default(),
             cut: BTreeMap::new(),
             joined: Vec::new(),
@@ -267,7 +270,17 @@ impl<'p> Run<'p> {
             {
                 return self.drop(reason);
             }
-            Stage::Json(stage) if stage.apply(&mut line).is_err() => return self.drop(MALFORMED),
+            Stage::Json(stage) => {
+                let is_object = stage.apply(&mut line);
+                self.parsed[at] += Attempts::one(is_object == Ok(true));
+                if is_object.is_err() {
+                    return self.drop(MALFORMED);
+                }
+            }
+            Stage::Logfmt(stage) => self.parsed[at] += Attempts::one(stage.apply(&mut line)),
+            Stage::Regex(stage) => {
+                self.parsed[at] += Attempts::one(stage.apply(&mut line, &mut self.sets))
+            }
             Stage::Limit(stage) if !self.is_within(stage, &line, at) => return self.drop(LIMITED),
             Stage::Sampling(stage, reason) if !stage.keeps(&line) => return self.drop(reason),
             Stage::Metrics(metrics) => {
@@ -519,6 +532,7 @@ impl<'p> Run<'p> {
             undo,
             misread: self.misread,
             failed: self.failed,
+            parsed: self.parsed,
             measured: self.measured,
             cut: self.cut,
         }

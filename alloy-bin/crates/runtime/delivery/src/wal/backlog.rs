@@ -17,12 +17,14 @@ const GROWS: Fault = Fault::error(
     "Backlog grows",
     "the endpoint takes less data than arrives",
     "Repair the endpoint or make it faster, allow more requests at a time, or send less.",
-);
+)
+.symptom();
 const STAYS: Fault = Fault::warning(
     "Backlog",
     "data is delivered late",
     "Wait while the backlog shrinks. Otherwise check the endpoint, and the members for whose data it waits.",
-);
+)
+.symptom();
 
 /// The recent sizes of a log's backlog, in bytes.
 #[derive(Default)]
