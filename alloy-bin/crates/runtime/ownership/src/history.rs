@@ -92,15 +92,20 @@ impl History {
             "warn" => tracing::warn!(problem = false, member, detail, "{what}"),
             _ => tracing::info!(member, detail, "{what}"),
         }
+        if let Some(kind) = kind(event) {
+            *self.lock().kinds.entry(kind).or_default() += 1;
+        }
+        self.keep(change);
+    }
+
+    /// Keeps a change without logging it.
+    pub(super) fn keep(&self, change: Change) {
         let mut changes = self.lock();
         if changes.newest.len() == KEPT {
             changes.newest.pop_front();
         }
         changes.newest.push_back(change);
         changes.count += 1;
-        if let Some(kind) = kind(event) {
-            *changes.kinds.entry(kind).or_default() += 1;
-        }
     }
 
     /// Returns the number of events of one of the [`KINDS`].

@@ -7,6 +7,7 @@ use alloy_cluster::{Handover, KeyStatus, Member, PeerProblem, Phase, Placement, 
 use serde::Serialize;
 
 use super::history::Change;
+use super::internal::announcement::configuration_of;
 use super::service::{Ownership, Sharing};
 use super::shard::Core;
 
@@ -137,10 +138,7 @@ impl Ownership {
     pub fn peers(&self) -> Vec<Peer> {
         let me = self.membership().me();
         let view = self.membership().view();
-        let mine = view
-            .member(me)
-            .map(|me| me.metadata.clone())
-            .unwrap_or_default();
+        let mine = view.member(me).map(configuration_of).unwrap_or_default();
         let peers = view.members().iter().map(|member| Peer {
             name: member.node.name.to_string(),
             address: member.node.address.to_string(),
@@ -150,10 +148,10 @@ impl Ownership {
             zone: member.zone.to_string(),
             weight: shares(member),
             version: member.version.to_string(),
-            configuration: String::from_utf8_lossy(&member.metadata).into_owned(),
+            configuration: String::from_utf8_lossy(configuration_of(member)).into_owned(),
             configuration_differs: !mine.is_empty()
                 && !member.metadata.is_empty()
-                && member.metadata != mine,
+                && configuration_of(member) != mine,
         });
         peers.collect()
     }

@@ -20,6 +20,7 @@
 //! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
 //! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
 //! | `diagnosis.rs` | the reports of all members about their problems, and this member's standing in the cluster |
+//! | `internal/` | for the agent's other crates: the protocol of staged rollouts, the members' metadata, and a survey of keys |
 //! | `flags.rs` | the cluster's command-line flags |
 //! | `cluster.rs` | the start of the cluster membership from the flags |
 //! | `keys.rs` | the keys that encrypt messages between members, from a file that may change |
@@ -38,6 +39,8 @@ mod flags;
 mod history;
 mod insight;
 mod intents;
+#[doc(hidden)]
+pub mod internal;
 mod keys;
 mod last_view;
 mod leaving;

@@ -19,6 +19,7 @@ use super::diagnosis::{Diagnosis, PROBLEMS};
 use super::facts::{FACTS, Questions};
 use super::history::History;
 use super::intents::IntentStats;
+use super::internal::announcement::{Announcement, configuration_of};
 use super::leaving::Leaving;
 use super::load::{COSTS, Loads};
 use super::log_shard::LOOKUPS;
@@ -69,6 +70,7 @@ struct Inner {
     waits: Notify,
     is_leaving: AtomicBool,
     history: History,
+    announcement: tokio::sync::Mutex<Announcement>,
     questions: Questions,
     diagnosis: Diagnosis,
     loads: Loads,
@@ -124,6 +126,7 @@ impl Ownership {
             waits: Notify::new(),
             is_leaving: AtomicBool::new(false),
             history: History::default(),
+            announcement: tokio::sync::Mutex::default(),
             questions: Questions::default(),
             diagnosis: Diagnosis::default(),
             loads: Loads::default(),
@@ -284,9 +287,9 @@ impl Ownership {
     /// Tells other members which configuration runs here, by a hash of at most 512 bytes. Called at
     /// the start and after each reload. This moves no keys.
     pub async fn announce_configuration(&self, hash: &str) {
-        if let Err(error) = self.inner.membership.set_metadata(hash.as_bytes()).await {
-            tracing::warn!(%error, "the others are not told which configuration runs here");
-        }
+        let mut announcement = self.inner.announcement.lock().await;
+        hash.clone_into(&mut announcement.hash);
+        self.announce(&announcement).await;
     }
 
     /// Returns the number of members whose configuration differs from this node's. Members that
@@ -296,8 +299,9 @@ impl Ownership {
         let Some(me) = view.member(self.inner.membership.me()) else {
             return 0;
         };
-        let drifts =
-            |member: &&Member| !member.metadata.is_empty() && member.metadata != me.metadata;
+        let drifts = |member: &&Member| {
+            !member.metadata.is_empty() && configuration_of(member) != configuration_of(me)
+        };
         if me.metadata.is_empty() {
             0
         } else {
@@ -411,6 +415,10 @@ impl Ownership {
 
     pub(super) fn leaving(&self) -> &Leaving {
         &self.inner.leaving
+    }
+
+    pub(super) fn announcement(&self) -> &tokio::sync::Mutex<Announcement> {
+        &self.inner.announcement
     }
 
     pub(super) fn history(&self) -> &History {

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::facts::Notes;
 use super::intents::Intents;
+use super::internal::Preview;
 use super::service::Sharing;
 
 /// The number of tasks for which the queue keeps memory when it is empty.
@@ -77,6 +78,8 @@ pub(super) struct Core {
     pub(super) notes: Notes,
     /// Set by components whose keys have labels.
     pub(super) labels: OnceLock<Box<LabelsOf>>,
+    /// Set by components that scrape.
+    pub(super) preview: OnceLock<Box<Preview>>,
     /// Set if other members share the keys: the cluster, and the members that may have saved states of them.
     pub(super) cluster: OnceLock<(Cluster, Hint)>,
     /// Set for shared logs: the task that answers lookups.
@@ -121,6 +124,7 @@ impl Core {
             inner: Mutex::new(inner),
             notes: Notes::default(),
             labels: OnceLock::new(),
+            preview: OnceLock::new(),
             cluster: OnceLock::new(),
             lookups: OnceLock::new(),
             turn: Notify::new(),

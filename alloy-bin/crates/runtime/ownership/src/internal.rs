@@ -1,0 +1,9 @@
+//! Items for the agent's other crates. They are no API, and may change in any version.
+
+pub(crate) mod announcement;
+mod rollout;
+pub(crate) mod survey;
+
+pub use announcement::{Stage, Status};
+pub use rollout::{Action, Rollout};
+pub use survey::{KeyCount, Preview};
