@@ -117,7 +117,8 @@ impl Transport {
                 .send(uri, make, async |uri| {
                     self.connector.clone().connect(uri).await
                 })
-                .await;
+                .await
+                .map_err(|error| name_proxy(error, proxy.as_ref()));
         }
         let mut repeats = 0;
         loop {
@@ -136,7 +137,7 @@ impl Transport {
                 pool.request(request).await
             };
             match repeat.pause(&answer, sent, repeats) {
-                None => return Ok(answer?),
+                None => return answer.map_err(|error| name_proxy(error.into(), proxy.as_ref())),
                 Some(Duration::ZERO) => {}
                 Some(pause) => tokio::time::sleep(pause).await,
             }
@@ -167,6 +168,14 @@ impl Transport {
         };
         let connector = Connector::new(&self.options, Some(Arc::new(tls)), self.proxy.clone());
         Ok(pool(connector, &self.options))
+    }
+}
+
+/// Adds the proxy to the error of a request, because it may be the proxy that does not answer.
+fn name_proxy(error: anyhow::Error, proxy: Option<&Intercept>) -> anyhow::Error {
+    match proxy {
+        Some(proxy) => error.context(format!("through the proxy {}", proxy.uri())),
+        None => error,
     }
 }
 

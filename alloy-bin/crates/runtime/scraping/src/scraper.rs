@@ -9,7 +9,7 @@ mod successors;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -23,15 +23,16 @@ pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
 use self::successors::Successors;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
-use alloy_component::{ConsumeError, Context, Fanout, Removal};
+use alloy_component::{Account, ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
 use alloy_ownership::{Fact, Shard, Sharing, Turn, ZoneLabels};
-use alloy_system::internal::BoxFuture;
+use alloy_system::internal::{Attempts, BoxFuture, SCRAPES};
 
 /// The targets of one component.
 pub struct Scraper {
     id: Arc<str>,
+    account: Account,
     sharing: Sharing,
     zone_labels: ZoneLabels,
     slots: Arc<SlotFile>,
@@ -114,7 +115,10 @@ impl Scraper {
                     .collect(),
             )
         }));
+        let known = Arc::downgrade(&plan);
+        shard.set_preview(Box::new(move |key| Box::pin(preview(known.clone(), key))));
         Ok(Scraper {
+            account: context.health.account().clone(),
             shard,
             id: context.id.clone(),
             slots: open_slots(&context.storage)?,
@@ -157,6 +161,10 @@ impl Scraper {
             .values()
             .map(|(spec, _)| (spec.key, spec.name.clone()))
             .collect();
+        let intervals = plan.targets.values().map(|(_, way)| way.settings.interval);
+        self.account
+            .counts()
+            .set_interval(intervals.max().unwrap_or_default());
         self.last_slots()
             .retain(|key, _| plan.targets.contains_key(key));
         // The plan is replaced first: a target that has to stop uses it to decide whether it is
@@ -315,6 +323,7 @@ impl Scraper {
             .fallback
             .map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
         let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
+        let account = self.account.clone();
         let taken = move |slot_ms: i64,
                           Outcome {
                               error,
@@ -324,6 +333,9 @@ impl Scraper {
                           refusal: Option<ConsumeError>| {
             keep.update_state(key, encode(slot_ms, &[]));
             keep.note_samples(key, samples + own_series, interval);
+            account
+                .counts()
+                .add_attempts(SCRAPES, Attempts::one(error.is_none()));
             if refusal.is_some() {
                 keep.report_refusal();
             } else if let Some(failures) = &failures {
@@ -449,6 +461,15 @@ impl Scraper {
             tracing::debug!(component_id = &*self.id, %error, "the end of a target's series was refused");
         }
     }
+}
+
+/// Scrapes a target of the plan once, for a page.
+async fn preview(plan: Weak<Mutex<Arc<Plan>>>, key: u64) -> Result<SampleBatch, String> {
+    let target = plan
+        .upgrade()
+        .and_then(|plan| plan.lock().ok()?.targets.get(&key).cloned());
+    let (spec, way) = target.ok_or("the target is gone")?;
+    crate::target::preview(spec, way.settings.clone(), way.fetcher.clone()).await
 }
 
 /// Opens the file with the last slots. Targets that had no slot for a day are discarded.

@@ -1,5 +1,7 @@
 //! The main loop of a target: it takes slot after slot until it is stopped.
 
+mod preview;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -8,6 +10,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::preview::preview;
 use super::body::Body;
 use super::fetch::{Fetcher, TooLarge};
 use super::known_series::KnownSeries;
@@ -34,6 +37,13 @@ const MISSED: Fault = Fault::warning(
     "scrapes were missed",
     "Check whether an agent was down, scrapes take too long, or the machine is overloaded.",
 );
+const UNSTEADY: Fault = Fault::warning(
+    "Target fails repeatedly",
+    "a target fails again and again, with successful scrapes in between",
+    "Check the target's load. If its scrapes time out, raise `scrape_timeout`.",
+);
+/// The number of separate failures in 16 scrapes from which a target is unsteady. A restart causes one.
+const UNSTEADY_FAILURES: u32 = 3;
 const REPEATED: Reason = Reason::lost(
     "series_repeated",
     "samples are left out: their series stand on the page more than once, and the first counts",
@@ -338,6 +348,8 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
+    /// One bit for each of the last scrapes, which is set if it failed and the one before did not.
+    new_failures: u16,
     /// The size of the last page as it was received.
     received_bytes: u32,
     /// The memory for the samples of the page that was just read. The box keeps a waiting target small.
@@ -362,6 +374,7 @@ impl TargetScraper {
             shared: None,
             memory: None,
             failing: false,
+            new_failures: 0,
             received_bytes: 0,
         }
     }
@@ -549,12 +562,16 @@ impl TargetScraper {
     /// Counts the failure, and logs only when a target begins to fail and when it can be scraped
     /// again.
     fn note(&mut self, error: Option<&anyhow::Error>) {
+        self.new_failures = self.new_failures << 1 | u16::from(error.is_some() && !self.failing);
         match error {
             Some(error) => {
                 self.metrics.failures.fetch_add(1, Ordering::Relaxed);
                 self.metrics.refused(error);
                 if !self.failing {
                     tracing::warn!(problem = false, target = %self.spec.name, error = format!("{error:#}"), "a target cannot be scraped");
+                    if self.new_failures.count_ones() >= UNSTEADY_FAILURES {
+                        report(&UNSTEADY, format_args!("{}: {error:#}", self.spec.name));
+                    }
                 }
             }
             None => {

@@ -41,6 +41,11 @@ const MISSING: Fault = Fault::notice(
     "a file is not there",
     "Check the path and the mounts, unless the file comes later.",
 );
+const MISSING_GLOB: Fault = Fault::warning(
+    "File missing",
+    "a path looks like a glob, and is taken as the name of one file",
+    "Add `file_match { enabled = true }`, or pass the targets through `local.file_match`.",
+);
 
 mod sweep;
 #[cfg(test)]
@@ -450,16 +455,16 @@ impl Pool {
         let Some(file) = self.files.get_mut(&key) else {
             return;
         };
-        let fault = if error.kind() == io::ErrorKind::NotFound {
-            &MISSING
-        } else {
-            &UNREADABLE
-        };
         let path = file
             .tail
             .as_ref()
             .map(|tail| tail.path().display().to_string())
             .unwrap_or_default();
+        let fault = match error.kind() {
+            io::ErrorKind::NotFound if path.contains(['*', '?']) => &MISSING_GLOB,
+            io::ErrorKind::NotFound => &MISSING,
+            _ => &UNREADABLE,
+        };
         file.error.raise(fault, format_args!("{path}: {error}"));
         file.wait =
             (file.wait * 2).clamp(self.shared.options.poll_min, self.shared.options.poll_max);
