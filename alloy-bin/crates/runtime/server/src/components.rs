@@ -11,6 +11,7 @@ use axum::{Json, Router};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::internal::Progress;
 use super::routes::State;
 use alloy_component::{Account, SharedTarget, Watcher};
 use alloy_relabel::Rules;
@@ -43,6 +44,12 @@ pub trait Components: Send + Sync {
     /// Returns the errors of the configuration that was refused last, if no other was accepted since.
     fn refused_configuration(&self) -> Option<String> {
         None
+    }
+
+    /// Returns the state that `alloy doctor` waits for, or compares between members.
+    #[doc(hidden)]
+    fn progress(&self) -> Progress {
+        Progress::default()
     }
 
     /// Returns the targets that a component relabels, and its rules.

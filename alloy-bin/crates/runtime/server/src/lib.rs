@@ -17,6 +17,7 @@
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
 //! | `problems.rs` | `/api/v0/problems`, `/api/v0/cluster/problems`: what is wrong now |
 //! | `targets.rs` | the scrape targets of the cluster with their states |
+//! | `series.rs` | the largest metrics and labels of some targets |
 //! | `process.rs` | `process_*`: metrics of the agent's process |
 //! | `events.rs` | `/api/v0/events`: tells clients when there is something new |
 //! | `support.rs`, `zip.rs` | `/-/support`: an archive with the data that maintainers need first |
@@ -26,6 +27,7 @@
 //! | `settings.rs` | the `http` block |
 //! | `front.rs` | TLS and passwords between the port and the routes |
 //! | `tls.rs` | converts the block to a rustls configuration, again whenever a file changes |
+//! | `internal.rs` | items for the agent's other crates |
 #![forbid(unsafe_code)]
 
 mod body;
@@ -36,6 +38,8 @@ pub mod datagrams;
 mod events;
 mod front;
 mod intake;
+#[doc(hidden)]
+pub mod internal;
 mod listener;
 mod passwords;
 mod port;
@@ -46,6 +50,8 @@ mod rates;
 mod receiver;
 mod released;
 mod routes;
+#[cfg(feature = "ui")]
+mod series;
 mod settings;
 pub mod sockets;
 mod support;

@@ -3,6 +3,7 @@
 //!
 //! Nothing here knows single faults of components. They come from the components' accounts and their health.
 
+mod joined;
 mod membership;
 mod saved;
 
@@ -17,7 +18,11 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+#[cfg(feature = "ui")]
+pub(super) use self::joined::Finding;
+pub(super) use self::joined::Findings;
 pub use self::saved::SavedLosses;
+use super::internal::Progress;
 use super::routes::State;
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_http::escape;
@@ -43,22 +48,12 @@ pub(super) struct Problem {
     pub(super) advice: String,
     /// The page that shows more.
     pub(super) page: Option<String>,
-}
-
-/// A problem, and the members that have it.
-#[derive(Debug, Serialize)]
-pub(super) struct Finding {
-    #[serde(flatten)]
-    pub(super) problem: Problem,
-    pub(super) members: Vec<String>,
-}
-
-/// The problems of the whole cluster.
-#[derive(Debug, Serialize)]
-pub(super) struct Findings {
-    /// The number of members that were asked, with this one.
-    pub(super) members: usize,
-    pub(super) problems: Vec<Finding>,
+    /// The id of the affected component.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    component: Option<String>,
+    /// True for a fault from which other entries may follow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_cause: bool,
 }
 
 /// The state that a member reports to the others.
@@ -66,6 +61,9 @@ pub(super) struct Findings {
 struct Report {
     problems: Vec<Problem>,
     targets: TargetCounts,
+    /// `None` in the report of an older member.
+    #[serde(default)]
+    progress: Option<Progress>,
 }
 
 pub(super) fn routes(state: &Arc<State>) -> Router<Arc<State>> {
@@ -102,74 +100,15 @@ pub(super) async fn of_cluster(state: &State) -> Findings {
         })
         .collect();
     reports.insert(state.ownership.me(), Some(report(state)));
-    join(reports)
-}
-
-/// Joins equal problems of several members, and adds up their targets.
-fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
-    let (members, mut targets, mut with_targets_down) =
-        (reports.len(), TargetCounts::default(), Vec::new());
-    let mut findings: BTreeMap<(usize, String, String), Finding> = BTreeMap::new();
-    let mut add = |problem: Problem, members: &[String]| {
-        let key = (
-            problem.rank(),
-            problem.title.clone(),
-            problem.detail.clone(),
-        );
-        findings
-            .entry(key)
-            .or_insert(Finding {
-                problem,
-                members: Vec::new(),
-            })
-            .members
-            .extend_from_slice(members);
-    };
-    for (name, report) in reports {
-        let Some(report) = report else {
-            let advice =
-                "Check that it runs, that TCP reaches it, and that its version is not older.";
-            add(
-                Problem::new(
-                    Warning,
-                    "Cannot ask a member",
-                    "its problems are not in this list",
-                    advice,
-                ),
-                &[name],
-            );
-            continue;
-        };
-        report
-            .problems
-            .into_iter()
-            .for_each(|problem| add(problem, std::slice::from_ref(&name)));
-        targets.all += report.targets.all;
-        targets.down += report.targets.down;
-        if report.targets.down > 0 {
-            with_targets_down.push(name);
-        }
-        if targets.example.is_empty() {
-            targets.example = report.targets.example;
-        }
-    }
-    if let Some(problem) = targets_down(&targets) {
-        add(problem, &with_targets_down);
-    }
-    Findings {
-        members,
-        problems: findings.into_values().collect(),
-    }
+    joined::join(reports)
 }
 
 /// Returns the problems of this member.
 fn here(state: &State) -> Vec<Problem> {
-    let Report {
-        mut problems,
-        targets,
-    } = report(state);
-    problems.extend(targets_down(&targets));
-    problems.sort_by_key(Problem::rank);
+    let mut problems = list(state);
+    let listed = problems.iter().map(|problem| &problem.detail);
+    problems.extend(targets_down(&state.ownership.target_counts(), listed));
+    problems.sort_by_key(Problem::place);
     problems
 }
 
@@ -192,51 +131,71 @@ pub(super) fn collect(state: &State, page: &mut Page) {
 }
 
 fn report(state: &State) -> Report {
+    Report {
+        problems: list(state),
+        targets: state.ownership.target_counts(),
+        progress: Some(state.components.progress()),
+    }
+}
+
+/// Returns the problems of this member, except for its targets that are down.
+fn list(state: &State) -> Vec<Problem> {
     let mut problems = membership::list(&state.ownership);
     if let Some(errors) = state.components.refused_configuration() {
-        let advice =
-            "The previous configuration continues to run. Correct the new one and reload it.";
-        problems.push(Problem::new(
-            Error,
-            "Configuration refused",
-            errors.trim_end(),
-            advice,
-        ));
+        let advice = "The previous configuration continues to run. Correct the new one before the agent restarts: \
+                      without --config.staged-rollout, it would start with these files, or not at all.";
+        let problem = Problem::new(Error, "Configuration refused", errors.trim_end(), advice);
+        problems.push(problem.causing_others());
     }
     let unhealthy = state.components.unhealthy();
     for (id, reason) in &unhealthy {
         let advice = "See the error. The component continues when its cause is gone.";
-        problems.push(
-            Problem::new(
-                Error,
-                "Component unhealthy",
-                format!("{id}: {reason}"),
-                advice,
-            )
-            .on(page_of(id)),
+        let problem = Problem::new(
+            Error,
+            "Component unhealthy",
+            format!("{id}: {reason}"),
+            advice,
         );
+        problems.push(problem.of_component(id).causing_others());
     }
     for (id, reason) in state.components.delayed() {
         let advice = "Check the endpoint and the network. Data in the WAL is sent when the endpoint takes it again.";
         let problem = Problem::new(Error, "Delivery delayed", format!("{id}: {reason}"), advice);
-        problems.push(problem.on("/logs".to_owned()));
+        problems.push(
+            problem
+                .of_component(&id)
+                .causing_others()
+                .on("/delivery".to_owned()),
+        );
     }
     problems.extend(saved::earlier());
     for account in accounts(state) {
         // The lines that an unhealthy component logs repeat its health.
         let is_unhealthy = unhealthy.iter().any(|(id, _)| **id == **account.id());
-        let listed = account
-            .problems()
-            .into_iter()
-            .filter(|problem| !(is_unhealthy && problem.is_log_line()));
-        problems.extend(listed.map(|problem| Problem::of_account(&problem)));
+        for entry in account.problems() {
+            if !(is_unhealthy && entry.is_log_line()) {
+                add_of_account(&mut problems, &entry);
+            }
+        }
     }
-    problems.sort_by_key(Problem::rank);
+    problems.sort_by_key(Problem::place);
     problems.truncate(PROBLEMS_MAX);
-    Report {
-        problems,
-        targets: state.ownership.target_counts(),
+    problems
+}
+
+/// Adds an entry of an account. A symptom becomes a part of its cause, and a notice without details gives way.
+fn add_of_account(problems: &mut Vec<Problem>, entry: &alloy_system::Problem) {
+    let problem = Problem::of_account(entry);
+    let is_cause = |other: &&mut Problem| other.is_cause && other.component == problem.component;
+    if let Some(cause) = problems
+        .iter_mut()
+        .find(is_cause)
+        .filter(|_| entry.is_symptom())
+    {
+        return cause.add_consequence(&problem);
     }
+    problems.retain(|other| other.title != problem.title || other.detail != *entry.component);
+    problems.push(problem);
 }
 
 fn accounts(state: &State) -> impl Iterator<Item = Account> + use<> {
@@ -247,21 +206,19 @@ fn accounts(state: &State) -> impl Iterator<Item = Account> + use<> {
         .chain([Account::agent()])
 }
 
-fn targets_down(
+/// Describes the targets that are down, unless there is only one and a text in `listed` has it.
+fn targets_down<'a>(
     TargetCounts {
         all, down, example, ..
     }: &TargetCounts,
+    mut listed: impl Iterator<Item = &'a String>,
 ) -> Option<Problem> {
+    if *down == 0 || *down == 1 && listed.any(|text| text.contains(example)) {
+        return None;
+    }
     let advice = "`alloy cluster owners --failing` lists them with their errors.";
-    let problem = || {
-        Problem::new(
-            Error,
-            "Targets down",
-            format!("{down} of {all}, such as {example}"),
-            advice,
-        )
-    };
-    (*down > 0).then(|| problem().on("/targets?health=down".to_owned()))
+    let detail = format!("{down} of {all}, such as {example}");
+    Some(Problem::new(Error, "Targets down", detail, advice).on("/targets?health=down".to_owned()))
 }
 
 /// Returns the path of a component's page.
@@ -282,6 +239,8 @@ impl Problem {
             detail,
             advice: advice.into(),
             page: None,
+            component: None,
+            is_cause: false,
         }
     }
 
@@ -313,11 +272,44 @@ impl Problem {
             .into_iter()
             .filter(|part| !part.is_empty());
         let detail = parts.collect::<Vec<_>>().join(": ");
-        let page = (!component.is_empty()).then(|| page_of(component));
-        Problem {
-            page,
-            ..Problem::new(problem.severity, problem.title, detail, problem.remedy)
+        let described = Problem::new(problem.severity, problem.title, detail, problem.remedy);
+        match &**component {
+            "" => described,
+            id => described.of_component(id),
         }
+    }
+
+    fn of_component(self, id: &str) -> Self {
+        Problem {
+            component: Some(id.to_owned()),
+            ..self.on(page_of(id))
+        }
+    }
+
+    fn causing_others(self) -> Self {
+        Problem {
+            is_cause: true,
+            ..self
+        }
+    }
+
+    /// Makes another problem a part of this one. Its advice is left out, because it treats a symptom.
+    fn add_consequence(&mut self, other: &Problem) {
+        self.detail += &format!("\nAs a result, {}", other.detail);
+        self.detail
+            .truncate(self.detail.floor_char_boundary(DETAIL_BYTES_MAX));
+        if other.rank() < self.rank() {
+            self.severity.clone_from(&other.severity);
+        }
+    }
+
+    fn is_acute_loss(&self) -> bool {
+        self.title == "Data lost" && self.severity == Error.name()
+    }
+
+    /// Returns the place in a list: the most severe first, and causes before other entries.
+    fn place(&self) -> (usize, bool) {
+        (self.rank(), !self.is_cause)
     }
 
     fn on(self, page: String) -> Self {
@@ -333,49 +325,5 @@ impl Problem {
             .iter()
             .position(|severity| severity.name() == self.severity)
             .unwrap_or(0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_reports_of_members_are_joined_with_the_most_severe_first() {
-        let report = |down, problems: &[(Severity, &str)]| {
-            let mut targets = TargetCounts::default();
-            (targets.all, targets.down, targets.example) = (10, down, "x".repeat(down));
-            let problems = problems
-                .iter()
-                .map(|(severity, title)| Problem::new(*severity, title, "", ""));
-            Some(Report {
-                problems: problems.collect(),
-                targets,
-            })
-        };
-        let reports = [
-            ("a", report(0, &[(Notice, "Both")])),
-            ("b", report(2, &[(Notice, "Both"), (Error, "One")])),
-            ("c", None),
-        ];
-        let findings = join(
-            reports
-                .into_iter()
-                .map(|(name, report)| (name.to_owned(), report))
-                .collect(),
-        );
-        let line =
-            |finding: &Finding| format!("{} {}", finding.problem.title, finding.members.join(","));
-        let lines: Vec<String> = findings.problems.iter().map(line).collect();
-        assert_eq!(
-            lines,
-            [
-                "One b",
-                "Targets down b",
-                "Cannot ask a member c",
-                "Both a,b"
-            ]
-        );
-        assert_eq!(findings.problems[1].problem.detail, "2 of 20, such as xx");
     }
 }

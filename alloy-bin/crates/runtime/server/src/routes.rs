@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use axum::Router;
-use axum::extract::State as Extract;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::extract::{Query, State as Extract};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use serde::Deserialize;
 
 use super::cluster;
 use super::components::{self, Components};
@@ -83,6 +84,15 @@ pub trait Reload: Send + Sync {
     /// Reloads the configuration. After an error, the old configuration remains in use; the text
     /// describes the error.
     async fn reload(&self) -> Result<(), String>;
+
+    /// Does the same, and returns the result in a sentence. With a version, it loads exactly that one, without a trial.
+    #[doc(hidden)]
+    async fn reload_or_force(&self, version: Option<String>) -> Result<String, String> {
+        match version {
+            Some(_) => Err("this agent cannot force a version".to_owned()),
+            None => self.reload().await.map(|()| "config reloaded".to_owned()),
+        }
+    }
 }
 
 /// Creates the router with all routes.
@@ -141,9 +151,26 @@ async fn healthy(Extract(state): Extract<Arc<State>>) -> Response {
         .into_response()
 }
 
-async fn reload(Extract(state): Extract<Arc<State>>) -> Response {
-    match state.reload.reload().await {
-        Ok(()) => (StatusCode::OK, "config reloaded\n").into_response(),
+/// The query of `/-/reload`.
+#[derive(Deserialize)]
+struct Reloading {
+    force: Option<String>,
+}
+
+async fn reload(
+    Extract(state): Extract<Arc<State>>,
+    method: Method,
+    Query(Reloading { force }): Query<Reloading>,
+) -> Response {
+    if force.is_some() && method != Method::POST {
+        return (
+            StatusCode::BAD_REQUEST,
+            "a version is forced only by POST\n",
+        )
+            .into_response();
+    }
+    match state.reload.reload_or_force(force).await {
+        Ok(result) => (StatusCode::OK, format!("{result}\n")).into_response(),
         Err(error) => (StatusCode::BAD_REQUEST, format!("{}\n", error.trim_end())).into_response(),
     }
 }

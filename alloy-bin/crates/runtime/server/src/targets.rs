@@ -1,5 +1,7 @@
 //! The scrape targets of the whole cluster with their states, for pages.
 
+use std::cmp::Reverse;
+
 use super::routes::State;
 use alloy_ownership::{Fact, KeyFacts};
 
@@ -37,6 +39,41 @@ pub(super) struct Target {
     pub(super) known: KeyFacts,
     pub(super) labels: Vec<(String, String)>,
     pub(super) health: Health,
+}
+
+impl Target {
+    /// Returns the number of samples of the last scrape.
+    pub(super) fn samples(&self) -> u64 {
+        self.known
+            .fact
+            .as_ref()
+            .and_then(|fact| fact.samples)
+            .unwrap_or(0)
+    }
+
+    fn duration_ms(&self) -> u64 {
+        self.known
+            .fact
+            .as_ref()
+            .and_then(|fact| fact.duration_ms)
+            .unwrap_or(0)
+    }
+}
+
+/// Another order than that by health. The greatest value comes first.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Order {
+    Samples,
+    Duration,
+}
+
+impl Order {
+    pub(super) fn sort(self, targets: &mut [Target]) {
+        targets.sort_by_key(|target| match self {
+            Order::Samples => Reverse(target.samples()),
+            Order::Duration => Reverse(target.duration_ms()),
+        });
+    }
 }
 
 /// The numbers of targets in each state.
@@ -88,9 +125,17 @@ pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
     targets
 }
 
-/// Splits a search into words for [`matches`].
+/// Splits a search into words for [`matches`]. Spaces between quotes belong to their word.
 pub(super) fn words_of(search: &str) -> Vec<String> {
-    search.split_whitespace().map(str::to_lowercase).collect()
+    let mut is_quoted = false;
+    let words = search.split(|c: char| {
+        is_quoted ^= c == '"';
+        c.is_whitespace() && !is_quoted
+    });
+    words
+        .filter(|word| !word.is_empty())
+        .map(str::to_lowercase)
+        .collect()
 }
 
 /// True if each word is a part of the name or of a label written as `name=value`. A word with quotes, as in a query,

@@ -68,7 +68,9 @@ pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
         .filter(|peer| peer.configuration_differs)
         .map(|peer| peer.name.as_str())
         .collect();
-    if !drift.is_empty() {
+    let statuses = ownership.rollout_statuses();
+    let is_rolling_out = statuses.iter().any(|(_, status)| status.stage.is_open());
+    if !drift.is_empty() && !is_rolling_out {
         let advice = "Give all members the same configuration and reload them.";
         let detail = format!("another one runs on {}", drift.join(", "));
         problems.push(Problem::new(
@@ -149,7 +151,7 @@ fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
     for component in ownership.components_without_targets() {
         let advice = "Check its discovery and the rules before it, unless the targets come later.";
         problems
-            .push(Problem::new(Notice, "No targets", &*component, advice).on(page_of(&component)));
+            .push(Problem::new(Notice, "No targets", &*component, advice).of_component(&component));
     }
     problems
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::State as Extract;
 use axum::response::Response;
-use maud::html;
+use maud::{Markup, html};
 
 use super::super::problems;
 use super::super::routes::State;
 use super::drawing;
 use super::page::{framed, state_word, tile};
+use alloy_ownership::internal::{Stage, Status};
 
 /// The number of changes that are shown.
 const CHANGES_MAX: usize = 50;
@@ -61,6 +62,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
             ))
         })
         .collect();
+    let rollouts = state.ownership.rollout_statuses();
     let changes = state.ownership.changes();
     let class = |is_bad: bool| if is_bad { "bad" } else { "" };
     let body = html! {
@@ -77,7 +79,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
             table {
                 thead { tr {
                     th scope="col" { "Name" } th scope="col" { "Phase" } th scope="col" .number { "Targets and files" }
-                    th scope="col" .number { "Samples/s" } th scope="col" .number { "Of its share" }
+                    th scope="col" .number { "Samples/s" } th scope="col" .number { "Load (1 = even)" }
                     th scope="col" { "Zone" } th scope="col" .number { "Weight" } th scope="col" { "Address" }
                     th scope="col" { "Version" } th scope="col" { "Configuration" }
                 } }
@@ -94,19 +96,20 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
                             td .mono { (peer.address) }
                             td { (peer.version) }
                             td { span .mono { (peer.configuration.get(..12).unwrap_or(&peer.configuration)) }
-                                @if peer.configuration_differs { " " (state_word("differs", "bad")) } }
+                                @if peer.configuration_differs { " " (state_word("differs", "bad")) }
+                                @if let Some((_, status)) = rollouts.iter().find(|(name, _)| *name == peer.name) { br; (rollout(status)) } }
                         }
                     }
                 }
             }
         }
-        h2 { "Balance" }
+        h2 { "Distribution" }
         @if keys == 0 { p .faint { "Nothing is shared: no component has clustering enabled, or discovery has found nothing yet." } }
         @else if total > 0.0 {
             p { "Load in samples per second; 200 bytes of logs or profiles count as one sample." }
             (drawing::bars("Load", &load_bars))
         }
-        @else { (drawing::bars("Keys", &bars)) }
+        @else { (drawing::bars("Targets and files", &bars)) }
         h2 { "Recent events" }
         @if changes.is_empty() { p .faint { "Nothing has happened since this agent started." } }
         @else {
@@ -128,4 +131,17 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
     };
     framed(&state, "/", "Overview", &body)
+}
+
+/// Renders a member's part in a staged rollout.
+fn rollout(status: &Status) -> Markup {
+    let (words, class) = match status.stage {
+        Stage::Observing | Stage::Waiting => ("waits to load", "warn"),
+        Stage::Trying => ("tries", "warn"),
+        Stage::Passed => ("has tried", "warn"),
+        Stage::Refused => ("refuses", "bad"),
+        Stage::Accepted => ("has accepted", "good"),
+        Stage::Forced => ("was told to run", "good"),
+    };
+    html! { (state_word(words, class)) " " span .mono { (status.version) } }
 }

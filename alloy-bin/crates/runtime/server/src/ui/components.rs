@@ -143,6 +143,20 @@ fn value(shown: &Value) -> String {
                 fields.map(|field| format!("{} = {}", field["key"], value(&field["value"])));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
+        // A value that only components can read, such as `capsule("LogsReceiver")`.
+        "capsule" => {
+            let text = inner.as_str().unwrap_or_default();
+            match text
+                .strip_prefix("capsule(\"")
+                .and_then(|rest| rest.strip_suffix("\")"))
+            {
+                Some(kind) if kind.ends_with("Receiver") || kind.ends_with("Consumer") => {
+                    "(a component's receiver)".to_owned()
+                }
+                Some(kind) => format!("(a component's {kind})"),
+                None => text.to_owned(),
+            }
+        }
         _ => inner
             .as_str()
             .map_or_else(|| inner.to_string(), str::to_owned),

@@ -12,6 +12,9 @@ use alloy_system::{Account, Fate, Severity};
 const BOX: (usize, usize) = (210, 56);
 const STEP: (usize, usize) = (300, 72);
 
+/// The widest graph that shrinks to fit the page: seven columns. A wider one scrolls, so that it stays readable.
+const FITTED_WIDTH_MAX: usize = 7 * STEP.0;
+
 /// The ids of the component that has data or a value, and of the one that gets it.
 type Edge = (String, String);
 
@@ -59,7 +62,7 @@ pub(super) fn graph(components: &[Component], accounts: &[Account]) -> Markup {
         .unwrap_or(0);
     html! {
         div .scroll tabindex="0" role="region" aria-label="Graph of the components" {
-            svg .graph viewBox={ "-1 -1 " (width) " " (height + 2) } width=(width) height=(height) role="group"
+            svg .graph .wide[width > FITTED_WIDTH_MAX] viewBox={ "-1 -1 " (width) " " (height + 2) } width=(width) height=(height) role="group"
                 aria-label="The components, with items per second on the edges" {
                 @for (from, to) in &edges {
                     @if let (Some(start), Some(end)) = (place(from), place(to)) {

@@ -9,9 +9,9 @@ use super::super::routes::State;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const POINTS: usize = 360;
-const LAG: &str = "alloy_wal_lag_bytes";
+const LAG: &str = "alloy_wal_lag_records";
 
-/// The undelivered bytes of each log, by the log's labels, oldest point first.
+/// The undelivered records of each log, by the log's labels, oldest point first.
 #[derive(Default)]
 pub struct LagHistory(Mutex<BTreeMap<String, VecDeque<f64>>>);
 
@@ -27,12 +27,12 @@ impl LagHistory {
     fn note(&self, lags: &[(String, f64)]) {
         let mut all = self.lock();
         all.retain(|labels, _| lags.iter().any(|(known, _)| known == labels));
-        for (labels, bytes) in lags {
+        for (labels, records) in lags {
             let points = all.entry(labels.clone()).or_default();
             if points.len() == POINTS {
                 points.pop_front();
             }
-            points.push_back(*bytes);
+            points.push_back(*records);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The page `/logs`: the data on disk for each endpoint, and the age of the oldest record.
+//! The page `/delivery`: the deliveries of all members, and this member's data on disk for each endpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,15 @@ use axum::extract::State as Extract;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::super::internal::Progress;
+use super::super::problems::{self, page_of};
 use super::super::routes::State;
-use super::page::{bytes, duration, framed};
+use super::page::{ago, bytes, duration, framed};
 use super::{drawing, page::state_word};
 use alloy_system::Flow;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
+    let members = problems::of_cluster(&state).await.progress;
     let metrics = state.metrics();
     let column =
         |name: &str| -> BTreeMap<String, f64> { metrics.series(name).into_iter().collect() };
@@ -57,14 +60,15 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         @if !problems.is_empty() {
             ul .problems { @for (id, problem) in &problems { li { span .mono { (id) } ": " span .text { (problem) } } } }
         }
-        @for (labels, lag) in &logs {
+        @if !logs.is_empty() { (deliveries(&members)) }
+        @for (labels, _) in &logs {
             @let (used, most) = (of(&disk, labels), of(&limit, labels));
-            h2 .mono { (label_values(labels)) }
+            h2 { "On this member: " span .mono { (label_values(labels)) } }
             dl {
                 @if let Some(reason) = refusal(&refusals, labels) {
                     dt { "Endpoint" } dd { (state_word(reason, "bad")) }
                 }
-                dt { "Undelivered" } dd { (of(&records, labels)) " records, " (bytes(*lag)) }
+                dt { "Undelivered" } dd { (of(&records, labels)) " records" span .faint { " (a record is one scrape, or one batch of lines or spans)" } }
                 dt { "Oldest undelivered" } dd { (duration(of(&seconds, labels) as u64)) }
                 dt { "On disk" } dd { (bytes(used)) " of " (bytes(most)) @if most > 0.0 { " (" (format!("{:.1}", used * 100.0 / most)) " %)" } }
                 dt { "Refused (no room in the WAL)" } dd { (count(of(&refused, labels), "samples or lines")) }
@@ -79,8 +83,8 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
                     @let points = state.lag.of(labels);
                     @let most = points.iter().copied().fold(0.0, f64::max);
                     @if points.len() > 1 {
-                        (drawing::line(&points, &format!("Bytes not delivered, at most {}", bytes(most))))
-                        span .faint { "at most " (bytes(most)) " not delivered" }
+                        (drawing::line(&points, &format!("Records not delivered, at most {most}")))
+                        span .faint { "at most " (most) " records not delivered" }
                     } @else { span .faint { "no data yet" } }
                 }
             }
@@ -96,7 +100,39 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
         p { a href="/metrics" { "All metrics" } }
     };
-    framed(&state, "/logs", "Delivery", &body)
+    framed(&state, "/delivery", "Delivery", &body)
+}
+
+/// Renders the items of each sink on each member.
+fn deliveries(members: &BTreeMap<String, Progress>) -> Markup {
+    let mut rows = Vec::new();
+    for (name, member) in members {
+        rows.extend(member.sinks.iter().map(|sink| (sink, name)));
+    }
+    rows.sort_by_key(|(sink, _)| &sink.component);
+    html! {
+        h2 { "Samples, lines and spans since the start of each member" }
+        div .scroll tabindex="0" role="region" aria-label="Deliveries" {
+            table {
+                thead { tr {
+                    th scope="col" { "Component" } th scope="col" { "Member" } th scope="col" .number { "Delivered" }
+                    th scope="col" .number { "Waiting" } th scope="col" .number { "Lost" } th scope="col" { "Last delivery" }
+                } }
+                tbody {
+                    @for (sink, name) in rows {
+                        tr {
+                            td .name { a .mono href=(page_of(&sink.component)) { (sink.component) } }
+                            td { (name) }
+                            td .number { (sink.delivered) }
+                            td .number { (sink.waiting) }
+                            td .number { span .bad[sink.lost > 0] { (sink.lost) } }
+                            td .short { (sink.last_delivery_s.map_or("never".to_owned(), |time_s| ago(time_s as i64 * 1000))) }
+                        }
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// The metrics that count what endpoints have rejected for its content, by reason.

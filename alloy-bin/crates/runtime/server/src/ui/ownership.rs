@@ -84,7 +84,7 @@ pub(super) async fn page(
                     th scope="col" { "Target or file" } th scope="col" { "Owner" } th scope="col" { "Health" } th scope="col" { "Last activity" }
                     th scope="col" { "Owned for" } th scope="col" { "Successor" } th scope="col" { "Component" }
                 } }
-                tbody { @for known in &rows { (row(known)) } }
+                tbody #rows { @for known in &rows { (row(known)) } }
             }
         }
         @if end < total { p { a #more href=(which.link(end)) { "the next of " (total) } } }
@@ -124,8 +124,18 @@ fn health(here: &str, fact: Option<&Fact>) -> Markup {
             html! { (state_word("down", "bad")) br; span .faint { (error) } }
         }
         Some(_) => state_word("up", "good"),
-        None if here == "claiming" || here == "stopping" => state_word(here, "warn"),
+        None if here == "claiming" || here == "stopping" => state_word("moving", "warn"),
         None => state_word("unknown", "faint"),
+    }
+}
+
+/// Describes what this member does with a target or a file.
+fn activity(here: &str) -> &'static str {
+    match here {
+        "acting" => "collects it",
+        "claiming" => "asks its last owner for it",
+        "stopping" => "hands it over",
+        _ => "does not collect it",
     }
 }
 
@@ -159,7 +169,7 @@ pub(super) async fn explained(
             h2 { (owned.name) }
             dl {
                 dt { "Component" } dd .mono { (owned.component) }
-                dt { "Key" } dd .mono { (owned.key) }
+                dt { "Key" } dd { span .mono { (owned.key) } span .faint { " (a hash of its labels, which decides the owner)" } }
                 dt { "Owner" } dd { (owned.owner.as_deref().unwrap_or("nobody")) }
                 dt { "Health" } dd { (health(owned.here, fact.as_ref())) }
                 @if let Some(fact) = fact {
@@ -170,7 +180,7 @@ pub(super) async fn explained(
                     dt { "Owned for" } dd { (duration(fact.seconds)) }
                 }
                 @if let Some(labels) = state.ownership.labels(owned) { dt { "Labels" } dd .mono { (labels_of(&labels)) } }
-                dt { "This node" } dd { (owned.here) " for " (duration(owned.here_seconds)) }
+                dt { "This member" } dd { (activity(owned.here)) }
             }
             (super::relabeled::of_target(&state, owned))
             h2 { "Why " (owned.owner.as_deref().unwrap_or("nobody")) " owns it" }

@@ -9,7 +9,7 @@ use axum::routing::get;
 use maud::{DOCTYPE, Markup, html};
 
 use super::super::routes::State;
-use super::{cluster, components, logs, ownership, tail, targets};
+use super::{cluster, components, logs, ownership, series, tail, targets};
 
 /// The content security policy: browsers load everything from this server only, and no other site
 /// can embed the pages.
@@ -21,18 +21,21 @@ const PAGES: [(&str, &str); 5] = [
     ("/targets", "Targets"),
     ("/ownership", "Ownership"),
     ("/components", "Components"),
-    ("/logs", "Delivery"),
+    ("/delivery", "Delivery"),
 ];
 
 pub(crate) fn routes() -> Router<Arc<State>> {
     Router::new()
         .route("/", get(cluster::page))
         .route("/targets", get(targets::page))
+        .route("/targets/series", get(series::page))
         .route("/ownership", get(ownership::page))
         .route("/ownership/{key}", get(ownership::explained))
         .route("/components", get(components::page))
         .route("/component/{*id}", get(components::details))
         .route("/debug/{*id}", get(tail::page))
+        .route("/delivery", get(logs::page))
+        // The released address of that page.
         .route("/logs", get(logs::page))
         // The addresses of Alloy's pages.
         .route("/graph", get(async || Redirect::permanent("/components")))
@@ -70,7 +73,6 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
 /// Renders a page; `path` is its entry in the menu.
 pub(super) fn framed(state: &State, path: &str, title: &str, body: &Markup) -> Response {
     let me = state.ownership.me();
-    let (epoch, digest) = state.ownership.view();
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -97,7 +99,7 @@ pub(super) fn framed(state: &State, path: &str, title: &str, body: &Markup) -> R
                 main #main tabindex="-1" {
                     h1 { (title) }
                     (body)
-                    p .faint { "View " (epoch) ", " span .mono { (format!("{digest:016x}")) } " - version " (env!("CARGO_PKG_VERSION")) }
+                    p .faint { "Version " (env!("CARGO_PKG_VERSION")) }
                 }
             }
         }

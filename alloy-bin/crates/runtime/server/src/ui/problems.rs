@@ -11,6 +11,7 @@ pub(super) fn of_cluster(
     Findings {
         members: asked,
         problems,
+        ..
     }: &Findings,
 ) -> Markup {
     let names = |members: &[String]| match members.len() {
@@ -45,6 +46,7 @@ fn entry(
         detail,
         advice,
         page,
+        ..
     }: &Problem,
     members: &str,
 ) -> Markup {
@@ -81,7 +83,11 @@ pub(super) fn balance(account: &Account) -> Markup {
         let counted = discarded
             .iter()
             .filter(|one| one.reason.fate == fate && one.items > 0);
-        html! { @for one in counted { span .faint { " (" (one.reason.name) ": " (one.items) ")" } } }
+        let words = |name: &str| match name {
+            "configuration" => "by its rules or stages".to_owned(),
+            name => format!("with the reason {name}"),
+        };
+        html! { @for one in counted { span .faint { " (" (one.items) " " (words(one.reason.name)) ")" } } }
     };
     html! {
         @if received > 0 || account.flow() != Flow::Source {

@@ -42,7 +42,7 @@
         const answer = await fetch(more.href, { headers: { accept: "text/html" } });
         const page = new DOMParser().parseFromString(await answer.text(), "text/html");
         document.querySelector("main").dataset.grown = "yes";
-        document.querySelector("tbody").append(...page.querySelectorAll("tbody tr"));
+        document.getElementById("rows").append(...page.querySelectorAll("#rows tr"));
         const next = page.getElementById("more");
         if (next) { more.href = next.href; more.textContent = next.textContent; follow(); } else { more.remove(); }
       } catch { /* The link is still there. */ }

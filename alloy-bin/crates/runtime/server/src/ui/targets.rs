@@ -1,5 +1,6 @@
 //! The page `/targets`: the scrape targets of the whole cluster, those that are down first.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Query, State as Extract};
@@ -9,13 +10,15 @@ use serde::Deserialize;
 
 use super::super::problems::page_of;
 use super::super::routes::State;
-use super::super::targets::{Counts, Health, Target, list};
+use super::super::targets::{Counts, Health, Order, Target, list};
 use super::page::{ago, duration, framed, state_word, tile};
 use alloy_http::escape;
 use alloy_ownership::KeyFacts;
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;
+/// The most jobs that are shown, the largest first.
+const JOBS_MAX: usize = 20;
 
 /// The query of the page. A form sends empty texts for fields that are not set.
 #[derive(Deserialize, Default)]
@@ -25,15 +28,18 @@ pub(super) struct Which {
     #[serde(default)]
     health: String,
     #[serde(default)]
+    sort: String,
+    #[serde(default)]
     offset: usize,
 }
 
 impl Which {
     fn link(&self, offset: usize) -> String {
         format!(
-            "/targets?search={}&health={}&offset={offset}",
+            "/targets?search={}&health={}&sort={}&offset={offset}",
             escape(&self.search),
-            escape(&self.health)
+            escape(&self.health),
+            escape(&self.sort)
         )
     }
 }
@@ -46,6 +52,11 @@ pub(super) async fn page(
     let counts = Counts::of(&targets);
     if !which.health.is_empty() {
         targets.retain(|target| target.health.word() == which.health);
+    }
+    match which.sort.as_str() {
+        "samples" => Order::Samples.sort(&mut targets),
+        "duration" => Order::Duration.sort(&mut targets),
+        _ => {}
     }
     let (total, end) = (targets.len(), (which.offset + ROWS).min(targets.len()));
     let rows = targets.iter().skip(which.offset).take(ROWS);
@@ -66,10 +77,17 @@ pub(super) async fn page(
                     option value=(value) selected[value == which.health] { (name) }
                 }
             } }
+            label { "Sort by" select name="sort" {
+                @for (value, name) in [("", "health"), ("samples", "samples"), ("duration", "duration")] {
+                    option value=(value) selected[value == which.sort] { (name) }
+                }
+            } }
             button type="submit" { "Show" }
         }
         @if total == 0 { p .faint { "No target matches." } }
         @else {
+            (jobs(&targets))
+            h2 { "Targets" }
             div .scroll tabindex="0" role="region" aria-label="Targets" {
                 table {
                     thead { tr {
@@ -77,13 +95,52 @@ pub(super) async fn page(
                         th scope="col" { "Last scrape" } th scope="col" .number { "Duration" } th scope="col" .number { "Samples" }
                         th scope="col" { "Owner" }
                     } }
-                    tbody { @for target in rows { (row(target)) } }
+                    tbody #rows { @for target in rows { (row(target)) } }
                 }
             }
         }
         @if end < total { p { a #more href=(which.link(end)) { "More targets (" (total) " in all)" } } }
     };
     framed(&state, "/targets", "Targets", &body)
+}
+
+/// Renders the jobs with the most samples.
+fn jobs(targets: &[Target]) -> Markup {
+    let mut by_job: BTreeMap<&str, Vec<&Target>> = BTreeMap::new();
+    for target in targets {
+        if let Some((_, job)) = target.labels.iter().find(|(name, _)| name == "job") {
+            by_job.entry(job).or_default().push(target);
+        }
+    }
+    let mut jobs = Vec::new();
+    for (job, targets) in by_job {
+        let samples: u64 = targets.iter().map(|target| target.samples()).sum();
+        jobs.push((samples, job, targets));
+    }
+    jobs.sort_by_key(|(samples, _, _)| std::cmp::Reverse(*samples));
+    html! {
+        h2 { "Jobs" @if jobs.len() > JOBS_MAX { " (the " (JOBS_MAX) " largest of " (jobs.len()) ")" } }
+        div .scroll tabindex="0" role="region" aria-label="Jobs" {
+            table {
+                thead { tr {
+                    th scope="col" { "Job" } th scope="col" .number { "Targets" } th scope="col" .number { "Down" }
+                    th scope="col" .number { "Samples" } th scope="col" { "Series" }
+                } }
+                tbody {
+                    @for (samples, job, targets) in jobs.iter().take(JOBS_MAX) {
+                        @let search = escape(&format!("job=\"{job}\""));
+                        tr {
+                            td .name { a href={ "/targets?sort=samples&search=" (search) } { (job) } }
+                            td .number { (targets.len()) }
+                            td .number { (Counts::of(targets.iter().copied()).down) }
+                            td .number { (samples) }
+                            td { a href={ "/targets/series?search=" (search) } { "Largest metrics and labels" } }
+                        }
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn row(

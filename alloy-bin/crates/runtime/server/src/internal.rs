@@ -1,0 +1,51 @@
+//! Items for the agent's other crates. They are no API, and may change in any version.
+
+use serde::{Deserialize, Serialize};
+
+/// The state of one member that is no problem by itself: `alloy doctor` waits for it, or compares it between members.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// The name without folders, and the SHA-256, of each file of the configuration as it was read last.
+    pub files: Vec<(String, String)>,
+    /// True while these files are being loaded or rolled out.
+    pub is_loading: bool,
+    /// True if they are invalid, or have failed their trial.
+    pub has_refused: bool,
+    /// True until the time after a reload has been compared with the time before.
+    pub is_comparing: bool,
+    /// The components that deliver data.
+    pub sinks: Vec<Sink>,
+    /// The components that scrape without sharing their targets.
+    pub unshared: Vec<Unshared>,
+}
+
+/// The items of a component that delivers data, since its start.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sink {
+    /// The component's id.
+    pub component: String,
+    /// Items that their destination has taken.
+    pub delivered: u64,
+    /// Items in WALs.
+    pub waiting: u64,
+    /// Items that will never arrive.
+    pub lost: u64,
+    /// The time of the last delivery, in seconds since the Unix epoch.
+    pub last_delivery_s: Option<u64>,
+    /// True if it has sources, and has delivered nothing since the start or the last reload that affected it.
+    pub is_awaited: bool,
+}
+
+/// A component that scrapes all its targets on each member.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unshared {
+    /// The component's id.
+    pub component: String,
+    /// The ids of the components that deliver its samples.
+    pub sinks: Vec<String>,
+    /// Some of its targets: a hash of the URL, the labels and the destination, and the URL.
+    pub targets: Vec<(u64, String)>,
+}

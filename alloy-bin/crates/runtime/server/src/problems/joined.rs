@@ -1,0 +1,277 @@
+//! Joins the reports of all members into one list, in which one fault is one entry and causes come first.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{Problem, Report, targets_down};
+use crate::internal::Progress;
+use alloy_ownership::TargetCounts;
+use alloy_system::Severity::Warning;
+
+/// The most members whose own texts an entry shows.
+const TEXTS_MAX: usize = 3;
+
+/// A problem, and the members that have it.
+#[derive(Debug, Serialize)]
+pub(crate) struct Finding {
+    #[serde(flatten)]
+    pub(crate) problem: Problem,
+    pub(crate) members: Vec<String>,
+}
+
+/// The problems of the whole cluster.
+#[derive(Debug, Serialize)]
+pub(crate) struct Findings {
+    /// The number of members that were asked, with this one.
+    pub(crate) members: usize,
+    pub(crate) problems: Vec<Finding>,
+    /// The state of each member that has told it.
+    pub(crate) progress: BTreeMap<String, Progress>,
+}
+
+/// Problems of the same kind, with the members that have each of their texts.
+struct Entry {
+    problem: Problem,
+    texts: BTreeMap<String, Vec<String>>,
+    members: Vec<String>,
+}
+
+/// The entries in their order: by severity, by whether they cause others, and by what makes two problems the same.
+#[derive(Default)]
+struct Entries(BTreeMap<((usize, bool), [String; 4]), Entry>);
+
+/// Joins the reports. `None` stands for a member that does not answer.
+pub(super) fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
+    let (members, mut entries) = (reports.len(), Entries::default());
+    let (mut targets, mut with_targets_down) = (TargetCounts::default(), Vec::new());
+    let mut progress = BTreeMap::new();
+    for (name, report) in reports {
+        let Some(report) = report else {
+            let advice =
+                "Check that it runs, that TCP reaches it, and that its version is not older.";
+            let detail = "its problems are not in this list";
+            entries.add(
+                Problem::new(Warning, "Cannot ask a member", detail, advice),
+                &[name],
+            );
+            continue;
+        };
+        for problem in report.problems {
+            entries.add(problem, std::slice::from_ref(&name));
+        }
+        targets.all += report.targets.all;
+        targets.down += report.targets.down;
+        if report.targets.down > 0 {
+            with_targets_down.push(name.clone());
+        }
+        if targets.example.is_empty() {
+            targets.example = report.targets.example;
+        }
+        progress.extend(report.progress.map(|progress| (name, progress)));
+    }
+    let listed = entries.0.values().flat_map(|entry| entry.texts.keys());
+    if let Some(problem) = targets_down(&targets, listed) {
+        entries.add(problem, &with_targets_down);
+    }
+    entries.add_repeated_scrapes(&progress);
+    for member in progress.values_mut() {
+        member.unshared.clear();
+    }
+    Findings {
+        members,
+        problems: entries.0.into_values().map(Entry::into_finding).collect(),
+        progress,
+    }
+}
+
+impl Entries {
+    fn add(&mut self, problem: Problem, members: &[String]) {
+        // The counts and times of one component differ between members.
+        let own_text = problem.component.is_none().then(|| problem.detail.clone());
+        let identity = [
+            problem.title.clone(),
+            problem.component.clone().unwrap_or_default(),
+            problem.advice.clone(),
+            own_text.unwrap_or_default(),
+        ];
+        let text = problem.detail.clone();
+        let entry = self.0.entry((problem.place(), identity)).or_insert(Entry {
+            problem,
+            texts: BTreeMap::new(),
+            members: Vec::new(),
+        });
+        entry
+            .texts
+            .entry(text)
+            .or_default()
+            .extend_from_slice(members);
+        entry.members.extend_from_slice(members);
+        entry.members.dedup();
+    }
+
+    /// Adds an entry for each component with which several members write the same series.
+    fn add_repeated_scrapes(&mut self, progress: &BTreeMap<String, Progress>) {
+        let mut by_target = BTreeMap::new();
+        for (name, member) in progress {
+            for unshared in &member.unshared {
+                for (fingerprint, url) in &unshared.targets {
+                    let key = (&unshared.component, fingerprint);
+                    let (_, _, members) =
+                        by_target.entry(key).or_insert((unshared, url, Vec::new()));
+                    members.push(name.clone());
+                }
+            }
+        }
+        let mut repeated: Vec<_> = by_target.into_values().collect();
+        repeated.retain(|(_, _, members)| members.len() > 1);
+        repeated.dedup_by_key(|(unshared, _, _)| unshared.component.clone());
+        for (unshared, url, members) in repeated {
+            let detail = format!(
+                "{}: {} members scrape the same targets and write the same series, such as those of {url}",
+                unshared.component,
+                members.len()
+            );
+            let advice = "Add `clustering { enabled = true }` to the component. If each member reaches another target \
+                          at this address, give the targets a label with the member's name.";
+            let mut problem = Problem::new(Warning, "Scraped by several members", detail, advice)
+                .of_component(&unshared.component)
+                .causing_others();
+            // The endpoint refuses the second value of a sample. Its advice would multiply the series.
+            self.0.retain(|_, entry| {
+                let component = entry.problem.component.as_ref();
+                let is_consequence = entry.problem.is_acute_loss()
+                    && component.is_some_and(|sink| unshared.sinks.contains(sink));
+                if is_consequence {
+                    problem.add_consequence(&entry.problem);
+                }
+                !is_consequence
+            });
+            self.add(problem, &members);
+        }
+    }
+}
+
+impl Entry {
+    fn into_finding(self) -> Finding {
+        let Entry {
+            mut problem,
+            texts,
+            members,
+        } = self;
+        if texts.len() > 1 {
+            let mut lines = Vec::new();
+            for (text, having) in texts.iter().take(TEXTS_MAX) {
+                lines.push(match *having == members {
+                    true => text.clone(),
+                    false => format!("on {}: {text}", having.join(", ")),
+                });
+            }
+            if texts.len() > TEXTS_MAX {
+                lines.push(format!("and {} more", texts.len() - TEXTS_MAX));
+            }
+            problem.detail = lines.join("\n");
+        }
+        Finding { problem, members }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::internal::Unshared;
+    use alloy_system::Severity::{Error, Notice};
+
+    fn report(problems: Vec<Problem>) -> Report {
+        Report {
+            problems,
+            targets: TargetCounts::default(),
+            progress: None,
+        }
+    }
+
+    fn joined(reports: Vec<Option<Report>>) -> Vec<Finding> {
+        let names = ["a", "b", "c"].map(str::to_owned);
+        join(names.into_iter().zip(reports).collect()).problems
+    }
+
+    fn headings(findings: &[Finding]) -> Vec<String> {
+        let heading =
+            |finding: &Finding| format!("{} {}", finding.problem.title, finding.members.join(","));
+        findings.iter().map(heading).collect()
+    }
+
+    #[test]
+    fn the_reports_of_members_are_joined_with_the_most_severe_first() {
+        let both = || Problem::new(Notice, "Both", "", "");
+        let (mut a, mut b) = (
+            report(vec![both()]),
+            report(vec![both(), Problem::new(Error, "One", "", "")]),
+        );
+        a.targets.all = 10;
+        (b.targets.all, b.targets.down, b.targets.example) = (10, 2, "xx".to_owned());
+        let findings = joined(vec![Some(a), Some(b), None]);
+        assert_eq!(
+            headings(&findings),
+            [
+                "One b",
+                "Targets down b",
+                "Cannot ask a member c",
+                "Both a,b"
+            ]
+        );
+        assert_eq!(findings[1].problem.detail, "2 of 20, such as xx");
+    }
+
+    #[test]
+    fn a_fault_of_one_component_on_several_members_is_one_entry_before_its_consequences() {
+        let of = |since: &str| {
+            let outage = Problem::new(Error, "Outage", since, "").of_component("sink");
+            Some(report(vec![
+                Problem::new(Error, "Data refused", "", ""),
+                outage.causing_others(),
+            ]))
+        };
+        let findings = joined(vec![of("since 1"), of("since 2"), of("since 1")]);
+        assert_eq!(headings(&findings), ["Outage a,b,c", "Data refused a,b,c"]);
+        assert_eq!(
+            findings[0].problem.detail,
+            "on a, c: since 1\non b: since 2"
+        );
+    }
+
+    #[test]
+    fn members_that_write_the_same_series_are_the_cause_of_the_loss() {
+        let of = |fingerprint| {
+            let loss = Problem::new(Error, "Data lost", "duplicate sample", "Add labels.");
+            let unshared = Unshared {
+                component: "scrape".to_owned(),
+                sinks: vec!["sink".to_owned()],
+                targets: vec![
+                    (fingerprint, "http://t".to_owned()),
+                    (fingerprint + 10, "http://u".to_owned()),
+                ],
+            };
+            Some(Report {
+                progress: Some(Progress {
+                    unshared: vec![unshared],
+                    ..Progress::default()
+                }),
+                ..report(vec![loss.of_component("sink")])
+            })
+        };
+        let findings = joined(vec![of(1), of(2), of(1)]);
+        assert_eq!(headings(&findings), ["Scraped by several members a,c"]);
+        let Problem {
+            severity, detail, ..
+        } = &findings[0].problem;
+        assert!(
+            severity == "error" && detail.ends_with("duplicate sample"),
+            "{detail}"
+        );
+        assert_eq!(
+            headings(&joined(vec![of(1), of(2), of(3)])),
+            ["Data lost a,b,c"]
+        );
+    }
+}
