@@ -28,7 +28,12 @@ pub(super) struct Contents {
     /// All files and folders that were read, with the hashes of their contents. The hash is empty
     /// if reading failed.
     files: BTreeMap<PathBuf, String>,
+    /// Texts from an earlier time, which are used instead of those on the disk.
+    fixed: Arc<Files>,
 }
+
+/// The texts of imported files and folders.
+pub(super) type Files = BTreeMap<PathBuf, Arc<Texts>>;
 
 /// The texts of a module, and the value of `module_path` in them if it differs from that of the
 /// surrounding body.
@@ -57,7 +62,24 @@ impl Contents {
         Contents {
             read,
             files: BTreeMap::new(),
+            fixed: self.fixed.clone(),
         }
+    }
+
+    /// Returns contents that take these texts instead of reading their files.
+    pub(super) fn with_files(self, fixed: Arc<Files>) -> Contents {
+        Contents { fixed, ..self }
+    }
+
+    /// Returns the texts of the imported files.
+    pub(super) fn imported_files(&self) -> Files {
+        let mut files = Files::new();
+        for content in self.read.values() {
+            if let ModuleSource::File(path) = &content.module_source {
+                files.insert(path.clone(), content.texts.clone());
+            }
+        }
+        files
     }
 
     /// Reads the module of a block. Returns `None` if the arguments are known only at run time, or
@@ -89,7 +111,10 @@ impl Contents {
         }
         let texts = match &module_source {
             ModuleSource::File(path) => {
-                let texts = load::read(path);
+                let texts = match self.fixed.get(path) {
+                    Some(texts) => Ok(Texts::clone(texts)),
+                    None => load::read(path),
+                };
                 self.files.insert(
                     path.clone(),
                     texts.as_ref().map(load::hash).unwrap_or_default(),

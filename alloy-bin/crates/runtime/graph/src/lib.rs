@@ -15,6 +15,9 @@
 //! | `live.rs` | the life of one component, from its creation to its end |
 //! | `live_debugging.rs` | the data of a component, for watchers |
 //! | `running.rs` | the running graph, and reloads as transactions |
+//! | `reloading.rs` | the way from the files to a transaction |
+//! | `staging.rs`, `snapshot.rs` | staged rollouts; the files at one time, and the last good ones on disk |
+//! | `normal.rs`, `monitor.rs` | compares the components with what was normal, and lists the deviations |
 //! | `stop.rs` | the order in which components stop |
 //! | `watch.rs` | detects changed files |
 //! | `status.rs` | metrics |
@@ -34,11 +37,16 @@ mod load;
 pub mod logging;
 mod make;
 mod modules;
+mod monitor;
 mod node;
+mod normal;
 mod plan;
+mod reloading;
 mod remotecfg;
 mod running;
 mod shown;
+mod snapshot;
+mod staging;
 mod status;
 mod stop;
 mod unfold;
@@ -46,6 +54,8 @@ mod watch;
 
 pub use check::{Checkup, Settings, check};
 pub use left_out::leave_out;
+#[doc(hidden)]
+pub use load::file_hashes;
 pub use make::Host;
 pub use running::{Checked, Graph};
 pub use watch::{Hints, LOOK_EVERY, watch};

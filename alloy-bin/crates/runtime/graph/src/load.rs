@@ -1,6 +1,7 @@
 //! Reads configuration files and parses them. This is the only place that reads configuration from
 //! the disk.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -36,6 +37,18 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Texts> {
         ));
     }
     Ok(texts)
+}
+
+/// Returns the SHA-256 of each text that [`read`] finds, by the name of its file without folders.
+#[doc(hidden)]
+pub fn file_hashes(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    Ok(read(path)?.iter().map(named_hash).collect())
+}
+
+/// Returns the name of a text's file without folders, and its SHA-256.
+pub(super) fn named_hash(text: &(String, Arc<str>)) -> (String, String) {
+    let name = Path::new(&text.0).file_name().unwrap_or_default();
+    (name.to_string_lossy().into_owned(), hash([text]))
 }
 
 /// Returns the display name of each file, and the path from which it is read.

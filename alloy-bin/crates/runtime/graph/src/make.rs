@@ -43,6 +43,16 @@ pub(super) enum Step {
     Reword(Arc<Live>, Given),
 }
 
+impl Step {
+    /// Returns the id of the component if it is new or gets other arguments.
+    pub(super) fn changed(&self) -> Option<Arc<str>> {
+        match self {
+            Step::Start(live) | Step::Apply(live, _) => Some(live.id().clone()),
+            Step::Reword(..) => None,
+        }
+    }
+}
+
 impl Maker<'_> {
     pub(super) fn make(
         &mut self,

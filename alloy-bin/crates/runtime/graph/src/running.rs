@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -20,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_config::syntax::Sources;
 use alloy_config::{Scope, Value, stdlib};
-use alloy_formats::telemetry::Work;
+use alloy_ownership::Ownership;
+use alloy_server::internal::Progress;
 
 use super::check::{Checkup, Original, Parsed, Settings};
 use super::discovery;
@@ -29,8 +31,13 @@ use super::imports::Contents;
 use super::live::{Given, Live, blocking};
 use super::load;
 use super::make::{Host, Maker, Step};
+use super::monitor::{Monitor, Pipelines, READ_EVERY};
 use super::node::{Node, Role};
+use super::normal::Purpose;
+use super::reloading::Trigger;
 use super::remotecfg::{self, Offered};
+use super::snapshot::{Refusal, Snapshot};
+use super::staging::{POLL_EVERY, Staging};
 use super::status::Status;
 use super::stop::{stop_all, stop_order};
 use alloy_component::Registration;
@@ -42,6 +49,8 @@ pub struct Checked {
     contents: Contents,
     world: World,
     checkup: Checkup,
+    /// The refusal that was saved with the configuration.
+    refusal: Option<Refusal>,
 }
 
 /// The values that do not change while the agent runs.
@@ -60,11 +69,43 @@ impl Checked {
         hostname: &str,
     ) -> Result<Self, String> {
         let parsed = Parsed::read(path).map_err(|error| format!("{error:#}"))?;
+        Checked::new(parsed, &Contents::default(), registrations, hostname)
+    }
+
+    /// Does the same as [`Checked::load`] with the last good texts that staged rollouts have saved in `storage`.
+    #[doc(hidden)]
+    pub fn load_saved(
+        path: &Path,
+        registrations: &[Registration],
+        hostname: &str,
+        storage: &Path,
+    ) -> Result<Option<Self>, String> {
+        let saved = Snapshot::read_saved(storage, path).map_err(|error| format!("{error:#}"))?;
+        let Some((snapshot, refusal)) = saved else {
+            return Ok(None);
+        };
+        let contents = Contents::default().with_files(snapshot.imported);
+        let checked = Checked::new(
+            Parsed::new(snapshot.original),
+            &contents,
+            registrations,
+            hostname,
+        )?;
+        checked.settings()?;
+        Ok(Some(Checked { refusal, ..checked }))
+    }
+
+    fn new(
+        parsed: Parsed,
+        known: &Contents,
+        registrations: &[Registration],
+        hostname: &str,
+    ) -> Result<Self, String> {
         let stdlib = Arc::new(stdlib(hostname));
-        let (checkup, contents) = parsed.check(registrations, &stdlib, &Contents::default());
+        let (checkup, contents) = parsed.check(registrations, &stdlib, known);
         checkup.result()?;
         let world = World {
-            path: path.to_owned(),
+            path: parsed.original.path.clone(),
             registrations: registrations.to_vec(),
             stdlib,
         };
@@ -73,6 +114,7 @@ impl Checked {
             contents,
             world,
             checkup,
+            refusal: None,
         })
     }
 
@@ -93,12 +135,14 @@ impl Checked {
             contents,
             world,
             checkup,
+            refusal,
         } = self;
         // The log starts only after the check.
         checkup.tell_warnings();
         let (requests, asked) = mpsc::channel(1);
         let inner = Inner {
             world,
+            monitor: Mutex::new(Monitor::new(host.ownership.clone())),
             host,
             settings: Box::new(settings),
             changes: Arc::default(),
@@ -110,30 +154,34 @@ impl Checked {
             inner: Arc::new(inner),
             requests,
             asked: Mutex::new(Some(asked)),
+            refusal,
+            staging: Mutex::default(),
         };
-        graph
-            .inner
-            .status
-            .attempted(contents.files(&parsed.original));
+        graph.inner.status.attempted(&parsed.original, &contents);
         let (first, _) = graph.inner.clone().make(Arc::new(parsed), contents).await?;
         graph.inner.status.succeeded(first.hash());
+        graph.inner.status.decided();
         // New components start only when the graph runs.
         graph.inner.adopt(first);
         Ok(graph)
     }
 }
 
-/// The channel on which the sender of a reload request gets the result.
-type Request = oneshot::Sender<Result<(), String>>;
+/// A request to reload, with the channel on which its sender gets the result.
+type Request = (Trigger, oneshot::Sender<Result<String, String>>);
 
 /// The components and their references.
 pub struct Graph {
     inner: Arc<Inner>,
     requests: mpsc::Sender<Request>,
     asked: Mutex<Option<mpsc::Receiver<Request>>>,
+    /// The refusal that was saved with the first configuration.
+    refusal: Option<Refusal>,
+    /// Set from [`Graph::stage_rollouts`] until the graph runs.
+    staging: Mutex<Option<Staging>>,
 }
 
-struct Inner {
+pub(super) struct Inner {
     world: World,
     host: Host,
     settings: Box<dyn Fn(Settings) + Send + Sync>,
@@ -142,6 +190,7 @@ struct Inner {
     /// The tasks that fetch imported modules periodically.
     pollers: Mutex<JoinSet<()>>,
     status: Status,
+    monitor: Mutex<Monitor>,
 }
 
 /// A configuration with the nodes that were created from it.
@@ -167,6 +216,18 @@ impl State {
 }
 
 impl Graph {
+    /// Makes changes of the files take effect in staged rollouts. Call it before [`Graph::run`]. `trial_time` replaces
+    /// the usual length of a trial.
+    #[doc(hidden)]
+    pub fn stage_rollouts(&self, trial_time: Option<Duration>) {
+        let me = self.inner.host.ownership.me();
+        let staging = |good| Staging::new(&me, good, self.refusal.clone(), trial_time);
+        *self
+            .staging
+            .lock()
+            .expect("no code panics while holding it") = self.inner.snapshot().map(staging);
+    }
+
     /// Runs all components until `stop`, then stops each one after those that send to it. It can be
     /// called only once.
     pub async fn run(&self, stop: CancellationToken) {
@@ -176,6 +237,12 @@ impl Graph {
             .expect("no code panics while holding it")
             .take();
         let mut asked = asked.expect("a graph runs once");
+        let mut staging = self
+            .staging
+            .lock()
+            .expect("no code panics while holding it")
+            .take();
+        self.inner.observe();
         self.inner
             .live_components()
             .iter()
@@ -187,6 +254,15 @@ impl Graph {
             .ownership
             .announce_configuration(&self.hash())
             .await;
+        if staging.is_some() {
+            // The files may be newer than the saved configuration. The graph logs the result.
+            let _ = self.inner.reload(Trigger::Noticed, staging.as_mut()).await;
+            self.inner.status.decided();
+        } else {
+            let storage = self.inner.host.storage.clone();
+            blocking(move || Snapshot::remove_saved(&storage)).await;
+        }
+        let (mut read_at, mut poll_at) = (Instant::now() + READ_EVERY, Instant::now());
         loop {
             // Between two steps, every change of exports is either applied or still among the news.
             let is_discovering = discovery::report(
@@ -198,7 +274,22 @@ impl Graph {
                 () = stop.cancelled() => break,
                 () = tokio::time::sleep(discovery::CHECK_INTERVAL), if is_discovering => {}
                 news = self.inner.changes.next() => self.inner.handle_news(news).await,
-                Some(answer) = asked.recv() => drop(answer.send(self.inner.reload().await)),
+                Some((trigger, answer)) = asked.recv() => {
+                    let result = self.inner.reload(trigger, staging.as_mut()).await;
+                    self.inner.status.decided();
+                    drop(answer.send(result));
+                }
+                () = tokio::time::sleep_until(read_at) => {
+                    self.inner.observe();
+                    read_at = Instant::now() + READ_EVERY;
+                }
+                () = tokio::time::sleep_until(poll_at), if staging.as_ref().is_some_and(Staging::is_busy) => {
+                    if let Some(staging) = &mut staging {
+                        // The graph logs a version that cannot be loaded.
+                        let _ = staging.step(&self.inner).await;
+                    }
+                    poll_at = Instant::now() + POLL_EVERY;
+                }
             }
         }
         self.inner
@@ -213,8 +304,13 @@ impl Graph {
     /// Reads the configuration again. Either the whole new configuration takes effect, or the old
     /// one stays and the error contains the reason.
     pub async fn reload(&self) -> Result<(), String> {
+        self.request(Trigger::Asked).await.map(drop)
+    }
+
+    /// Does the same as [`Graph::reload`], and returns the result in a sentence.
+    pub(super) async fn request(&self, trigger: Trigger) -> Result<String, String> {
         let (answer, answered) = oneshot::channel();
-        let is_asked = self.requests.send(answer).await.is_ok();
+        let is_asked = self.requests.send((trigger, answer)).await.is_ok();
         match answered.await {
             Ok(result) if is_asked => result,
             _ => Err("the agent is stopping".to_owned()),
@@ -239,6 +335,14 @@ impl Graph {
         &self.inner.status
     }
 
+    /// Returns the state that `alloy doctor` waits for and compares between members.
+    pub(super) fn progress(&self) -> Progress {
+        let pipelines = self.inner.pipelines();
+        let mut progress = self.inner.monitor().progress(&pipelines);
+        self.inner.status.add_to(&mut progress);
+        progress
+    }
+
     /// Calls `look` with the running state.
     pub(super) fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.inner.state())
@@ -257,61 +361,23 @@ impl Graph {
 }
 
 impl Inner {
-    /// Runs the whole transaction, from reading the files to stopping the removed components.
-    async fn reload(self: &Arc<Self>) -> Result<(), String> {
-        let _evaluating = self.status.evaluating();
-        let mut work = Work::begin("reload");
-        let result = self.try_reload().await;
-        work.set("alloy.config.sha256", self.status.hash());
-        match &result {
-            Ok(()) => tracing::info!(sha256 = self.status.hash(), "the configuration is loaded"),
-            Err(error) => {
-                work.failed(error);
-                self.status.failed(error);
-                tracing::error!(
-                    problem = false,
-                    error,
-                    "the configuration cannot be loaded; the old one goes on"
-                );
-            }
-        }
-        result
-    }
-
-    async fn try_reload(self: &Arc<Self>) -> Result<(), String> {
-        let (inner, known) = (self.clone(), self.state().contents.clone());
-        let checked = blocking(move || {
-            let World {
-                path,
-                registrations,
-                stdlib,
-            } = &inner.world;
-            let parsed = Parsed::read(path).map_err(|error| format!("{error:#}"))?;
-            let (checkup, contents) = parsed.check(registrations, stdlib, &known);
-            inner.status.attempted(contents.files(&parsed.original));
-            checkup.result()?;
-            checkup.tell_warnings();
-            let settings = parsed.agent_settings(stdlib)?;
-            Ok::<_, String>((Arc::new(parsed), contents, settings))
-        });
-        let (parsed, contents, settings) = checked.await?;
-        self.turn_to(parsed, contents).await?;
-        (self.settings)(settings);
-        Ok(())
-    }
-
     /// Replaces the running configuration by this one, and announces it to the other members.
-    async fn turn_to(
+    pub(super) async fn turn_to(
         self: &Arc<Self>,
         parsed: Arc<Parsed>,
         contents: Contents,
+        purpose: Purpose,
     ) -> Result<(), String> {
         let offered = Offered::of(&self.state().nodes);
-        let result = self.try_turn_to(parsed.clone(), contents.clone()).await;
+        let result = self
+            .try_turn_to(parsed.clone(), contents.clone(), purpose)
+            .await;
         match &result {
             Ok(()) => remotecfg::accept(&self.state().nodes),
             // A wrong configuration from a server must not keep other changes from taking effect.
-            Err(error) if offered.refuse(error) => return self.try_turn_to(parsed, contents).await,
+            Err(error) if offered.refuse(error) => {
+                return self.try_turn_to(parsed, contents, purpose).await;
+            }
             Err(_) => {}
         }
         result
@@ -321,10 +387,32 @@ impl Inner {
         self: &Arc<Self>,
         parsed: Arc<Parsed>,
         contents: Contents,
+        purpose: Purpose,
     ) -> Result<(), String> {
         let (next, steps) = self.clone().make(parsed, contents).await?;
         let hash = next.hash();
+        let is_new = hash != self.status.hash();
+        let changed: BTreeSet<Arc<str>> = steps.iter().filter_map(Step::changed).collect();
+        if is_new {
+            self.observe();
+        }
         self.commit(next, steps).await?;
+        if is_new {
+            let version = self
+                .snapshot()
+                .map(|files| files.version())
+                .unwrap_or_default();
+            let detail = format!("version {version}");
+            self.host
+                .ownership
+                .note_change("info", "a configuration is loaded", detail);
+            let pipelines = self.pipelines();
+            self.monitor()
+                .handle_reload(&pipelines, version, purpose, &changed);
+        } else if purpose == Purpose::Intended {
+            let pipelines = self.pipelines();
+            self.monitor().forget(&pipelines);
+        }
         self.host.ownership.announce_configuration(&hash).await;
         self.status.succeeded(hash);
         Ok(())
@@ -485,7 +573,7 @@ impl Inner {
             .for_each(|(id, texts)| contents.replace(&id, texts));
         let Some(original) = original else { return };
         let parsed = blocking(move || Arc::new(Parsed::new(original))).await;
-        if let Err(error) = self.turn_to(parsed, contents).await {
+        if let Err(error) = self.turn_to(parsed, contents, Purpose::Change).await {
             tracing::error!(
                 problem = false,
                 error,
@@ -583,6 +671,59 @@ impl Inner {
             }
         }
         shape
+    }
+
+    fn observe(&self) {
+        let pipelines = self.pipelines();
+        self.monitor().observe(&pipelines);
+    }
+
+    fn pipelines(&self) -> Pipelines {
+        Pipelines::of(&self.state().nodes)
+    }
+
+    /// Returns the files of the running configuration.
+    pub(super) fn snapshot(&self) -> Option<Snapshot> {
+        let state = self.state();
+        Some(Snapshot::of(state.original.as_ref()?, &state.contents))
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        self.state().contents.clone()
+    }
+
+    pub(super) fn apply_settings(&self, settings: Settings) {
+        (self.settings)(settings);
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.world.path
+    }
+
+    pub(super) fn registrations(&self) -> &[Registration] {
+        &self.world.registrations
+    }
+
+    pub(super) fn stdlib(&self) -> &Arc<Scope> {
+        &self.world.stdlib
+    }
+
+    pub(super) fn storage(&self) -> &Path {
+        &self.host.storage
+    }
+
+    pub(super) fn ownership(&self) -> &Ownership {
+        &self.host.ownership
+    }
+
+    pub(super) fn status(&self) -> &Status {
+        &self.status
+    }
+
+    pub(super) fn monitor(&self) -> MutexGuard<'_, Monitor> {
+        self.monitor
+            .lock()
+            .expect("no code panics while holding it")
     }
 
     fn live_components(&self) -> Vec<Arc<Live>> {

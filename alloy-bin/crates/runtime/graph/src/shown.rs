@@ -69,6 +69,10 @@ impl alloy_server::Components for Graph {
         self.status().refused()
     }
 
+    fn progress(&self) -> alloy_server::internal::Progress {
+        Graph::progress(self)
+    }
+
     fn relabeled(
         &self,
         id: &str,
@@ -165,7 +169,7 @@ fn component(
 }
 
 /// Returns the components that a node refers to, directly or through nodes that are not components.
-fn references(nodes: &[Node], index: usize) -> BTreeSet<usize> {
+pub(super) fn references(nodes: &[Node], index: usize) -> BTreeSet<usize> {
     let mut found = BTreeSet::new();
     let mut open: Vec<usize> = nodes[index].needs.iter().map(|(_, need)| *need).collect();
     let mut seen = BTreeSet::new();

@@ -3,14 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 
 use alloy_formats::telemetry::{Collect, Histogram, Page, metrics, write_metrics};
 
+use alloy_ownership::internal::{Stage, Status as RolloutStatus};
+use alloy_server::internal::Progress;
+
+use super::check::Original;
+use super::imports::Contents;
+use super::load;
+use super::reloading::Trigger;
 use super::running::Graph;
+use super::snapshot::Snapshot;
 
 metrics! {
     /// The results of loading configurations.
@@ -37,10 +45,15 @@ struct Last {
     /// SHA-256 of the running configuration.
     hash: String,
     is_success: bool,
+    /// True between the reading of the files and the result.
+    is_undecided: bool,
     /// The errors of the last load, if it failed.
     errors: Option<String>,
     success: Duration,
     files: BTreeMap<PathBuf, String>,
+    /// The name without folders, and the SHA-256, of each text that was read last.
+    texts: Vec<(String, String)>,
+    rollout: Option<RolloutStatus>,
 }
 
 impl Default for Status {
@@ -58,8 +71,38 @@ impl Default for Status {
 
 impl Status {
     /// Notes that a configuration was read from these files.
-    pub(super) fn attempted(&self, files: BTreeMap<PathBuf, String>) {
-        self.lock().files = files;
+    pub(super) fn attempted(&self, original: &Arc<Original>, contents: &Contents) {
+        let texts = Snapshot::of(original, contents)
+            .texts()
+            .map(load::named_hash)
+            .collect();
+        let files = contents.files(original);
+        let mut last = self.lock();
+        (last.files, last.texts, last.is_undecided) = (files, texts, true);
+    }
+
+    /// Notes that the files that were read last are loaded, refused, or in a rollout.
+    pub(super) fn decided(&self) {
+        self.lock().is_undecided = false;
+    }
+
+    /// Notes that the files are valid, although they are not loaded yet.
+    pub(super) fn checked(&self) {
+        let mut last = self.lock();
+        (last.is_success, last.errors) = (true, None);
+    }
+
+    pub(super) fn set_rollout(&self, rollout: Option<RolloutStatus>) {
+        self.lock().rollout = rollout;
+    }
+
+    /// Adds the state of the configuration.
+    pub(super) fn add_to(&self, progress: &mut Progress) {
+        let last = self.lock();
+        let stage = last.rollout.as_ref().map(|rollout| rollout.stage);
+        progress.files.clone_from(&last.texts);
+        progress.is_loading = last.is_undecided || stage.is_some_and(Stage::is_open);
+        progress.has_refused = last.errors.is_some() || stage == Some(Stage::Refused);
     }
 
     pub(super) fn succeeded(&self, hash: String) {
@@ -134,11 +177,19 @@ impl Collect for Graph {
             .filter(|live| live.context.health.trouble().is_some())
             .count();
         let last = self.status().lock();
+        let rollout = last.rollout.as_ref();
+        let is_refused = rollout.is_some_and(|rollout| rollout.stage == Stage::Refused);
+        if let Some(rollout) = rollout {
+            write_metrics! { page,
+                /// The stage of the newest configuration in a staged rollout, with the reason if it is refused.
+                gauge("alloy_config_rollout_info", stage = rollout.stage.name(), version = &*rollout.version, reason = &*rollout.reason) = 1.0,
+            }
+        }
         write_metrics! { page,
             /// Hash of the currently active config file.
             gauge("alloy_config_hash", sha256 = &*last.hash, cluster_name = self.cluster_name()) = 1.0,
             /// Config loaded successfully.
-            gauge("alloy_config_last_load_successful") = last.is_success,
+            gauge("alloy_config_last_load_successful") = last.is_success && !is_refused,
             /// Timestamp of the last successful configuration load.
             gauge("alloy_config_last_load_success_timestamp_seconds") = last.success,
             /// Number of running components by health.
@@ -154,5 +205,10 @@ impl Collect for Graph {
 impl alloy_server::Reload for Graph {
     async fn reload(&self) -> Result<(), String> {
         Graph::reload(self).await
+    }
+
+    async fn reload_or_force(&self, version: Option<String>) -> Result<String, String> {
+        self.request(version.map_or(Trigger::Asked, Trigger::Forced))
+            .await
     }
 }

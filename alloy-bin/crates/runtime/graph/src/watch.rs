@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::load;
+use super::reloading::Trigger;
 use super::running::Graph;
 use alloy_component::files::FolderNotices;
 use alloy_system::{Fault, set_fault};
@@ -44,7 +45,7 @@ pub async fn watch(graph: &Graph, look_every: Duration, hints: Hints) {
             // Another reload may have loaded these files in between.
             if look(&files).await.as_ref() == Some(&found) && graph.files() != found {
                 // The graph logs the result.
-                let _ = graph.reload().await;
+                let _ = graph.request(Trigger::Noticed).await;
             }
             continue;
         }

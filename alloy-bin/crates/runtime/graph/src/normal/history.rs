@@ -1,0 +1,335 @@
+//! The past of one component: its shares and sizes, and the rules that make findings of their deviations.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use alloy_system::internal::Attempts;
+
+use super::finding::{
+    FLOW_STOPPED, Finding, NO_TARGETS, SERIES_GONE, SERIES_MULTIPLY, STAGE_FAILS, STREAMS_MULTIPLY,
+    TARGETS_GONE,
+};
+use super::level::{Levels, Outlier};
+use super::share::Share;
+use super::{Effect, Measure, Reading, Reload, Role, WINDOW_MIN};
+
+/// The time in a window beyond the interval, for the duration of scrapes.
+const SCRAPE_TIME: Duration = Duration::from_secs(5);
+/// The longest window. Scrapes with a longer interval may not be seen in a trial.
+const WINDOW_MAX: Duration = Duration::from_secs(305);
+/// The time for which a component has to be unhealthy before its trial fails. A start may fail once.
+const TROUBLE_TIME: Duration = Duration::from_secs(10);
+/// The least number of lines of which none has succeeded, before this is listed.
+const FAILURES_MIN: u64 = 20;
+/// The least growth of a target's series that is listed, and the least that is a warning. A program that has just
+/// started may add a few thousand.
+const SERIES_RISE_MIN: f32 = 1000.0;
+const SERIES_RISE_WARNING: u64 = 10_000;
+/// The least growth of streams that is listed, and the number of streams that each file may have in addition.
+const STREAMS_RISE_MIN: usize = 1000;
+const STREAMS_PER_ORIGIN: usize = 10;
+/// The least number of targets, or of series of a target, whose collapse is listed although no reload came before.
+const FALL_FROM_MIN: u64 = 20;
+
+/// The past of one component.
+pub(super) struct History {
+    last: Reading,
+    window_began: Instant,
+    /// True if a window has ended since the start or the last reload.
+    has_observed: bool,
+    had_data_at: Option<Instant>,
+    /// The number of origins in the last window in which items passed as usual.
+    normal_origins: Option<usize>,
+    shares: BTreeMap<Measure, Share>,
+    keys: Levels,
+    series: Levels,
+    streams: Levels,
+    trial: Option<Trial>,
+}
+
+/// The state of a component that the last reload has affected.
+struct Trial {
+    effect: Effect,
+    had_trouble: bool,
+    trouble_since: Option<Instant>,
+    delivered_before: u64,
+}
+
+impl History {
+    /// Creates the past of a component. Its attempts before this reading are ignored.
+    pub(super) fn new(now: Instant, reading: &Reading) -> Self {
+        let mut shares = BTreeMap::new();
+        for (measure, attempts) in &reading.attempts {
+            shares.insert(measure.clone(), Share::new(measure, *attempts));
+        }
+        History {
+            last: Reading::default(),
+            window_began: now,
+            has_observed: false,
+            had_data_at: None,
+            normal_origins: None,
+            shares,
+            keys: Levels::default(),
+            series: Levels::default(),
+            streams: Levels::of_one(),
+            trial: None,
+        }
+    }
+
+    pub(super) fn handle_reading(&mut self, now: Instant, reading: Reading) {
+        if reading.taken > self.last.taken {
+            self.had_data_at = Some(now);
+        }
+        self.last = reading;
+        let has_trouble = self.new_trouble().is_some();
+        if let Some(trial) = &mut self.trial {
+            trial.trouble_since = has_trouble.then(|| trial.trouble_since.unwrap_or(now));
+        }
+        if now.duration_since(self.window_began) >= self.window() {
+            self.close_shares(now, self.last.interval.is_some());
+            self.close_levels(now);
+            (self.window_began, self.has_observed) = (now, true);
+        }
+    }
+
+    /// Handles a reload. `suspect` is `None` for one that cannot break anything.
+    pub(super) fn handle_reload(
+        &mut self,
+        now: Instant,
+        suspect: Option<&Arc<Reload>>,
+        reading: Reading,
+    ) {
+        self.trial = None;
+        if reading.effect != Effect::None {
+            // A part of a window has only some of the targets.
+            self.close_shares(now, false);
+            for share in self.shares.values_mut() {
+                share.handle_reload(suspect);
+            }
+            // A new component has no past that the reload could have changed.
+            let known = suspect.filter(|_| self.had_data_at.is_some());
+            let keys = self.last.keys.map(|keys| keys as u64);
+            self.keys.handle_reload(suspect, &[(0, keys)]);
+            self.series.handle_reload(suspect, &self.last.targets);
+            self.streams
+                .handle_reload(known, &[(0, Some(self.last.streams as u64))]);
+            self.trial = suspect.map(|_| Trial {
+                effect: reading.effect,
+                had_trouble: self.last.trouble.is_some() || self.last.delay.is_some(),
+                trouble_since: None,
+                delivered_before: reading.delivered,
+            });
+            (self.window_began, self.has_observed) = (now, false);
+        }
+        self.last = reading;
+    }
+
+    pub(super) fn last(&self) -> &Reading {
+        &self.last
+    }
+
+    pub(super) fn has_observed(&self) -> bool {
+        self.has_observed
+    }
+
+    /// True if the component has taken items in the last three windows.
+    pub(super) fn has_data(&self, now: Instant) -> bool {
+        self.had_data_at
+            .is_some_and(|at| now.duration_since(at) < 3 * self.window())
+    }
+
+    /// Returns the length of a window if the last reload has affected the component, and otherwise zero.
+    pub(super) fn affected_window(&self) -> Duration {
+        self.trial
+            .as_ref()
+            .map_or(Duration::ZERO, |_| self.window())
+    }
+
+    /// True if the component may still fail its trial: it has just become unhealthy, or has not delivered yet.
+    pub(super) fn is_open(&self) -> bool {
+        self.trial.as_ref().is_some_and(|trial| {
+            let has_not_delivered = trial.effect == Effect::Direct
+                && self.last.waiting > 0
+                && self.last.delivered == trial.delivered_before;
+            trial.trouble_since.is_some() || has_not_delivered && !trial.had_trouble
+        })
+    }
+
+    /// Returns a reason to fail the trial that is no finding, because the list of problems has its own entry for it.
+    pub(super) fn failure(&self, now: Instant) -> Option<String> {
+        let trial = self.trial.as_ref()?;
+        let has_lasted = |since: Instant| now.duration_since(since) >= TROUBLE_TIME;
+        if trial.trouble_since.is_some_and(has_lasted) {
+            return self.new_trouble().cloned();
+        }
+        for (measure, what) in [
+            (Measure::Kept, "items are not lost"),
+            (Measure::Scrapes, "scrapes succeed"),
+        ] {
+            let share = self.shares.get(&measure);
+            let blamed = share.filter(|share| share.suspect().is_some());
+            if let Some((low, percent)) = blamed.and_then(Share::collapsed) {
+                return Some(figures(low, what, percent));
+            }
+        }
+        let lost = self.shares.get(&Measure::Kept)?.never_succeeds()?;
+        let is_new_sink = trial.effect == Effect::Direct && self.last.role == Role::Sink;
+        is_new_sink.then(|| format!("all {lost} items are lost"))
+    }
+
+    pub(super) fn add_findings(&self, findings: &mut Vec<Finding>) {
+        for (measure, share) in &self.shares {
+            findings.extend(match measure {
+                Measure::Passed => self.stopped_flow(share),
+                Measure::Stage(name) => self.failing_stage(name, share),
+                Measure::Kept | Measure::Scrapes => None,
+            });
+        }
+        findings.extend(self.fallen_keys());
+        findings.extend(self.fallen_series());
+        findings.extend(self.risen_series());
+        findings.extend(self.risen_streams());
+    }
+
+    fn stopped_flow(&self, share: &Share) -> Option<Finding> {
+        let Reading { id, interval, .. } = &self.last;
+        // An empty `forward_to` has its own entry.
+        if !self.last.is_connected {
+            return None;
+        }
+        // Lines may all be unwanted for a night. The same targets bring the same samples at any time.
+        let is_constant = interval.is_some() && !self.last.is_shared;
+        let (text, is_fault) = if let Some((low, percent)) = share.collapsed() {
+            let text = figures(low, "items are passed on", percent);
+            (text, self.normal_origins == self.last.origins)
+        } else {
+            let least = if is_constant { 1 } else { FAILURES_MIN };
+            let tried = share.never_succeeds().filter(|tried| *tried >= least)?;
+            let text = format!("0 of {tried} items are passed on");
+            (text, self.last.leads_to_idle_sinks)
+        };
+        let cause = share.collapsed().and(share.suspect());
+        let mut finding = Finding::new(id, FLOW_STOPPED, text).after(cause);
+        if is_constant && is_fault {
+            finding.warn();
+        }
+        Some(finding)
+    }
+
+    fn failing_stage(&self, name: &str, share: &Share) -> Option<Finding> {
+        let what = format!("lines are parsed by {name}");
+        let text = match share.collapsed() {
+            Some((low, percent)) => figures(low, &what, percent),
+            None => {
+                let tried = share.never_succeeds()?;
+                (tried >= FAILURES_MIN).then(|| format!("0 of {tried} {what}"))?
+            }
+        };
+        let cause = share.collapsed().and(share.suspect());
+        Some(Finding::new(&self.last.id, STAGE_FAILS, text).after(cause))
+    }
+
+    fn fallen_keys(&self) -> Option<Finding> {
+        let Outlier { size, normal, .. } = self.keys.fallen.worst?;
+        let cause = self.keys.fallen.blame.suspect();
+        let fault = if size == 0 { NO_TARGETS } else { TARGETS_GONE };
+        let text = format!("{size} targets or files, normally {normal}");
+        (cause.is_some() || normal >= FALL_FROM_MIN)
+            .then(|| Finding::new(&self.last.id, fault, text).after(cause))
+    }
+
+    fn fallen_series(&self) -> Option<Finding> {
+        let fallen = &self.series.fallen;
+        let worst = fallen.worst?;
+        // One of many targets may have restarted by chance.
+        let is_general = 2 * fallen.count > self.series.count();
+        let cause = fallen.blame.suspect().filter(|_| is_general);
+        (cause.is_some() || worst.normal >= FALL_FROM_MIN).then(|| {
+            self.of_target(SERIES_GONE, worst, fallen.count)
+                .after(cause)
+        })
+    }
+
+    fn risen_series(&self) -> Option<Finding> {
+        let risen = &self.series.risen;
+        let worst = risen.worst?;
+        let mut finding = self.of_target(SERIES_MULTIPLY, worst, risen.count);
+        if worst.size >= worst.normal + SERIES_RISE_WARNING {
+            finding = finding.after(risen.blame.suspect());
+            finding.warn();
+        }
+        Some(finding)
+    }
+
+    fn risen_streams(&self) -> Option<Finding> {
+        let risen = &self.streams.risen;
+        let Outlier { size, normal, .. } = risen.worst?;
+        let text = format!("{size} streams, normally {normal}");
+        let mut finding =
+            Finding::new(&self.last.id, STREAMS_MULTIPLY, text).after(risen.blame.suspect());
+        // Senders that push may have any number of streams.
+        if self.last.origins.is_some() {
+            finding.warn();
+        }
+        Some(finding)
+    }
+
+    fn of_target(&self, fault: alloy_system::Fault, worst: Outlier, count: usize) -> Finding {
+        let mut text = format!("{} series, normally {}", worst.size, worst.normal);
+        if count > 1 {
+            text += &format!(", and {} more such targets", count - 1);
+        }
+        let mut finding = Finding::new(&self.last.id, fault, text);
+        finding.target = Some(worst.key);
+        finding
+    }
+
+    /// Returns a trouble that began after the reload. The outage of an endpoint counts only if its sink has changed.
+    fn new_trouble(&self) -> Option<&String> {
+        let trial = self.trial.as_ref().filter(|trial| !trial.had_trouble)?;
+        let delay = self.last.delay.as_ref();
+        let delay = delay.filter(|_| trial.effect == Effect::Direct);
+        self.last.trouble.as_ref().or(delay)
+    }
+
+    fn window(&self) -> Duration {
+        let interval = self.last.interval.unwrap_or_default();
+        (interval + SCRAPE_TIME).clamp(WINDOW_MIN, WINDOW_MAX)
+    }
+
+    fn close_shares(&mut self, now: Instant, is_periodic: bool) {
+        for (measure, attempts) in &self.last.attempts {
+            let share = self
+                .shares
+                .entry(measure.clone())
+                .or_insert_with(|| Share::new(measure, Attempts::default()));
+            share.close_window(now, *attempts, is_periodic && *measure != Measure::Kept);
+            if *measure == Measure::Passed && share.collapsed().is_none() {
+                self.normal_origins = self.last.origins;
+            }
+        }
+        let attempts = &self.last.attempts;
+        self.shares
+            .retain(|measure, _| attempts.iter().any(|(known, _)| known == measure));
+    }
+
+    fn close_levels(&mut self, now: Instant) {
+        let keys = self.last.keys.map(|keys| keys as u64);
+        self.keys.close_window(now, &[(0, keys)], f32::INFINITY);
+        self.series
+            .close_window(now, &self.last.targets, SERIES_RISE_MIN);
+        let least_rise = STREAMS_RISE_MIN + STREAMS_PER_ORIGIN * self.last.origins.unwrap_or(0);
+        let streams = Some(self.last.streams as u64).filter(|streams| *streams > 0);
+        self.streams
+            .close_window(now, &[(0, streams)], least_rise as f32);
+    }
+}
+
+fn figures(low: Attempts, what: &str, normal_percent: f64) -> String {
+    let decimals = if normal_percent < 1.0 { 2 } else { 0 };
+    format!(
+        "{} of {} {what}, normally {normal_percent:.decimals$} %",
+        low.succeeded, low.tried
+    )
+}

@@ -1,0 +1,138 @@
+//! The files of a configuration at one time, and the file in which the last good ones are saved.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use alloy_system::storage;
+
+use super::check::Original;
+use super::imports::{Contents, Files};
+use super::load::{self, Texts};
+
+/// The file in the storage folder.
+const FILE: &str = "last-good-configuration.json";
+/// The number of hexadecimal digits of a version.
+pub(super) const VERSION_DIGITS: usize = 12;
+
+/// The texts of a configuration and of the files that it imports. Modules from the network are not among them.
+pub(super) struct Snapshot {
+    pub(super) original: Arc<Original>,
+    pub(super) imported: Arc<Files>,
+}
+
+/// A version that has failed its trial, and the reason.
+pub(super) type Refusal = (String, String);
+
+impl Snapshot {
+    pub(super) fn of(original: &Arc<Original>, contents: &Contents) -> Self {
+        Snapshot {
+            original: original.clone(),
+            imported: Arc::new(contents.imported_files()),
+        }
+    }
+
+    /// Returns the beginning of the SHA-256 of all texts.
+    pub(super) fn version(&self) -> String {
+        let mut hash = load::hash(self.texts());
+        hash.truncate(VERSION_DIGITS);
+        hash
+    }
+
+    /// Returns each text with the name of its file.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &(String, Arc<str>)> {
+        let imported = self.imported.values().flat_map(|texts| texts.iter());
+        self.original.texts.iter().chain(imported)
+    }
+
+    /// Returns a file that is empty here, and was not in `earlier`.
+    pub(super) fn emptied_since(&self, earlier: &Snapshot) -> Option<&str> {
+        let had_content = |name: &str| {
+            let mut texts = earlier.texts();
+            texts.any(|(known, text)| known == name && !is_blank(text))
+        };
+        self.texts()
+            .find(|(name, text)| is_blank(text) && had_content(name))
+            .map(|(name, _)| name.as_str())
+    }
+
+    /// Saves the snapshot as the last good one, with the refusal of a newer version. Blocks.
+    pub(super) fn save(&self, storage: &Path, refusal: Option<&Refusal>) -> io::Result<()> {
+        let imported = self.imported.iter();
+        let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
+        let saved = json!({
+            "path": self.original.path.to_string_lossy(),
+            "texts": encode(&self.original.texts),
+            "imported": imported.collect::<BTreeMap<_, _>>(),
+            "refusal": refusal,
+        });
+        storage::replace(&storage.join(FILE), |file| {
+            file.write_all(saved.to_string().as_bytes())
+        })
+    }
+
+    /// Reads the last good snapshot of the configuration at `path`, if there is one. Blocks.
+    pub(super) fn read_saved(
+        storage: &Path,
+        path: &Path,
+    ) -> anyhow::Result<Option<(Snapshot, Option<Refusal>)>> {
+        let file = storage.join(FILE);
+        let of = || format!("cannot read {}", file.display());
+        let bytes = match std::fs::read(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(of)?,
+        };
+        let saved: Value = serde_json::from_slice(&bytes).with_context(of)?;
+        if saved["path"] != *path.to_string_lossy() {
+            return Ok(None);
+        }
+        let mut imported = Files::new();
+        for (path, texts) in saved["imported"].as_object().with_context(of)? {
+            imported.insert(
+                PathBuf::from(path),
+                Arc::new(decode(texts).with_context(of)?),
+            );
+        }
+        let original = Original {
+            path: path.to_owned(),
+            texts: decode(&saved["texts"]).with_context(of)?,
+        };
+        let snapshot = Snapshot {
+            original: Arc::new(original),
+            imported: Arc::new(imported),
+        };
+        let refusal = pair(&saved["refusal"]);
+        let refusal = refusal.map(|(version, reason)| (version.to_owned(), reason.to_owned()));
+        Ok(Some((snapshot, refusal)))
+    }
+
+    /// Removes the saved snapshot, so that a later start with staged rollouts does not return to an old one. Blocks.
+    pub(super) fn remove_saved(storage: &Path) {
+        // Usually there is none.
+        let _ = std::fs::remove_file(storage.join(FILE));
+    }
+}
+
+fn is_blank(text: &str) -> bool {
+    text.trim_start_matches('\u{feff}').trim().is_empty()
+}
+
+fn encode(texts: &Texts) -> Value {
+    texts
+        .iter()
+        .map(|(name, text)| json!([name, &**text]))
+        .collect()
+}
+
+fn decode(texts: &Value) -> Option<Texts> {
+    let decode_one = |one| pair(one).map(|(name, text)| (name.to_owned(), text.into()));
+    texts.as_array()?.iter().map(decode_one).collect()
+}
+
+fn pair(value: &Value) -> Option<(&str, &str)> {
+    value[0].as_str().zip(value[1].as_str())
+}
