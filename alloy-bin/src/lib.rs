@@ -29,6 +29,7 @@ pub mod cli;
 pub mod run;
 pub mod service_manager;
 
+mod first_configuration;
 pub mod tools;
 mod zones;
 

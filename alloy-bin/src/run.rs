@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::advertise;
 use crate::cli::{MoreFlags, RunFlags};
-use crate::components::registrations;
-use crate::graph::{Checked, Hints, Host, LOOK_EVERY, Settings, watch};
+use crate::first_configuration::FirstConfiguration;
+use crate::graph::{Hints, Host, LOOK_EVERY, Settings, watch};
 use crate::http_client;
 use crate::logging::Logs;
 use crate::open_files;
@@ -27,7 +27,7 @@ use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
 use crate::telemetry::{Collect, Page};
-use alloy_system::{report_panics, spawn, supervise};
+use alloy_system::{Fault, report_panics, set_fault, spawn, supervise};
 
 /// The maximum time that a leaving agent waits for other members to claim its keys. After it, the
 /// agent stops anyway.
@@ -42,6 +42,15 @@ const SAVE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The interval at which suppressed log lines are reported.
 const REPEATS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The type of a tmpfs in the answer of `statfs`.
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+
+const IN_MEMORY: Fault = Fault::notice(
+    "Storage in memory",
+    "--storage.path is on a tmpfs, so undelivered data takes memory, and a restart of the machine loses it",
+    "Put the folder on a disk, unless this is intended.",
+);
 
 /// Runs the agent until it is asked to stop.
 pub fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
@@ -68,13 +77,19 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     // 1. Check everything that can be checked without changing anything.
     flags.left_out.apply();
     let hostname = hostname();
-    let checked =
-        Checked::load(&flags.config, &registrations(), &hostname).map_err(anyhow::Error::msg)?;
+    let previous = more
+        .previous_storage
+        .as_ref()
+        .filter(|folder| storage::was_used(folder));
+    if let Some(previous) = previous {
+        flags.storage.clone_from(previous);
+    }
+    let first = FirstConfiguration::load(&flags, &more, &hostname)?;
     let Settings {
         logging,
         http,
         live_debugging,
-    } = checked.settings().map_err(anyhow::Error::msg)?;
+    } = first.settings()?;
     let logs = Arc::new(Logs::start(&logging)?);
     report_panics();
     open_files::raise_limit();
@@ -92,16 +107,15 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     };
     let listener = Listener::bind(&flags.listen).await.with_context(of)?;
     let address = listener.address()?;
-    if let Some(previous) = more
-        .previous_storage
-        .as_ref()
-        .filter(|folder| storage::was_used(folder))
-    {
+    if let Some(previous) = previous {
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
-        flags.storage.clone_from(previous);
     }
     let _locked = storage::open(&flags.storage)?;
     flags.limit_logs()?;
+    set_fault(
+        &IN_MEMORY,
+        is_in_memory(&flags.storage).then(|| flags.storage.display()),
+    );
     let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
     let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
     let Joined {
@@ -131,12 +145,10 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             tail.set(settings.live_debugging);
         }
     };
-    let graph = Arc::new(
-        checked
-            .build(host, settings)
-            .await
-            .map_err(anyhow::Error::msg)?,
-    );
+    let graph = Arc::new(first.build(host, settings).await?);
+    if more.staged_rollout {
+        graph.stage_rollouts(more.trial_time);
+    }
     let unowned_logs = Arc::new(UnownedLogs::new(flags.storage.clone()));
     let support = (!flags.disable_support_bundle).then(|| {
         let recent_log = Box::new(Logs::recent);
@@ -188,12 +200,12 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         let (graph, stop) = (graph.clone(), stop_graph.clone());
         async move { graph.run(stop).await }
     }));
-    let watching = supervise("watching the configuration", {
+    let watching = more.watch.then(|| {
         let graph = graph.clone();
-        move || {
+        supervise("watching the configuration", move || {
             let graph = graph.clone();
             async move { watch(&graph, LOOK_EVERY, Hints::Kernel).await }
-        }
+        })
     });
 
     let looking = supervise("looking for logs without an endpoint", move || {
@@ -258,7 +270,7 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     };
     starting.abort();
     let _ = starting.await;
-    watching.abort();
+    watching.iter().for_each(JoinHandle::abort);
     looking.abort();
     #[cfg(feature = "ui")]
     lag.abort();
@@ -298,6 +310,10 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         _ => tracing::info!("stopped"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn is_in_memory(folder: &std::path::Path) -> bool {
+    rustix::fs::statfs(folder).is_ok_and(|found| found.f_type == TMPFS_MAGIC)
 }
 
 async fn tell_repeats(logs: Arc<Logs>) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use http::Request;
+use http::{Method, Request};
 use serde_json::Value;
 
 use super::table::table;
@@ -65,6 +65,9 @@ pub(super) struct Agent {
     /// A file with passwords and certificates for the request.
     #[arg(long = "http.config-file", global = true, value_name = "FILE")]
     http_config_file: Option<PathBuf>,
+    /// Accept every certificate, also one for another host name.
+    #[arg(long, global = true)]
+    insecure_skip_verify: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -176,29 +179,35 @@ impl Agent {
 
     /// Returns the answer to a request for this path, if it comes within `patience`.
     pub(super) fn ask_json_within(&self, path: &str, patience: Duration) -> anyhow::Result<Value> {
-        let answer = ask(&self.url, self.http_config_file.as_deref(), path, patience)?;
+        let answer = ask(self, Method::GET, path, patience)?;
         serde_json::from_slice(&answer).context("the answer is no JSON; is this an agent?")
     }
 
     fn ask(&self, path: &str) -> anyhow::Result<Bytes> {
-        ask(&self.url, self.http_config_file.as_deref(), path, PATIENCE)
+        ask(self, Method::GET, path, PATIENCE)
+    }
+
+    /// Sends a request without a body that changes something, and returns the answer.
+    pub(super) fn post(&self, path: &str) -> anyhow::Result<Bytes> {
+        ask(self, Method::POST, path, PATIENCE)
     }
 }
 
-fn ask(
-    base: &str,
-    config_file: Option<&Path>,
-    path: &str,
-    patience: Duration,
-) -> anyhow::Result<Bytes> {
+fn ask(agent: &Agent, method: Method, path: &str, patience: Duration) -> anyhow::Result<Bytes> {
+    let base = &agent.url;
     let url = format!("{}{path}", base.trim_end_matches('/'));
     let uri = parse_url(&url).map_err(|error| anyhow::anyhow!("--url={base}: {error}"))?;
-    let client = HttpClient::new(&options(config_file)?);
+    let mut options = options(agent.http_config_file.as_deref())?;
+    if agent.insecure_skip_verify {
+        options = options.with_any_certificate();
+    }
+    let client = HttpClient::new(&options);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let asked = async {
-        let response = client.send(Request::get(uri).body(Bytes::new())?).await?;
+        let request = Request::builder().method(method).uri(uri);
+        let response = client.send(request.body(Bytes::new())?).await?;
         let status = response.status();
         let body = read(response, ANSWER_BYTES_MAX).await?;
         anyhow::ensure!(
@@ -290,17 +299,13 @@ fn status(answer: &Value) -> anyhow::Result<String> {
         "zone",
         ">weight",
         ">samples/s",
-        ">of share",
+        ">load (1 = even)",
         "version",
         "configuration",
     ];
-    let (node, epoch, digest) = (
-        text(answer, "node"),
-        text(answer, "epoch"),
-        text(answer, "digest"),
-    );
+    let (node, digest) = (text(answer, "node"), text(answer, "digest"));
     let mut shown = format!(
-        "{}\nas {node} sees it: view {epoch}, {digest}\n",
+        "{}\nas {node} sees it: view {digest}, the same on members that agree\n",
         table(&head, &rows)
     );
     for problem in items(answer, "problems") {
@@ -321,12 +326,14 @@ fn status(answer: &Value) -> anyhow::Result<String> {
 }
 
 fn owners(answer: &Value) -> anyhow::Result<String> {
-    let fields = ["component", "name", "key", "owner", "successor", "here"];
-    let rows: Vec<_> = items(answer, "keys")
-        .iter()
-        .map(|key| cells(key, &fields))
-        .collect();
-    Ok(table(&fields, &rows))
+    let fields = ["component", "name", "key", "owner", "successor"];
+    let row = |key: &Value| {
+        let mut row = cells(key, &fields);
+        row.push(text(key, "here").replace("acting", "collecting"));
+        row
+    };
+    let rows: Vec<_> = items(answer, "keys").iter().map(row).collect();
+    Ok(table(&[&fields[..], &["this member is"]].concat(), &rows))
 }
 
 fn failing(answer: &Value) -> anyhow::Result<String> {
@@ -415,7 +422,7 @@ fn simulation(answer: &Value) -> anyhow::Result<String> {
     let mut shown = table(
         &[
             "member",
-            ">keys",
+            ">targets and files",
             ">afterwards",
             ">samples/s",
             ">afterwards",
@@ -432,7 +439,7 @@ fn simulation(answer: &Value) -> anyhow::Result<String> {
     } else {
         moved as f64 * 100.0 / keys as f64
     };
-    shown += &format!("\n{moved} of {keys} keys would move ({percent:.1} %)\n");
+    shown += &format!("\n{moved} of {keys} targets and files would move ({percent:.1} %)\n");
     let flows = items(answer, "flows").iter().map(|flow| {
         let who = |name: &str| flow[name].as_str().unwrap_or("nobody").to_owned();
         vec![
@@ -447,7 +454,7 @@ fn simulation(answer: &Value) -> anyhow::Result<String> {
     if !flows.is_empty() {
         shown += &format!(
             "\n{}",
-            table(&["component", "from", "to", ">keys", "how"], &flows)
+            table(&["component", "from", "to", ">count", "how"], &flows)
         );
     }
     Ok(shown)

@@ -7,6 +7,7 @@
 //! | `fmt.rs` | `alloy fmt`: formats configurations in the standard layout |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
+//! | `reload.rs` | `alloy reload`: asks a running agent to read its configuration, or forces a version |
 //! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
 //! | `table.rs` | human-readable tables |
 //! | `manual.rs` | `alloy completion`, `alloy man` |
@@ -19,6 +20,7 @@ mod fmt;
 mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
+mod reload;
 mod run;
 mod selector;
 mod series;
@@ -91,6 +93,9 @@ enum Command {
     /// Finds problems on all members of a cluster, and says what to do.
     #[command(after_help = doctor::AFTER_HELP)]
     Doctor(doctor::Flags),
+    /// Asks a running agent to load its configuration again.
+    #[command(after_help = reload::AFTER_HELP)]
+    Reload(reload::Flags),
     /// Prints a script that completes commands and flags in a shell.
     #[cfg(feature = "manual")]
     Completion(manual::CompletionFlags),
@@ -154,6 +159,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Validate(flags) => validate::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),
+        Command::Reload(flags) => reload::run(&flags),
         Command::Fmt(flags) => fmt::run(&flags),
         #[cfg(feature = "manual")]
         Command::Completion(flags) => manual::completion(&flags, command()),

@@ -74,6 +74,16 @@ pub struct RunFlags {
 /// create it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MoreFlags {
+    /// Load the configuration again when its files change. SIGHUP and `alloy reload` work without this.
+    #[arg(long = "config.watch", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub(crate) watch: bool,
+    /// Try a changed configuration on one member first, and go back if a pipeline stops. A restart begins with the last
+    /// good configuration.
+    #[arg(long = "config.staged-rollout")]
+    pub(crate) staged_rollout: bool,
+    /// The length of such a trial, at least 15s [default: 40s, or the longest scrape interval and 20s].
+    #[arg(long = "config.trial-time", value_name = "DURATION", value_parser = duration)]
+    pub(crate) trial_time: Option<Duration>,
     /// The path below which the pages and /api/v0/web are served.
     #[arg(
         long = "server.http.ui-path-prefix",
@@ -121,6 +131,9 @@ pub(crate) struct MoreFlags {
 impl Default for MoreFlags {
     fn default() -> Self {
         MoreFlags {
+            watch: true,
+            staged_rollout: false,
+            trial_time: None,
             ui_path_prefix: PathPrefix::default(),
             previous_storage: None,
             advertise_interfaces: Vec::new(),
@@ -134,7 +147,7 @@ impl Default for MoreFlags {
     }
 }
 
-fn duration(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
     let found = if text == "0" {
         Some(Duration::ZERO)
     } else {

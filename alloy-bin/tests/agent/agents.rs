@@ -225,7 +225,7 @@ fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {
         (&simulated["keys"], &simulated["moved"]),
         (&20.into(), &mine.into())
     );
-    assert!(succeeds(&["simulate", "--join=three"]).contains("of 20 keys would move"));
+    assert!(succeeds(&["simulate", "--join=three"]).contains("of 20 targets and files would move"));
 
     // The other one is asked how its targets fare.
     until(

@@ -1,0 +1,71 @@
+//! The configuration with which the agent starts: that in the files or, with staged rollouts, the last good one.
+
+use std::path::PathBuf;
+
+use crate::cli::{MoreFlags, RunFlags};
+use crate::components::registrations;
+use crate::graph::{Checked, Graph, Host, Settings};
+
+/// A checked configuration, and the way to the files if it is a saved one.
+pub(crate) struct FirstConfiguration {
+    checked: Checked,
+    /// The path of the files and the host name, if `checked` is the saved configuration.
+    fallback: Option<(PathBuf, String)>,
+    /// The reason why the saved configuration is not used. The log does not exist yet when it is found.
+    unusable: Option<String>,
+}
+
+impl FirstConfiguration {
+    /// Reads and checks the configuration, without changing anything.
+    pub(crate) fn load(flags: &RunFlags, more: &MoreFlags, hostname: &str) -> anyhow::Result<Self> {
+        let saved = match more.staged_rollout {
+            true => Checked::load_saved(&flags.config, &registrations(), hostname, &flags.storage),
+            false => Ok(None),
+        };
+        if let Ok(Some(checked)) = saved {
+            return Ok(FirstConfiguration {
+                checked,
+                fallback: Some((flags.config.clone(), hostname.to_owned())),
+                unusable: None,
+            });
+        }
+        let checked = Checked::load(&flags.config, &registrations(), hostname);
+        Ok(FirstConfiguration {
+            checked: checked.map_err(anyhow::Error::msg)?,
+            fallback: None,
+            unusable: saved.err(),
+        })
+    }
+
+    pub(crate) fn settings(&self) -> anyhow::Result<Settings> {
+        self.checked.settings().map_err(anyhow::Error::msg)
+    }
+
+    /// Creates the components. The saved configuration may need a file or a variable that is gone, so after its
+    /// failure those of the files are created.
+    pub(crate) async fn build(
+        self,
+        host: Host,
+        apply: impl Fn(Settings) + Clone + Send + Sync + 'static,
+    ) -> anyhow::Result<Graph> {
+        if let Some(error) = &self.unusable {
+            warn(error);
+        }
+        let built = self.checked.build(host.clone(), apply.clone()).await;
+        let (Err(error), Some((path, hostname))) = (&built, self.fallback) else {
+            return built.map_err(anyhow::Error::msg);
+        };
+        warn(error);
+        let checked =
+            Checked::load(&path, &registrations(), &hostname).map_err(anyhow::Error::msg)?;
+        apply(checked.settings().map_err(anyhow::Error::msg)?);
+        checked.build(host, apply).await.map_err(anyhow::Error::msg)
+    }
+}
+
+fn warn(error: &str) {
+    tracing::warn!(
+        error,
+        "the last good configuration cannot be used; the agent starts with its files"
+    );
+}
