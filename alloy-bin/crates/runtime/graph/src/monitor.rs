@@ -180,9 +180,9 @@ impl Monitor {
             text = format!("{name}: {text}");
         }
         if finding.is_about_streams()
-            && let Some((label, values)) = live.account().counts().largest_label()
+            && let Some((label, _)) = live.account().counts().largest_label()
         {
-            text += &format!("; the label {label} has {values} values");
+            text += &format!("; the label {label} has the most values");
         }
         if let Some(Reload { version, time }) = finding.cause() {
             text += &format!("; since the reload to version {version} at {time}");
@@ -220,7 +220,7 @@ fn dropping_rule(live: &Arc<Live>) -> Option<String> {
     let labels = labels.map(|(name, value)| (name.clone(), value.clone()));
     let step = rules.explain(&labels.collect()).steps.pop()?;
     Some(format!(
-        "{} drops all {} targets, the first by rule {}: {}",
+        "{} drops all targets ({}), the first by rule {}: {}",
         live.id(),
         targets.len(),
         step.number,

@@ -49,12 +49,19 @@ impl Snapshot {
         self.original.texts.iter().chain(imported)
     }
 
-    /// Returns a file that is empty here, and was not in `earlier`.
+    /// Returns a file that is empty here, and was not in `earlier`. Its content may have moved to a new file.
     pub(super) fn emptied_since(&self, earlier: &Snapshot) -> Option<&str> {
         let had_content = |name: &str| {
             let mut texts = earlier.texts();
             texts.any(|(known, text)| known == name && !is_blank(text))
         };
+        let is_new = |name: &str| earlier.texts().all(|(known, _)| known != name);
+        if self
+            .texts()
+            .any(|(name, text)| is_new(name) && !is_blank(text))
+        {
+            return None;
+        }
         self.texts()
             .find(|(name, text)| is_blank(text) && had_content(name))
             .map(|(name, _)| name.as_str())

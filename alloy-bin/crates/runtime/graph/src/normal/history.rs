@@ -265,7 +265,10 @@ impl History {
     fn risen_streams(&self) -> Option<Finding> {
         let risen = &self.streams.risen;
         let Outlier { size, normal, .. } = risen.worst?;
-        let text = format!("{size} streams, normally {normal}");
+        let text = match normal {
+            0 => format!("{size} streams"),
+            _ => format!("{size} streams, normally {normal}"),
+        };
         let mut finding =
             Finding::new(&self.last.id, STREAMS_MULTIPLY, text).after(risen.blame.suspect());
         // Senders that push may have any number of streams.

@@ -50,7 +50,8 @@ impl Bench {
                 tried: taken,
                 succeeded: passed,
             };
-            self.normal.handle_readings(self.now, vec![self.reading.clone()]);
+            self.normal
+                .handle_readings(self.now, vec![self.reading.clone()]);
         }
     }
 
@@ -63,7 +64,8 @@ impl Bench {
             effect,
             ..self.reading.clone()
         };
-        self.normal.handle_reload(self.now, reload, purpose, vec![reading]);
+        self.normal
+            .handle_reload(self.now, reload, purpose, vec![reading]);
     }
 
     fn change(&mut self) {
@@ -72,7 +74,10 @@ impl Bench {
 
     fn findings(&self) -> Vec<(Severity, &'static str)> {
         let findings = self.normal.findings();
-        findings.iter().map(|found| (found.fault.severity, found.fault.title)).collect()
+        findings
+            .iter()
+            .map(|found| (found.fault.severity, found.fault.title))
+            .collect()
     }
 
     fn verdict(&self) -> Option<Result<(), String>> {
@@ -91,13 +96,19 @@ fn a_reload_that_stops_a_flow_fails_with_the_figures_until_it_is_taken_back() {
     bench.change();
     bench.run(15, 100, 0);
     assert_eq!(bench.findings(), [(Severity::Warning, "Flow stopped")]);
-    assert_eq!(bench.refusal(), "it: 0 of 300 items are passed on, normally 80 %");
+    assert_eq!(
+        bench.refusal(),
+        "it: 0 of 300 items are passed on, normally 80 %"
+    );
 
     bench.reload(Purpose::Return, Effect::Direct);
     assert_eq!(bench.findings(), []);
     bench.change();
     bench.run(15, 100, 1);
-    assert!(bench.refusal().contains("normally 80 %"), "the failure is not learned");
+    assert!(
+        bench.refusal().contains("normally 80 %"),
+        "the failure is not learned"
+    );
 }
 
 #[test]
@@ -145,13 +156,17 @@ fn a_night_with_only_unwanted_lines_is_no_fault_and_not_that_of_a_reload() {
 fn bursts_of_any_size_and_mix_cause_no_warning_in_a_day() {
     for seed in 0..10 {
         let mut bench = Bench::of_lines();
-        let draw = |tick: u64, below| XxHash3_64::oneshot_with_seed(seed, &tick.to_le_bytes()) % below;
+        let draw =
+            |tick: u64, below| XxHash3_64::oneshot_with_seed(seed, &tick.to_le_bytes()) % below;
         for tick in 0..17_280 {
             let taken = [0, 0, 0, 1, 30, 50_000][draw(tick / 7, 6) as usize];
             let percent = [0, 0, 1, 50, 100][draw(tick / 31 + (1 << 32), 5) as usize];
             bench.run(5, taken, taken * percent / 100);
             let findings = bench.findings();
-            assert!(findings.iter().all(|found| found.0 == Severity::Notice), "seed {seed}");
+            assert!(
+                findings.iter().all(|found| found.0 == Severity::Notice),
+                "seed {seed}"
+            );
         }
     }
 }
@@ -168,7 +183,10 @@ fn samples_that_stop_without_a_reload_are_a_warning_for_an_hour() {
 
 #[test]
 fn a_forced_version_and_a_reload_of_other_components_are_not_blamed() {
-    for (purpose, effect) in [(Purpose::Intended, Effect::Direct), (Purpose::Change, Effect::None)] {
+    for (purpose, effect) in [
+        (Purpose::Intended, Effect::Direct),
+        (Purpose::Change, Effect::None),
+    ] {
         let mut bench = Bench::of_lines();
         bench.run(60, 100, 80);
         bench.reload(purpose, effect);
@@ -217,7 +235,10 @@ fn a_reload_fails_if_it_leaves_no_targets() {
 
 #[test]
 fn a_changed_sink_has_to_deliver_and_an_outage_of_another_does_not_count() {
-    for (effect, expected) in [(Effect::Direct, Err("it: timeout".to_owned())), (Effect::Indirect, Ok(()))] {
+    for (effect, expected) in [
+        (Effect::Direct, Err("it: timeout".to_owned())),
+        (Effect::Indirect, Ok(())),
+    ] {
         let mut bench = Bench::of_lines();
         bench.reload(Purpose::Change, effect);
         bench.reading.waiting = 10;

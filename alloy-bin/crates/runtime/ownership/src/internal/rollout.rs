@@ -60,7 +60,7 @@ struct Tally<'a> {
     trying: Option<u64>,
     /// The work of those waiting members that go before this one, if there are any.
     waiting_before: Option<u64>,
-    /// The same for members that try.
+    /// The work of those trying members that go before this one, if there are any.
     trying_before: Option<u64>,
 }
 
