@@ -28,7 +28,10 @@ paths:
         "400":
           description: The old configuration stays in use. The body lists the errors of the new one with lines and columns.
           content: { text/plain: { schema: { type: string } } }
-    post: *reload
+    post:
+      <<: *reload
+      parameters:
+        - { name: force, in: query, description: A version that is loaded without a trial., schema: { type: string } }
   /-/support:
     get:
       summary: Creates a support bundle, a ZIP archive without secrets. Only one request at a time is possible.
@@ -136,6 +139,7 @@ paths:
                   problems:
                     type: array
                     items: { $ref: "#/components/schemas/ListedProblem" }
+                  progress: { type: object, description: "By member, the state for which `alloy doctor --wait` waits. Its fields may change." }
   /api/v0/web/peers:
     get:
       summary: Returns the members in Alloy's format.
@@ -261,6 +265,8 @@ components:
         detail: { type: string, description: "The affected objects, and the error." }
         advice: { type: string, description: The solution. }
         page: { type: string, nullable: true, description: The path of the page that shows more. }
+        component: { type: string, description: The id of the affected component. }
+        is_cause: { type: boolean, description: True if other entries may follow from this one. }
         members: { type: array, items: { type: string }, description: "The members that have the problem; only in the list of the cluster." }
     Seen:
       type: object

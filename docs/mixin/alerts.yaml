@@ -56,7 +56,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
-          description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the WAL has room. The page /logs shows how much is used.
+          description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the WAL has room. The page /delivery shows how much is used.
       - alert: AlloyLogNearlyFull
         expr: alloy_wal_disk_bytes / alloy_wal_limit_bytes > 0.8 and alloy_wal_lag_bytes / alloy_wal_limit_bytes > 0.5
         for: 5m
@@ -101,7 +101,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} WALs on {{ $labels.instance }} have no endpoint, so their data is not sent."
-          description: Their endpoints were removed or renamed. The page /logs lists them, and the agent's log says how to deliver or remove the data.
+          description: Their endpoints were removed or renamed. The page /delivery lists them, and the agent's log says how to deliver or remove the data.
       - alert: AlloyBacklogLeftBehind
         expr: max by (job, component_id) (alloy_wal_gone_members_records) > 0
         for: 2m

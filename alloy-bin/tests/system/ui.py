@@ -38,7 +38,8 @@ PAGES = [
     "/components",
     "/component/prometheus.scrape.many",
     "/debug/loki.echo.lines",
-    "/logs",
+    "/delivery",
+    "/targets/series",
 ]
 # Nobody listens at port 1. Only the first agent shows what passes.
 ANNA, BERT, CARL = AGENTS = cluster(
@@ -158,7 +159,7 @@ def search(page: Page, text: str) -> None:
         page.fill("input[type=search]", text)
         page.click("button")
         try:
-            return expect(page.locator("tbody tr")).to_have_count(1, timeout=20_000)
+            return expect(page.locator("#rows tr")).to_have_count(1, timeout=20_000)
         except AssertionError:
             continue
     fail(f"a search for {text} does not find one")
@@ -193,11 +194,11 @@ def see_targets(browser: Browser) -> None:
         page.wait_for_timeout(2000)
         page.reload()
     search(page, f'node="node-{TARGETS - 1}"')
-    expect(page.locator("tbody")).to_contain_text("refused")
+    expect(page.locator("#rows")).to_contain_text("refused")
     expect(page.get_by_role("link", name="1 dropped by")).to_have_attribute(
         "href", "/component/discovery.relabel.many"
     )
-    page.click("tbody a")
+    page.click("#rows a")
     expect(page.locator("main")).to_contain_text('__meta_team="blue"')
     expect(page.locator("main ol ins")).to_have_text('"blue"')
     page.goto(f"http://127.0.0.1:{CARL.port}")

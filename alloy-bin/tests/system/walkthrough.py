@@ -15,7 +15,12 @@ import time
 from lib import FOLDER, OPTIONS, ROOT, fail, main, say
 from lib.programs import PATIENCE_S, Failure
 
-PAGES = ("docs/tutorial.md", "docs/guides/secure-gossip.md", "docs/guides/size-the-volume.md")
+PAGES = (
+    "docs/tutorial.md",
+    "docs/guides/secure-gossip.md",
+    "docs/guides/size-the-volume.md",
+    "docs/guides/roll-out-a-change.md",
+)
 BLOCK = re.compile(
     r"(?:<!-- test: (?P<mark>[^\n]*) -->\n)?```(?P<kind>\w+)\n(?P<text>.*?)```\n", re.DOTALL
 )

@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""Staged rollouts of real agents: a wrong endpoint, the death of the first member, restarts, emptied files, and the switch for reloading.
+
+docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refused and a forced change.
+"""
+
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say, start, wait_until
+from lib.servers import Quiet, serve
+
+SITE = 2000
+STAGED = ["--config.staged-rollout", "--config.trial-time=20s"]
+
+
+class Site(Quiet):
+    def do_GET(self) -> None:
+        self.answer(200, b"a 1\n")
+
+    def do_POST(self) -> None:
+        self.body()
+        self.answer(204 if self.path == "/write" else 404)
+
+
+def configuration(path: str = "/write", job: str = "a") -> str:
+    targets = ", ".join(
+        f'{{__address__ = "127.0.0.1:{SITE}", instance = "{n}"}}' for n in range(30)
+    )
+    return f"""
+prometheus.scrape "a" {{
+  targets = [{targets}]; job_name = "{job}"; scrape_interval = "5s"; scrape_timeout = "5s"; clustering {{ enabled = true }}
+  forward_to = [prometheus.remote_write.a.receiver]
+}}
+prometheus.remote_write "a" {{ endpoint {{ url = "http://127.0.0.1:{SITE}{path}" }} }}
+"""
+
+
+def ask(agent: Agent, *words: str) -> tuple[int, str]:
+    command = [OPTIONS.alloy, *words, f"--url=http://127.0.0.1:{agent.port}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def expect(agent: Agent, command: str, code: int, *words: str) -> None:
+    answer = ask(agent, *command.split())
+    if answer[0] != code or not all(word in answer[1] for word in words):
+        fail(f"`alloy {command}` on {agent.name} was to end with {code} and say {words}: {answer}")
+
+
+def running(agent: Agent) -> str:
+    return agent.get("/metrics").partition('alloy_config_hash{sha256="')[2][:12]
+
+
+def stage(agent: Agent) -> str:
+    return agent.get("/metrics").partition('rollout_info{stage="')[2].partition('"')[0]
+
+
+def check_cluster() -> None:
+    agents = cluster(["a", "b", "c"], configuration())
+    for agent in agents:
+        agent.flags += STAGED
+    start(*agents)
+    members_agree(agents)
+    good, gate = running(agents[0]), f"doctor --wait=150s --expect={FOLDER}/a.alloy"
+    expect(agents[0], gate, 0, "nothing is wrong")
+
+    for agent in agents:
+        agent.write(configuration("/wrong"))
+    # This is the command of `helm test`.
+    words = ("Rollout refused", "prometheus.remote_write.a", "404")
+    expect(agents[0], gate + " --only-configuration", 1, *words)
+    wait_until("all refuse", lambda: all(stage(agent) == "refused" for agent in agents))
+    tried = [agent.name for agent in agents if "is tried here" in agent.said()]
+    if len(tried) != 1 or {running(agent) for agent in agents} != {good}:
+        fail(f"{tried} have tried the wrong endpoint, or one has not gone back")
+    if not all(word in agents[1].get("/") for word in words) or words[1] not in "".join(
+        line for line in agents[2].get("/metrics").splitlines() if "rollout_info" in line
+    ):
+        fail("the front page or the metric does not name the component")
+    say("a wrong endpoint: one member has tried it")
+
+    for agent in agents:
+        agent.stop()
+    start(*agents)
+    members_agree(agents)
+    if {(running(agent), stage(agent)) for agent in agents} != {(good, "refused")}:
+        fail("a restart of all members has lost the last good configuration or the refusal")
+    say("a restart of all: they start with the last good configuration")
+
+    for agent in agents:
+        agent.write(configuration(job="b"))
+    (first,) = wait_until("one tries", lambda: [one for one in agents if stage(one) == "trying"])
+    first.kill()
+    others = [agent for agent in agents if agent is not first]
+    wait_until("another tries", lambda: any(stage(agent) == "trying" for agent in others))
+    start(first)
+    expect(others[0], gate + " --only-configuration", 0, "3 members")
+    if good in {running(agent) for agent in agents}:
+        fail("a member has not followed")
+    say("the first member was killed: another has tried, and all have followed")
+
+
+def check_files() -> None:
+    module = FOLDER / "module.alloy"
+    module.write_text('declare "nothing" { }\n')
+    config = f'import.file "m" {{ filename = "{module}" }}; m.nothing "a" {{ }}'
+    agent = Agent("alone", config, *STAGED)
+    start(agent)
+    good = running(agent)
+    wait_until("it is saved", (agent.storage / "last-good-configuration.json").exists)
+    module.write_text("\n")
+    wait_until(
+        "the empty module is refused", lambda: "module.alloy is empty" in ask(agent, "doctor")[1]
+    )
+    agent.stop()
+    os.remove(module)
+    agent.config = "a typing error"
+    start(agent)
+    wait_until("the file is refused", lambda: "Configuration refused" in ask(agent, "doctor")[1])
+    if running(agent) != good:
+        fail("it has not started with the saved files")
+    expect(agent, "reload --force=0123456789ab", 1)
+    agent.stop()
+    (agent.storage / "last-good-configuration.json").write_text('{"path": ')
+    agent.config = "// Nothing."
+    start(agent)
+    expect(agent, "doctor", 1, "last good configuration cannot be used")
+    say("an emptied module, a broken file and a damaged copy are handled")
+
+
+def check_switch() -> None:
+    agent = Agent("unwatched", "// 1", environment={"ALLOY_CONFIG_WATCH": "false"})
+    start(agent)
+    before = running(agent)
+    path = agent.write("// 2")
+    expect(agent, f"doctor --wait=5s --expect={path}", 1, "in vain for the expected configuration")
+    expect(agent, "reload", 0, "config reloaded")
+    if running(agent) == before:
+        fail("`alloy reload` has loaded nothing")
+    say("without the watcher, only a request reloads")
+
+
+def test() -> None:
+    serve(Site, SITE)
+    with ThreadPoolExecutor() as pool:
+        for check in [pool.submit(check) for check in (check_cluster, check_files, check_switch)]:
+            check.result()
+
+
+if __name__ == "__main__":
+    main(test, "OK: changes are tried, refused and taken back.")
