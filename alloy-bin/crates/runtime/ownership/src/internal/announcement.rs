@@ -133,6 +133,10 @@ impl Announcement {
 
 /// Returns the hash of a member's configuration. It is empty if the member has not reported one.
 pub(crate) fn configuration_of(member: &Member) -> &[u8] {
+    // A program that embeds the agent may announce a text with spaces.
+    if Status::of(member).is_none() {
+        return &member.metadata;
+    }
     let mut fields = member.metadata.split(|byte| *byte == b' ');
     fields.next().unwrap_or_default()
 }
