@@ -32,6 +32,7 @@ mod pipeline_tests;
 pub mod run;
 pub mod service_manager;
 
+mod first_configuration;
 pub mod tools;
 mod zones;
 

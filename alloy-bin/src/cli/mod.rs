@@ -10,6 +10,7 @@
 //! | `convert.rs` | `alloy convert`, `--config.format`: configurations of Prometheus and Promtail |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
+//! | `reload.rs` | `alloy reload`: asks a running agent to read its configuration, or forces a version |
 //! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
 //! | `refused.rs` | `alloy tools refused`: the data that endpoints have refused |
 //! | `table.rs` | human-readable tables |
@@ -26,6 +27,7 @@ mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
 mod refused;
+mod reload;
 mod run;
 pub(crate) mod selector;
 mod series;
@@ -105,6 +107,9 @@ enum Command {
     /// Finds problems on all members of a cluster, and says what to do.
     #[command(after_help = doctor::AFTER_HELP)]
     Doctor(doctor::Flags),
+    /// Asks a running agent to load its configuration again.
+    #[command(after_help = reload::AFTER_HELP)]
+    Reload(reload::Flags),
     /// Prints a script that completes commands and flags in a shell.
     #[cfg(feature = "manual")]
     Completion(manual::CompletionFlags),
@@ -172,6 +177,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Test(flags) => test::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),
+        Command::Reload(flags) => reload::run(&flags),
         Command::Fmt(flags) => fmt::run(&flags),
         Command::Convert(flags) => convert::run(&flags),
         #[cfg(feature = "manual")]

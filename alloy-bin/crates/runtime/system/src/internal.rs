@@ -1,5 +1,7 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
+mod counts;
+
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 
@@ -9,6 +11,8 @@ pub fn fix_clock(at_ns: u64) {
 }
 
 pub use crate::memory::state::{StatePool, StateShare};
+
+pub use counts::{Attempts, Counts, SCRAPES};
 
 /// A future whose code is compiled once, in the crate that makes it.
 ///

@@ -45,12 +45,14 @@ impl Logfmt {
         }
     }
 
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
+    /// Returns true if the line has one of the keys.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> bool {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return;
+            return false;
         };
         let whole = text(&input);
         let mut selected = 0;
+        let mut is_found = false;
         for (key, value) in pairs(&whole) {
             let name = self.names.get(key);
             let is_selected = selected < SELECTED_MAX
@@ -74,7 +76,9 @@ impl Logfmt {
             if let Some(name) = name {
                 line.extracted.set(name.as_str(), Value::Text(bytes));
             }
+            is_found = true;
         }
+        is_found
     }
 }
 
