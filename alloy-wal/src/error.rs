@@ -213,13 +213,11 @@ impl Error {
     /// Returns true if the system lacks a resource that a new segment needs as well: space, file
     /// handles, or memory.
     pub(crate) fn is_scarcity(&self) -> bool {
-        const ENFILE: i32 = rustix::io::Errno::NFILE.raw_os_error();
-        const EMFILE: i32 = rustix::io::Errno::MFILE.raw_os_error();
         match self {
             Error::Io { source, .. } => {
                 self.is_full()
                     || source.kind() == io::ErrorKind::OutOfMemory
-                    || matches!(source.raw_os_error(), Some(ENFILE | EMFILE))
+                    || crate::storage::system::is_out_of_handles(source)
             }
             _ => false,
         }

@@ -4,10 +4,17 @@
 //!
 //! # Where to begin
 //!
-//! [`Log::open`] opens a log with [`Options`]. Threads append with [`Log::append_written`], and
-//! async tasks with an [`Appender`]. A [`Reader`] hands out each [`Batch`] for one consumer. The
-//! trait [`Wal`] has the remaining calls, such as `sync` and `release`. All other types serve
-//! storages of your own ([`Storage`]), tools ([`Inspection`]) and tests ([`MemoryLog`]).
+//! | type | purpose |
+//! | --- | --- |
+//! | [`Log`] | the log in a directory. Threads append with [`Log::append_written`] |
+//! | [`Options`] | its sizes and limits |
+//! | [`Appender`] | appends from async tasks |
+//! | [`Reader`] | hands out the records for one consumer |
+//! | [`Batch`] | some records and gaps, which the consumer acknowledges together |
+//! | [`Wal`] | the trait with the remaining calls of a log, such as `sync` and `release` |
+//!
+//! The modules [`writing`] and [`reading`] have the arguments and results of these types, [`storage`] has the ways to the
+//! disk, and [`tools`] shows what a log holds. Each of their items can also be imported from the root.
 //!
 //! # What survives what
 //!
@@ -132,7 +139,7 @@
 //! | `recovery.rs`, `recovery/headers.rs` | opening the files of a directory as a log |
 //! | `consumer.rs`, `cursors.rs`, `cursors/notes.rs` | consumers, and their two files |
 //! | `retention.rs` | limits by size and age |
-//! | `options.rs`, `error.rs`, `wakers.rs`, `sync.rs` | options, errors, waiting tasks, locks |
+//! | `options.rs`, `builder.rs`, `error.rs`, `wakers.rs`, `sync.rs` | options, errors, waiting tasks, locks |
 //! | `inspection.rs` | a read-only view of a log for tools, whether the log is open or not |
 //! | `memory.rs` | an implementation of the trait without a disk |
 //! | `storage.rs`, `storage/` | the interface to the disk, with system calls or memory mappings |
@@ -141,6 +148,7 @@
 #![cfg_attr(not(feature = "mmap"), forbid(unsafe_code))]
 #![cfg_attr(feature = "mmap", deny(unsafe_code))]
 
+mod builder;
 mod error;
 mod options;
 mod wal;
@@ -172,30 +180,42 @@ mod wakers;
 
 mod inspection;
 mod memory;
-mod storage;
+pub mod storage;
 
 #[cfg(feature = "testing")]
 pub mod conformance;
 #[cfg(feature = "testing")]
 mod faulty_storage;
 
-pub use appender::{Appender, Writer};
-pub use error::{Error, Limit, Result};
-#[cfg(feature = "testing")]
-pub use faulty_storage::{Crash, FaultyStorage, Operation};
-pub use inspection::{
-    ConsumerEntry, CursorsState, Inspection, SegmentEntry, SegmentReport, SegmentState,
-};
+pub use appender::Appender;
+pub use error::{Error, Result};
 pub use log::Log;
-pub use memory::MemoryLog;
-pub use options::{Options, Policy};
+pub use options::Options;
 pub use reader::{Batch, Reader};
-pub use recovery::Recovery;
-pub use storage::file::{Access, FileStorage};
-#[cfg(feature = "mmap")]
-pub use storage::mapped::MappedStorage;
-pub use storage::{Fill, SegmentFile, Storage};
-pub use wal::{
-    Consumer, ConsumerId, Cursor, Gap, GapReason, Item, Position, Read, Record, Start, Stats, Wal,
-    Watermarks,
-};
+pub use wal::Wal;
+
+#[doc(no_inline)]
+pub use self::{reading::*, storage::*, tools::*, writing::*};
+
+/// The details of opening a log and appending to it.
+pub mod writing {
+    pub use crate::appender::Writer;
+    pub use crate::builder::LogBuilder;
+    pub use crate::error::Limit;
+    pub use crate::options::Policy;
+    pub use crate::wal::{Position, Watermarks};
+}
+
+/// Records, gaps, and the places of consumers.
+pub mod reading {
+    pub use crate::wal::{Consumer, ConsumerId, Cursor, Gap, GapReason, Item, Read, Record, Start};
+}
+
+/// The counters of a log, the report of its recovery, and a read-only view of its files.
+pub mod tools {
+    pub use crate::inspection::{
+        ConsumerEntry, CursorsState, Inspection, SegmentEntry, SegmentReport, SegmentState,
+    };
+    pub use crate::recovery::Recovery;
+    pub use crate::wal::Stats;
+}

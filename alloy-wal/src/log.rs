@@ -28,7 +28,7 @@ use crate::retention::Plan;
 use crate::segment::{Segment, lock};
 use crate::segment_reader::Resumes;
 use crate::staging::{Recent, Staging};
-use crate::storage::{Fill, Storage, file::FileStorage};
+use crate::storage::{Fill, Storage};
 use crate::wakers::{self, Wakers};
 use crate::{
     Consumer, ConsumerId, Cursor, Error, Item, Options, Position, Read, Result, Start, Stats, Wal,
@@ -186,8 +186,7 @@ impl Log {
     /// # Errors
     /// [`Error::Locked`], [`Error::NewerVersion`], [`Error::Foreign`], [`Error::InvalidOptions`], or [`Error::Io`].
     pub fn open(directory: impl AsRef<Path>, options: Options) -> Result<Log> {
-        let options = options.fitted()?;
-        Log::open_on(Arc::new(FileStorage::open(directory)?), options)
+        Log::builder(options).open(directory)
     }
 
     /// Opens the log on a storage that the caller provides.

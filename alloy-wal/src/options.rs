@@ -13,7 +13,8 @@ const SEGMENT_BYTES_MIN: u64 = 16 << 10;
 const FITTED_SEGMENTS: u64 = 7;
 
 /// The sizes and limits of a log. This is a plain struct: set the fields that differ from
-/// [`Options::default`].
+/// [`Options::default`]. It gains no fields; new options are methods of
+/// [`LogBuilder`](crate::LogBuilder).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// The size of a segment file in bytes, a multiple of 4,096 from 16 KiB to 2 GiB. Space is

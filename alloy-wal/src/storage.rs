@@ -1,20 +1,28 @@
-//! The interface to the disk: a directory of files that are written at offsets, synced, renamed and
-//! removed.
-//!
-//! - `file.rs`: a directory of the operating system
-//! - `mapped.rs`: the same, with segments that are written and read through memory mappings
-//! - `mmap.rs`: the mappings; the crate's only unsafe code
+//! The interface to the disk, and its implementations: a directory of files that are written at offsets, synced,
+//! renamed and removed. [`Log::open_on`](crate::Log::open_on) takes any [`Storage`].
 
+// A directory of the operating system.
 pub(crate) mod file;
+// The same, with segments that are written and read through memory mappings.
 #[cfg(feature = "mmap")]
 pub(crate) mod mapped;
+// The mappings; the crate's only unsafe code.
 #[cfg(feature = "mmap")]
 mod mmap;
+// The calls that differ between operating systems.
+pub(crate) mod system;
 
 use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+
+pub use self::file::{Access, FileStorage};
+#[cfg(feature = "mmap")]
+pub use self::mapped::MappedStorage;
+#[cfg(feature = "testing")]
+pub use crate::faulty_storage::{Crash, FaultyStorage, Operation};
+pub use crate::memory::MemoryLog;
 
 /// A flat directory that belongs to one log.
 ///

@@ -1,15 +1,14 @@
 //! A log's directory on a file system: `pwrite`, `fdatasync`, `fallocate`, and a lock against a second process.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::{Fill, SegmentFile, Storage};
+use super::{Fill, SegmentFile, Storage, system};
 use crate::{Error, Result};
 
 /// The file that is locked while a log is open.
@@ -19,7 +18,7 @@ pub(crate) const LOCK: &str = "LOCK";
 const ZEROS_BYTES: usize = 1 << 20;
 
 /// The access rights of the directories and files that a log creates. Existing ones keep their
-/// rights.
+/// rights. On Windows, new files inherit the rights of their directory instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Access {
@@ -28,16 +27,6 @@ pub enum Access {
     Owner,
     /// Access for all users that the umask of the process does not exclude.
     Umask,
-}
-
-impl Access {
-    fn directory_mode(self) -> u32 {
-        if self == Access::Owner { 0o700 } else { 0o777 }
-    }
-
-    fn file_mode(self) -> u32 {
-        if self == Access::Owner { 0o600 } else { 0o666 }
-    }
 }
 
 /// A directory of the operating system. It is locked against other logs as long as this value
@@ -76,19 +65,12 @@ impl FileStorage {
         let path = directory.join(LOCK);
         let missing = directory.ancestors().take_while(|folder| !folder.exists());
         let new_folders = missing.count().max(usize::from(!path.exists()));
-        DirBuilder::new()
-            .recursive(true)
-            .mode(access.directory_mode())
-            .create(&directory)
+        system::create_directory(&directory, access)
             .map_err(|error| Error::io("create the log directory", &shown, error))?;
         sync_parents(&directory, new_folders)
             .map_err(|error| Error::io("sync the parent of", &shown, error))?;
-        let mut options = OpenOptions::new();
-        options
-            .create(true)
-            .write(true)
-            .truncate(false)
-            .mode(access.file_mode());
+        let mut options = system::file_options(access);
+        options.create(true).write(true).truncate(false);
         let lock = options.open(&path).map_err(|error| {
             Error::io(
                 "open for writing the lock file",
@@ -103,7 +85,7 @@ impl FileStorage {
                 return Err(Error::io("lock", path.display().to_string(), error));
             }
         }
-        let handle = File::open(&directory)
+        let handle = system::open_directory(&directory)
             .map_err(|error| Error::io("open the log directory", &shown, error))?;
         Ok(FileStorage {
             directory,
@@ -120,7 +102,7 @@ impl FileStorage {
     /// [`Error::Io`] if there is no such directory.
     pub fn open_read_only(directory: impl AsRef<Path>) -> Result<FileStorage> {
         let directory = directory.as_ref().to_path_buf();
-        let handle = File::open(&directory).map_err(|error| {
+        let handle = system::open_directory(&directory).map_err(|error| {
             Error::io(
                 "open the log directory",
                 directory.display().to_string(),
@@ -202,7 +184,7 @@ impl Storage for FileStorage {
 
     fn sync_directory(&self) -> io::Result<()> {
         self.check_writable()?;
-        self.handle.sync_all()
+        system::sync_directory(&self.handle)
     }
 
     fn salt(&self) -> u64 {
@@ -217,7 +199,7 @@ impl Storage for FileStorage {
 fn sync_parents(directory: &Path, count: usize) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     for parent in directory.canonicalize()?.ancestors().skip(1).take(count) {
-        match File::open(parent).and_then(|parent| parent.sync_all()) {
+        match system::open_directory(parent).and_then(|parent| system::sync_directory(&parent)) {
             // The parent of a volume may be closed to this user, or on a file system without syncs.
             Err(error)
                 if matches!(
@@ -230,49 +212,23 @@ fn sync_parents(directory: &Path, count: usize) -> io::Result<()> {
     Ok(())
 }
 
+/// Creates a file and reserves its space now, so that a full disk causes an error here and not at some later write.
+/// If the system cannot reserve space, the file is filled with zeros instead: it is never sparse.
 fn create(path: &Path, bytes: u64, fill: Fill, access: Access) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(access.file_mode());
+    let mut options = system::file_options(access);
+    options.read(true).write(true).create(true).truncate(true);
     let file = options.open(path)?;
-    reserve(&file, bytes)?;
-    if fill == Fill::Zeros {
+    let is_reserved = system::allocate(&file, bytes)?;
+    if fill == Fill::Zeros || !is_reserved {
         let zeros = vec![0; ZEROS_BYTES];
         let mut offset = 0;
         while offset < bytes {
             let count = (bytes - offset).min(ZEROS_BYTES as u64);
-            file.write_all_at(&zeros[..count as usize], offset)?;
+            system::write_all_at(&file, &zeros[..count as usize], offset)?;
             offset += count;
         }
     }
     Ok(file)
-}
-
-/// Reserves the space now, so that a full disk causes an error here and not at some later write. On
-/// file systems that cannot reserve space, the file is filled with zeros instead: it is never
-/// sparse.
-fn reserve(file: &File, bytes: u64) -> io::Result<()> {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    {
-        use rustix::fs::{FallocateFlags, fallocate};
-        match fallocate(file, FallocateFlags::empty(), 0, bytes) {
-            Ok(()) => return Ok(()),
-            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let zeros = vec![0; ZEROS_BYTES];
-    let mut offset = 0;
-    while offset < bytes {
-        let count = (bytes - offset).min(ZEROS_BYTES as u64);
-        file.write_all_at(&zeros[..count as usize], offset)?;
-        offset += count;
-    }
-    Ok(())
 }
 
 pub(super) struct OpenFile {
@@ -299,10 +255,7 @@ impl SegmentFile for OpenFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self
-                .file
-                .read_at(&mut buffer[filled..], offset + filled as u64)
-            {
+            match system::read_at(&self.file, &mut buffer[filled..], offset + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -313,7 +266,7 @@ impl SegmentFile for OpenFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.file.write_all_at(bytes, offset)
+        system::write_all_at(&self.file, bytes, offset)
     }
 
     fn sync(&self) -> io::Result<()> {

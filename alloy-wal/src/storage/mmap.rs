@@ -46,7 +46,8 @@ impl Windows {
     /// reports the reason.
     pub(super) fn map(&self, file: &File, range: Range<u64>, pages: Pages) -> Option<Bytes> {
         let length = usize::try_from(range.end.checked_sub(range.start)?).ok()?;
-        if length == 0 || file.metadata().ok()?.len() < range.end {
+        // Windows enforces file locks, so the lock below would stop the log's own writes.
+        if cfg!(windows) || length == 0 || file.metadata().ok()?.len() < range.end {
             return None;
         }
         // The mapping keeps the lock after the file is closed: a record may outlive its log.
@@ -68,6 +69,7 @@ impl Windows {
         #[cfg(target_os = "linux")]
         map.advise(memmap2::Advice::PopulateRead).ok()?;
         if pages == Pages::Locked {
+            #[cfg(unix)]
             map.lock().ok()?;
         }
         Some(Bytes::from_owner(Window {
@@ -110,6 +112,7 @@ impl Region {
 
     /// Makes the kernel load only the pages that are written, each on its own.
     pub(super) fn without_read_ahead(self) -> io::Result<Region> {
+        #[cfg(unix)]
         self.map.advise(memmap2::Advice::Random)?;
         Ok(self)
     }
