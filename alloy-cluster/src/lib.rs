@@ -5,17 +5,15 @@
 //!
 //! # Where to begin
 //!
-//! [`bind`] joins a cluster. A [`Worker`] runs a function for each key that this node owns.
-//! [`Swim`] is the same protocol without sockets. A [`Sharder`] ranks the
-//! owners of a key in a [`View`]. [`Handover`] moves keys and their state when the owners change,
-//! a [`HandoverDriver`] connects it with the cluster, and a [`StateStore`] keeps the states on disk.
-//! A [`Balancer`] moves a few keys if their [costs](Handover::set_cost) overload a member.
-//! [`Backlogs`] keeps the results of a key in order if its last owner has not delivered them yet.
+//! | type | purpose |
+//! | --- | --- |
+//! | [`ClusterConfig`] | this node, and the ways to find the others |
+//! | [`Cluster`] | the handle to a running node. [`Cluster::builder`] creates it |
+//! | [`Worker`] | runs a job for each key that this node owns |
+//! | [`KeyState`] | the state of a job, which moves with its key |
+//! | [`StopSignal`] | tells a job that its key moves |
 //!
-//! A node that no longer hears any other node takes over no keys for
-//! [`Timing::isolation_patience`]. With a [`Hint`] of the last view, the same protection applies
-//! after a restart. A [`KeyRing`] encrypts packets and streams. Members are found by addresses, DNS
-//! names (A, AAAA, SRV) and files. All of these are looked up again at regular intervals.
+//! The modules have the rest. Each of their items can also be imported from the root.
 #![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
@@ -38,40 +36,75 @@ mod worker_report;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use backlogs::{Backlog, BacklogStatus, Backlogs};
-pub use balance::{Balancer, KeyCost, Load, MemberLoad, Workload};
 pub use error::Error;
-pub use handover::{
-    ATTACHMENT_BYTES_MAX, Activity, Event, Handover, HandoverOptions, HandoverStats, KeyProblem,
-    KeyProblemKind, KeyStatus, Origin, Placement, STATE_BYTES_MAX, Trust, Version,
-};
-pub use members::config::Timing;
-pub use members::event::ClusterEvent;
-pub use members::hint::Hint;
-pub use members::lease::Lease;
-pub use members::membership::{Membership, Solo};
-pub use members::node::{Node, NodeName};
-pub use members::problem::{PeerProblem, ProblemKind};
-pub use members::view::{Member, Phase, View};
-pub use net::transport::Transport;
-pub use sharding::assignment::{Assignment, Move};
-pub use sharding::key::StableKey;
-pub use sharding::rendezvous::Rendezvous;
-pub use sharding::ring::Ring;
-pub use sharding::sharder::{Key, Rank, Sharder};
-pub use store::{SavedState, StateFile, StateFolder, StateStore};
-pub use swim::{Refused, Swim, SwimConfig, SwimStats};
-pub use wire::seal::KeyRing;
-pub use worker_report::{WorkerReport, WorkerReportKind};
-
 #[cfg(feature = "tokio")]
 pub use {
-    handover::driver::{Group, Groups, HandoverDriver},
-    net::cluster::{Cluster, ClusterConfig, LinkListen, Listen, bind, bind_with},
-    net::counters::{Stats, Traffic},
-    net::driver::Driver,
-    net::link::Incoming,
-    net::udp::Udp,
-    wire::frame::LINK_MAGIC,
-    worker::{Departure, JobStats, KeyState, StopSignal, Worker, WorkerHandle},
+    net::cluster::{Cluster, ClusterConfig},
+    worker::{KeyState, StopSignal, Worker},
 };
+
+#[doc(no_inline)]
+pub use self::{handovers::*, jobs::*, membership::*, network::*, ownership::*};
+
+/// The results and reports of a worker, and the stores that keep the states of its jobs on disk.
+pub mod jobs {
+    pub use crate::store::{SavedState, StateFile, StateFolder, StateStore};
+    #[cfg(feature = "tokio")]
+    pub use crate::worker::{Departure, JobStats, WorkerHandle};
+    pub use crate::worker_report::{WorkerReport, WorkerReportKind};
+}
+
+/// The members of a cluster. A [`View`] lists them, and [`Swim`] is the protocol without sockets.
+///
+/// A node that no longer hears any other node takes over no keys for [`Timing::isolation_patience`]. With a [`Hint`] of
+/// the last view, the same protection applies after a restart.
+pub mod membership {
+    pub use crate::members::config::Timing;
+    pub use crate::members::event::ClusterEvent;
+    pub use crate::members::hint::Hint;
+    pub use crate::members::lease::Lease;
+    pub use crate::members::membership::{Membership, Solo};
+    pub use crate::members::node::{Node, NodeName};
+    pub use crate::members::problem::{PeerProblem, ProblemKind};
+    pub use crate::members::view::{Member, Phase, View};
+    pub use crate::swim::{Refused, Swim, SwimConfig, SwimStats};
+}
+
+/// The sockets of a node, and the driver that serves them. A [`KeyRing`] encrypts packets and streams.
+pub mod network {
+    pub use crate::net::transport::Transport;
+    pub use crate::wire::seal::KeyRing;
+    #[cfg(feature = "tokio")]
+    pub use crate::{
+        net::address::interface_address,
+        net::builder::ClusterBuilder,
+        net::cluster::{LinkListen, Listen, bind, bind_with},
+        net::counters::{Stats, Traffic},
+        net::driver::Driver,
+        net::link::Incoming,
+        net::udp::Udp,
+        wire::frame::LINK_MAGIC,
+    };
+}
+
+/// The owners of keys. A [`Sharder`] ranks them, and a [`Balancer`] moves a few keys if their costs overload a member.
+pub mod ownership {
+    pub use crate::balance::{Balancer, KeyCost, Load, MemberLoad, Workload};
+    pub use crate::sharding::assignment::{Assignment, Move};
+    pub use crate::sharding::key::StableKey;
+    pub use crate::sharding::rendezvous::Rendezvous;
+    pub use crate::sharding::ring::Ring;
+    pub use crate::sharding::sharder::{Key, Rank, Sharder};
+}
+
+/// The protocols below a worker. [`Handover`] moves keys with their states, and [`Backlogs`] keeps the results of a key
+/// in order while its last owner has not delivered them.
+pub mod handovers {
+    pub use crate::backlogs::{Backlog, BacklogStatus, Backlogs};
+    #[cfg(feature = "tokio")]
+    pub use crate::handover::driver::{Group, Groups, HandoverDriver};
+    pub use crate::handover::{
+        ATTACHMENT_BYTES_MAX, Activity, Event, Handover, HandoverOptions, HandoverStats,
+        KeyProblem, KeyProblemKind, KeyStatus, Origin, Placement, STATE_BYTES_MAX, Trust, Version,
+    };
+}

@@ -37,7 +37,8 @@ const EVENTS_MAX: usize = 1024;
 /// 0.
 const PORT_ATTEMPTS: usize = 16;
 
-/// Configuration of this node and of the ways to find its cluster.
+/// Configuration of this node and of the ways to find its cluster. It gains no fields; new
+/// options are methods of [`ClusterBuilder`](crate::ClusterBuilder).
 #[derive(Debug, Clone)]
 pub struct ClusterConfig {
     /// The cluster's name, 1 to 255 bytes. Nodes of a cluster with another name are refused.

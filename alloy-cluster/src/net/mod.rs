@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `cluster.rs` | the handle to a running node, and `bind` |
+//! | `builder.rs` | the choices for starting a node |
 //! | `address.rs` | the address that a node tells the others |
 //! | `driver.rs` | the sockets and the clock around the membership protocol |
 //! | `transport.rs` | the trait `Transport` |
@@ -15,7 +16,9 @@
 //! | `counters.rs` | counters that the handle, the driver and the links share |
 
 #[cfg(feature = "tokio")]
-mod address;
+pub(crate) mod address;
+#[cfg(feature = "tokio")]
+pub(crate) mod builder;
 #[cfg(feature = "tokio")]
 pub(crate) mod cluster;
 #[cfg(feature = "tokio")]

@@ -75,6 +75,26 @@ impl StateFile {
         Ok(records)
     }
 
+    /// Returns the path of the file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns true if the file was damaged. It is then kept under a name that ends in `.damaged`, and written anew with
+    /// its intact records. If that fails, the first [`replace`](StateFile::replace) does it. Call this before any write.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn repair(&mut self) -> io::Result<bool> {
+        let contents = self.read()?;
+        if contents.is_damaged {
+            let _tried_again_later = self.replace(contents.records);
+            // The caller's first write replaces the file, as it does without damage.
+            self.file = None;
+        }
+        Ok(contents.is_damaged)
+    }
+
     /// Returns the intact records, and tells whether the file is damaged.
     pub(super) fn read(&self) -> io::Result<Contents> {
         Ok(self.bytes()?.as_deref().map(decode).unwrap_or_default())
@@ -94,9 +114,7 @@ impl StateFile {
             return Ok(());
         }
         let hash = XxHash64::oneshot(0, &bytes);
-        let kept = self
-            .path
-            .with_added_extension(format!("{hash:016x}.damaged"));
+        let kept = with_suffix(&self.path, &format!(".{hash:016x}.damaged"));
         if kept.exists() {
             return Ok(());
         }
@@ -163,7 +181,7 @@ pub(super) fn replace(
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     create_folder(folder)?;
-    let temporary = path.with_added_extension("new");
+    let temporary = with_suffix(path, ".new");
     let written = File::create(&temporary).and_then(|mut file| {
         write(&mut file)?;
         file.sync_all()
@@ -175,6 +193,12 @@ pub(super) fn replace(
             let _ = fs::remove_file(&temporary);
         })?;
     sync_folder(folder)
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }
 
 /// Creates a folder and its missing parents durably.
@@ -293,6 +317,22 @@ mod tests {
         }
         fs::write(&file.path, "other").unwrap();
         assert!(file.load().is_err());
+    }
+
+    #[test]
+    fn a_repair_keeps_the_damaged_file_and_reports_it_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let new = || StateFile::new(folder.path());
+        assert!(!new().repair().unwrap());
+        new().replace([record(1, 1), record(2, 2)]).unwrap();
+        let mut bytes = fs::read(new().path()).unwrap();
+        bytes[MAGIC.len() + HEAD_BYTES] ^= 1;
+        fs::write(new().path(), bytes).unwrap();
+        let mut file = new();
+        assert!(file.repair().unwrap() && file.needs_replacing(0));
+        assert!(!new().repair().unwrap());
+        assert_eq!(file.load().unwrap(), [record(2, 2)]);
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
     }
 
     #[test]
