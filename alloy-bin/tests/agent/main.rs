@@ -9,6 +9,7 @@ mod capable_members;
 mod commands;
 mod config_decoding;
 mod config_evaluation;
+mod damaged_storage;
 mod discovery_to_delivery;
 mod doctor;
 mod every_component;

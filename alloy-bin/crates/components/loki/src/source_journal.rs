@@ -249,19 +249,18 @@ struct Reading {
 impl Reading {
     async fn new(base: Base, arguments: Arc<Arguments>) -> Self {
         let (folder, legacy) = (base.storage.clone(), arguments.legacy_position.clone());
-        let known = tokio::task::spawn_blocking(move || match cursor::load(&folder)? {
-            None => legacy.map_or(Ok(None), |legacy| legacy_cursor(&legacy)),
-            saved => Ok(saved),
-        });
-        let cursor = match known
-            .await
-            .map_err(io::Error::other)
-            .and_then(|known| known)
-        {
-            Ok(cursor) => cursor,
-            Err(error) => {
+        let id = base.id.clone();
+        let log = move |error: &io::Error| {
+            tracing::error!(component_id = %id, %error, "the cursor is lost, beginning at max_age");
+        };
+        let load = move || match (cursor::load(&folder)?, legacy) {
+            (None, Some(legacy)) => legacy_cursor(&legacy).inspect_err(log),
+            (saved, _) => Ok(saved),
+        };
+        let cursor = match tokio::task::spawn_blocking(load).await {
+            Ok(Ok(cursor)) => cursor,
+            _ => {
                 base.metrics.cursor_errors.fetch_add(1, Relaxed);
-                tracing::error!(component_id = %base.id, %error, "the cursor is lost, beginning at max_age");
                 None
             }
         };
@@ -416,7 +415,7 @@ impl Reading {
 /// Refuses positions of another program that are needed but cannot be read: without them, entries
 /// would be sent again. If the file does not exist, that program never ran here.
 fn check_legacy(storage: &Path, legacy: Option<&LegacyPosition>) -> anyhow::Result<()> {
-    let Some(legacy) = legacy.filter(|_| matches!(cursor::load(storage), Ok(None))) else {
+    let Some(legacy) = legacy.filter(|_| !cursor::exists(storage)) else {
         return Ok(());
     };
     match legacy_cursor(legacy) {

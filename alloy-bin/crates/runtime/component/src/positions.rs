@@ -2,20 +2,22 @@
 //! after the receivers have made the data durable.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::task::JoinHandle;
+use twox_hash::XxHash64;
 
 use crate::Fanout;
 use alloy_formats::telemetry::LogBatch;
 use alloy_system::{now_s, storage};
 
 const FILE: &str = "positions.json";
+const WITHOUT_FILE: &str = "saved positions are lost; their sources are read from the beginning";
 
 /// The time after which unused positions are deleted, because their source no longer exists. Only
 /// the time while the component runs counts.
@@ -33,42 +35,73 @@ pub struct Saved<P> {
     task: Option<JoinHandle<io::Result<()>>>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
 struct Entry<P> {
     position: P,
     /// The time at which the position was last used, in seconds since the Unix epoch.
-    #[serde(skip)]
     needed_s: u64,
 }
 
+/// An entry in the file.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    position: Value,
+    /// The hash of key and position: a changed digit could skip lines. Earlier versions wrote none.
+    checksum: Option<String>,
+}
+
+impl Stored {
+    fn new(key: &str, position: Value) -> Self {
+        let checksum = Some(checksum(key, &position));
+        Stored { position, checksum }
+    }
+
+    fn is_intact(&self, key: &str) -> bool {
+        let is_right = |stored: &String| *stored == checksum(key, &self.position);
+        self.checksum.as_ref().is_none_or(is_right)
+    }
+}
+
+fn checksum(key: &str, position: &Value) -> String {
+    let text = format!("{key}\n{position}");
+    format!("{:016x}", XxHash64::oneshot(0, text.as_bytes()))
+}
+
+fn to_json(stored: &BTreeMap<String, Stored>) -> Vec<u8> {
+    serde_json::to_vec(stored).expect("numbers and text are always JSON")
+}
+
 impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved<P> {
-    /// Loads the saved positions. If the file is unreadable, there are no positions, and the error
-    /// is returned.
+    /// Loads the saved positions. If some or all cannot be read, this is logged, and the error is
+    /// returned with the others.
     pub fn load(folder: &Path) -> (Self, Option<String>) {
-        let read = match fs::read(folder.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
-            Err(error) => Err(error.to_string()),
-            Ok(text) => {
-                serde_json::from_slice(&text).map_err(|error| format!("{FILE} is damaged: {error}"))
+        let path = folder.join(FILE);
+        let read = storage::load(&path, WITHOUT_FILE, |text| {
+            serde_json::from_slice::<BTreeMap<String, Stored>>(&text).ok()
+        });
+        let mut error = read.as_ref().err().map(io::Error::to_string);
+        let mut stored = read.ok().flatten().unwrap_or_default();
+        let count = stored.len();
+        let mut entries = BTreeMap::new();
+        stored.retain(|key, stored| match P::deserialize(&stored.position) {
+            Ok(position) if stored.is_intact(key) => {
+                // The time starts now, so that positions survive a long downtime.
+                let needed_s = now_s();
+                entries.insert(key.clone(), Entry { position, needed_s });
+                true
             }
+            _ => false,
+        });
+        if stored.len() < count {
+            storage::repair(&path, &to_json(&stored), WITHOUT_FILE);
+            error = Some(format!("{FILE} is damaged"));
+        }
+        let saved = Saved {
+            folder: folder.to_owned(),
+            entries,
+            is_dirty: false,
+            task: None,
         };
-        let (mut entries, error): (BTreeMap<String, Entry<P>>, _) = match read {
-            Ok(entries) => (entries, None),
-            Err(error) => (BTreeMap::new(), Some(error)),
-        };
-        // The time starts now, so that positions survive a long downtime.
-        entries
-            .values_mut()
-            .for_each(|entry| entry.needed_s = now_s());
-        (
-            Saved {
-                folder: folder.to_owned(),
-                entries,
-                is_dirty: false,
-                task: None,
-            },
-            error,
-        )
+        (saved, error)
     }
 
     /// Returns a position.
@@ -114,7 +147,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
             self.is_dirty = false;
             let old_s = now_s().saturating_sub(KEPT_S);
             self.entries.retain(|_, entry| entry.needed_s >= old_s);
-            let text = serde_json::to_vec(&self.entries).expect("numbers and text are always JSON");
+            let text = self.encode();
             let (fanout, folder) = (fanout.clone(), self.folder.clone());
             self.task = Some(alloy_system::spawn(async move {
                 // IMPORTANT: after a power loss, the saved positions must not be ahead of the
@@ -149,6 +182,15 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
         }
     }
 
+    fn encode(&self) -> Vec<u8> {
+        let mut stored = BTreeMap::new();
+        for (key, position) in self.iter() {
+            let position = serde_json::to_value(position).expect("a position is always JSON");
+            stored.insert(key.to_owned(), Stored::new(key, position));
+        }
+        to_json(&stored)
+    }
+
     async fn end_save(&mut self) -> io::Result<()> {
         let Some(task) = &mut self.task else {
             return Ok(());
@@ -162,6 +204,8 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[tokio::test]
@@ -190,5 +234,29 @@ mod tests {
         );
         fs::write(nested.join(FILE), "{").unwrap();
         assert!(Saved::<u64>::load(&nested).1.unwrap().contains("damaged"));
+        assert_eq!(
+            fs::read(nested.join("positions.json.damaged")).unwrap(),
+            b"{"
+        );
+    }
+
+    #[test]
+    fn a_changed_digit_costs_only_its_position() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(FILE);
+        let load = || {
+            let (saved, error) = Saved::<u64>::load(folder.path());
+            (
+                ["a", "b"].map(|key| saved.get(key).copied()),
+                error.is_some(),
+            )
+        };
+        // Earlier versions wrote no checksums.
+        fs::write(&path, r#"{"a":{"position":10},"b":{"position":20}}"#).unwrap();
+        assert_eq!(load(), ([Some(10), Some(20)], false));
+        let text = String::from_utf8(Saved::<u64>::load(folder.path()).0.encode()).unwrap();
+        fs::write(&path, text.replace(":10", ":90")).unwrap();
+        assert_eq!(load(), ([None, Some(20)], true));
+        assert_eq!(load(), ([None, Some(20)], false));
     }
 }

@@ -120,10 +120,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         fanout: Fanout<LogBatch>,
         metrics: Arc<ReaderMetrics>,
     ) -> Self {
-        let (saved, error) = Saved::load(&context.storage);
-        if let Some(error) = error {
-            tracing::error!(component_id = %context.id, error, "saved positions are lost, everything is read from its beginning");
-        }
+        let (saved, _logged) = Saved::load(&context.storage);
         let (sender, events) = mpsc::channel(EVENTS);
         Readers {
             component: context.id.clone(),

@@ -11,6 +11,7 @@ use std::{fs, thread};
 use anyhow::{Context, bail, ensure};
 
 use alloy_config::{Body, Decode, Secret, refused};
+use alloy_system::storage;
 
 use super::load::{self, Texts};
 
@@ -175,7 +176,19 @@ impl GitModule {
         let has_commit = |head: anyhow::Result<String>| head.is_ok_and(|head| head == found.commit);
         if checkout.exists() && has_commit(self.git(folder, Some(checkout), &["rev-parse", "HEAD"]))
         {
-            return Ok(());
+            let module = format!("./{}", self.path.display());
+            let compare = [
+                "diff",
+                "--quiet",
+                "--ignore-cr-at-eol",
+                "HEAD",
+                "--",
+                &module,
+            ];
+            if self.git(folder, Some(checkout), &compare).is_ok() {
+                return Ok(());
+            }
+            storage::report_damage(&checkout.join(&self.path), "the module is fetched again");
         }
         let new = checkout.with_extension("new");
         remove(&new)?;

@@ -216,7 +216,15 @@ impl RemoteConfiguration {
 
     async fn load_from_disk(&self, arguments: &Arguments) {
         let path = self.saved(arguments);
-        let Ok(text) = tokio::fs::read_to_string(&path).await else {
+        let file = path.clone();
+        let effect = "the remote configuration runs only when its server answers";
+        let decode = |bytes| {
+            String::from_utf8(bytes)
+                .ok()
+                .filter(|text| !text.contains('\0'))
+        };
+        let read = alloy_system::spawn_blocking(move || storage::load(&file, effect, decode));
+        let Ok(Ok(Some(text))) = read.await else {
             return;
         };
         let path = path.display();

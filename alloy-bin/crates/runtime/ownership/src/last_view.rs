@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alloy_cluster::{Hint, Membership};
+use alloy_system::storage;
 
 /// The file with the last view.
 pub(super) struct LastView {
@@ -18,7 +19,13 @@ impl LastView {
 
     /// Reads the file. The result has no members if the file is missing or damaged.
     pub(super) fn read(&self) -> Hint {
-        Hint::decode(&std::fs::read(&self.path).unwrap_or_default())
+        let effect = "this start does not wait for the members of the last run";
+        let decode = |bytes: Vec<u8>| {
+            // Damaged bytes give a hint without members, or one with too few of them.
+            Some(Hint::decode(&bytes)).filter(|hint| hint.encode() == bytes)
+        };
+        let hint = storage::load(&self.path, effect, decode);
+        hint.ok().flatten().unwrap_or_default()
     }
 
     /// Writes the file whenever the members have changed.

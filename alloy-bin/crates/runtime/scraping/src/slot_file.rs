@@ -14,10 +14,12 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Mutex;
+
+use alloy_system::storage;
 
 const ENTRY_BYTES: usize = 24;
 /// Maximum number of entries (24 MiB). Further targets wait for their next slot after a restart.
@@ -45,14 +47,13 @@ impl SlotFile {
     pub fn open(folder: &Path, now_ms: i64, forget_after_ms: i64) -> io::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let path = folder.join("slots");
-        let mut file = File::options()
+        let bytes = read_intact(&path);
+        let file = File::options()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
             .open(path)?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
         let mut places = Places {
             end: bytes.len() / ENTRY_BYTES,
             ..Places::default()
@@ -118,6 +119,25 @@ impl SlotFile {
         places.of.insert(key, place);
         Some(place)
     }
+}
+
+/// Returns the content of the file, with zeros in the place of damaged entries.
+fn read_intact(path: &Path) -> Vec<u8> {
+    let effect = "some targets may miss or repeat one scrape";
+    let read = storage::load(path, effect, Some);
+    let mut bytes = read.ok().flatten().unwrap_or_default();
+    let mut is_damaged = !bytes.len().is_multiple_of(ENTRY_BYTES);
+    bytes.truncate(bytes.len() / ENTRY_BYTES * ENTRY_BYTES);
+    for entry in bytes.chunks_exact_mut(ENTRY_BYTES) {
+        if *entry != [0; ENTRY_BYTES] && decode(entry).is_none() {
+            entry.fill(0);
+            is_damaged = true;
+        }
+    }
+    if is_damaged {
+        storage::repair(path, &bytes, effect);
+    }
+    bytes
 }
 
 fn encode(key: u64, slot_ms: i64) -> [u8; ENTRY_BYTES] {

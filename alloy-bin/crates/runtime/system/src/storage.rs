@@ -10,14 +10,19 @@
 //! The content has a format number, [`FORMAT_READ`]. An agent that writes anything that the previous
 //! format does not have writes its own number to the file `FORMAT` first. An older agent then
 //! refuses the folder instead of dropping what it cannot read.
+//!
+//! A damaged file never stops the agent. Its reader calls `load`, or `repair` if a part of it is
+//! intact. Both keep the file as `NAME.damaged` and log one warning.
 
 use std::fs::{self, File, Metadata, OpenOptions, Permissions, TryLockError};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use rustix::process::{geteuid, umask};
 
 const LOCK: &str = ".lock";
@@ -36,6 +41,9 @@ pub const SEED: &str = "alloy_seed.json";
 const FORMAT: &str = "FORMAT";
 /// The newest format of the folder that this agent reads.
 const FORMAT_READ: u32 = 2;
+
+/// The end of the names under which damaged files are kept.
+const DAMAGED: &str = ".damaged";
 
 /// The rights of other users, and those of the group.
 const OTHERS: u32 = 0o007;
@@ -144,27 +152,26 @@ pub fn raise_format(inside: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Refuses a folder that a newer agent has written.
+/// Refuses a folder that a newer agent has written. If the number is damaged, the agent goes on: the
+/// logs have their own numbers, and the file is written again when a log needs it.
 fn check_format(path: &Path) -> anyhow::Result<()> {
     let file = path.join(FORMAT);
-    let text = match fs::read_to_string(&file) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
+    let number = |bytes: Vec<u8>| {
+        let text = String::from_utf8_lossy(&bytes);
+        let line = text.trim_start_matches('\u{feff}').lines().next()?;
+        line.trim().parse::<u32>().ok()
     };
-    let number = text.lines().next().unwrap_or_default().trim();
-    match number.parse::<u32>() {
-        Ok(format) if format <= FORMAT_READ => Ok(()),
-        Ok(format) => bail!(
+    match load(&file, "the formats of the WALs are checked instead", number) {
+        Ok(Some(format)) if format > FORMAT_READ => bail!(
             "{} (--storage.path) was written by a newer version of the agent: it has format {format}, and this version reads \
              formats up to {FORMAT_READ}. Start the newer version again. If you must go back, give this version another \
              folder; the data that waits in the old one is sent when the newer version runs again",
             path.display()
         ),
-        Err(_) => bail!(
-            "{} must begin with the format's number, but begins with {number:?}",
-            file.display()
-        ),
+        Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+            Err(error).with_context(|| format!("cannot read {}", file.display()))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -185,7 +192,7 @@ fn keep_reserve(path: &Path) {
 pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
-    let temporary = PathBuf::from(format!("{}.new", path.display()));
+    let temporary = with_suffix(path, ".new");
     let written = File::create(&temporary).and_then(|mut file| {
         write(&mut file)?;
         file.sync_all()
@@ -198,6 +205,104 @@ pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> 
         })?;
     // The new name is durable only after its folder is synced.
     File::open(folder)?.sync_all()
+}
+
+/// Reads and decodes a file; `None` if it is missing. If `decode` refuses the file or the disk cannot
+/// read it, it is moved aside. `effect` tells the user what follows without the file. Blocks.
+///
+/// # Errors
+/// `InvalidData` if the file was damaged, or the system's error. Both are logged already.
+#[doc(hidden)]
+pub fn load<T>(
+    path: &Path,
+    effect: &str,
+    decode: impl FnOnce(Vec<u8>) -> Option<T>,
+) -> io::Result<Option<T>> {
+    let Some(bytes) = read(path, effect)? else {
+        return Ok(None);
+    };
+    decode(bytes).map(Some).ok_or_else(|| discard(path, effect))
+}
+
+/// Keeps and reports a damaged file, and replaces it by its intact part, or removes it if that is
+/// empty. Blocks.
+#[doc(hidden)]
+pub fn repair(path: &Path, intact: &[u8], effect: &str) {
+    // After a failure the file stays as it is, and the next start tries again.
+    if keep_damaged(path, effect).is_ok() {
+        let _ = match intact {
+            [] => fs::remove_file(path),
+            _ => replace(path, |file| file.write_all(intact)),
+        };
+    }
+}
+
+/// Keeps and reports a damaged file that the caller is about to replace. Blocks.
+///
+/// # Errors
+/// The file cannot be kept. This is logged already.
+#[doc(hidden)]
+pub fn keep_damaged(path: &Path, effect: &str) -> io::Result<()> {
+    report_damage(path, effect);
+    keep(path).inspect_err(|error| {
+        tracing::warn!(file = %path.display(), %error, "cannot keep a copy of the damaged file");
+    })
+}
+
+/// Reports a damaged file that needs no copy, or has one already.
+#[doc(hidden)]
+pub fn report_damage(path: &Path, effect: &str) {
+    tracing::warn!(file = %path.display(), effect, "a file in the storage folder is damaged");
+}
+
+fn read(path: &Path, effect: &str) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => Err(discard(path, effect)),
+        Err(error) => {
+            tracing::warn!(file = %path.display(), %error, effect, "cannot read a file in the storage folder");
+            Err(error)
+        }
+    }
+}
+
+/// Moves a damaged file aside, and returns the error that says so.
+fn discard(path: &Path, effect: &str) -> io::Error {
+    repair(path, &[], effect);
+    let message = format!("{} is damaged", path.display());
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+/// Gives a file the second name `NAME.damaged`, or `NAME.HASH.damaged` if another file has that name.
+/// A file of zeros holds no data, and is not kept.
+fn keep(path: &Path) -> io::Result<()> {
+    let bytes = fs::read(path).ok();
+    let is_blank = |bytes: &Vec<u8>| bytes.iter().all(|byte| *byte == 0);
+    if bytes.as_ref().is_some_and(is_blank) {
+        return Ok(());
+    }
+    // Files that cannot be read differ in their inodes.
+    let inode = bytes.is_none().then_some(fs::metadata(path)?.ino());
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((&bytes, inode));
+    let mut kept = with_suffix(path, DAMAGED);
+    if kept.exists() && (bytes.is_none() || fs::read(&kept).ok() != bytes) {
+        kept = with_suffix(path, &format!(".{hash:016x}{DAMAGED}"));
+    }
+    if kept.exists() {
+        return Ok(());
+    }
+    // A link needs no space, but not every file system has links.
+    fs::hard_link(path, &kept).or_else(|error| match &bytes {
+        Some(bytes) => replace(&kept, |file| file.write_all(bytes)),
+        None => Err(error),
+    })
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }
 
 /// True if the disk is full, or the agent's quota is used up.
@@ -244,6 +349,7 @@ fn withhold(path: &Path, rights: u32) -> Vec<PathBuf> {
 fn is_own(path: &Path, depth: usize) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_known = [LOCK, PROBE, FORMAT, SEED].contains(&&*name)
+        || name.ends_with(DAMAGED) && (name.starts_with(FORMAT) || name.starts_with(SEED))
         || name.starts_with(RESERVE)
         || name.starts_with("cluster-members");
     let is_folder = || fs::symlink_metadata(path).is_ok_and(|entry| entry.is_dir());
@@ -394,12 +500,32 @@ mod tests {
             refused.contains("it has format 3, and this version reads formats up to 2"),
             "{refused}"
         );
-        assert!(
-            check("")
-                .unwrap_err()
-                .ends_with("FORMAT must begin with the format's number, but begins with \"\"")
-        );
+        assert!(check("\u{feff}3\r\n").is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        for damaged in ["", "\0\0\0", "\nThe agent"] {
+            assert_eq!(check(damaged), Ok(()), "{damaged:?}");
+        }
+    }
+
+    #[test]
+    fn each_damaged_file_is_kept_once_unless_it_is_blank() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("number");
+        let number = |bytes| String::from_utf8(bytes).ok()?.parse::<u32>().ok();
+        for damaged in ["", "\0\0", "one", "one", "two", "two", "three"] {
+            fs::write(&path, damaged).unwrap();
+            let error = load(&path, "none", number).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+            assert_eq!(load(&path, "none", number).unwrap(), None);
+        }
+        fs::write(&path, "4x").unwrap();
+        repair(&path, b"4", "none");
+        assert_eq!(load(&path, "none", number).unwrap(), Some(4));
+        let read = |path| fs::read_to_string(path).ok();
+        let mut texts: Vec<String> = all(folder.path()).into_iter().filter_map(read).collect();
+        texts.sort();
+        assert_eq!(texts, ["4", "4x", "one", "three", "two"]);
+        assert_eq!(read(folder.path().join("number.damaged")).unwrap(), "one");
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl Bookmarks {
     pub fn load(folder: &Path) -> Result<Self, LoadError> {
         let path = folder.join(FILE);
         let result = match fs::read(&path) {
-            Ok(text) => parse(&text).and_then(|saved| saved.with_changes(folder)),
+            Ok(text) => parse(&text).map(|saved| saved.with_changes(folder)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Bookmarks {
                     is_new: true,
@@ -112,9 +112,9 @@ impl Bookmarks {
             Err(error) => Err(error.into()),
         };
         if result.is_err() {
-            // The damaged file is kept for the user to look at. If it cannot be moved, the next
-            // save replaces it.
-            let _ = fs::rename(&path, folder.join(format!("{FILE}.damaged")));
+            let effect =
+                "saved positions are lost; on_positions_file_error decides where reading begins";
+            storage::repair(&path, &[], effect);
         }
         let Saved {
             files, is_shared, ..
@@ -388,11 +388,11 @@ struct Saved {
 }
 
 impl Saved {
-    fn with_changes(mut self, folder: &Path) -> Result<Self, LoadError> {
+    fn with_changes(mut self, folder: &Path) -> Self {
         if let Some(generation) = &self.generation {
-            changes::apply(folder, generation, &mut self.files)?;
+            changes::apply(folder, generation, &mut self.files);
         }
-        Ok(self)
+        self
     }
 }
 

@@ -220,10 +220,8 @@ impl Driver {
             journal,
         } = recovery;
         bookmarks.set_shared(keeper.is_some());
-        if let Some(error) = &lost {
+        if lost.is_some() {
             base.metrics.bookmark_errors.fetch_add(1, Relaxed);
-            tracing::error!(component_id = %base.id, %error, policy = ?arguments.on_positions_file_error,
-                "saved positions are lost");
         }
         let journal = journal.unwrap_or_else(|error| {
             base.metrics.bookmark_errors.fetch_add(1, Relaxed);

@@ -30,6 +30,7 @@ use bytes::Buf;
 use twox_hash::XxHash64;
 
 use super::Position;
+use alloy_system::storage;
 
 /// The name of the file in the component's folder.
 const FILE: &str = "bookmarks.journal";
@@ -123,13 +124,22 @@ impl Journal {
     /// # Errors
     /// Fails if the system reports an error.
     pub fn load(folder: &Path, boot: &Boot) -> io::Result<Vec<Noted>> {
-        let bytes = match fs::read(folder.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            read => read?,
+        let path = folder.join(FILE);
+        let effect = "earlier positions are used; lines may be sent again";
+        let has_header = |bytes: &Vec<u8>| {
+            bytes.len() >= SLOT_BYTES && bytes.starts_with(format!("alloy {FILE} ").as_bytes())
+        };
+        let bytes = match storage::load(&path, effect, |bytes| Some(bytes).filter(has_header)) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Vec::new(),
+            read => read?.unwrap_or_default(),
         };
         let Some(slots) = bytes.strip_prefix(&boot.header()) else {
             return Ok(Vec::new());
         };
+        if slots.chunks(HALF_BYTES).any(is_damaged) {
+            // The new journal replaces this one, also if no copy can be kept.
+            let _ = storage::keep_damaged(&path, effect);
+        }
         let mut newest: BTreeMap<u64, (u64, Noted)> = BTreeMap::new();
         for slot in slots.chunks(SLOT_BYTES).take(SLOTS_MAX as usize) {
             // The older half may belong to a file that had the slot before. That file's newest
@@ -258,6 +268,11 @@ fn encode(sequence: u64, noted: &Noted) -> [u8; HALF_BYTES] {
     let checksum = XxHash64::oneshot(0, &half[..CHECKSUM_AT]);
     half[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
     half
+}
+
+/// Returns true if a half is neither unused nor valid.
+fn is_damaged(half: &[u8]) -> bool {
+    half.len() != HALF_BYTES || (*half != [0; HALF_BYTES] && decode(half).is_none())
 }
 
 fn decode(half: &[u8]) -> Option<(u64, Noted)> {

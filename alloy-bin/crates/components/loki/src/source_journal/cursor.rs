@@ -1,6 +1,5 @@
 //! The cursor up to which the journal is delivered, in one file that is replaced atomically.
 
-use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -11,19 +10,19 @@ const FILE: &str = "cursor";
 /// Returns the cursor that was saved last, or `None` if none was saved.
 ///
 /// # Errors
-/// Fails if the system reports an error or the file is damaged.
+/// Fails if the system reports an error or the file is damaged. Both are logged already.
 pub(super) fn load(folder: &Path) -> io::Result<Option<String>> {
-    let text = match fs::read_to_string(folder.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        text => text?,
-    };
-    match text.strip_suffix('\n') {
-        Some(cursor) if is_cursor(cursor) => Ok(Some(cursor.to_owned())),
-        _ => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("the file {FILE:?} is damaged"),
-        )),
-    }
+    let effect = "the cursor is lost, beginning at max_age";
+    storage::load(&folder.join(FILE), effect, |bytes| {
+        let text = String::from_utf8(bytes).ok()?;
+        let cursor = text.strip_suffix('\n').filter(|cursor| is_cursor(cursor))?;
+        Some(cursor.to_owned())
+    })
+}
+
+/// Returns true if a cursor was saved, readable or not.
+pub(super) fn exists(folder: &Path) -> bool {
+    folder.join(FILE).exists()
 }
 
 /// Replaces the file. After a crash at any point there is either the old file or the new one.
@@ -62,6 +61,8 @@ fn is_cursor(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

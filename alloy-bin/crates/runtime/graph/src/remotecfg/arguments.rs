@@ -67,12 +67,14 @@ impl Arguments {
 /// and format, so that an agent that takes the folder over keeps its ID.
 pub(super) fn seed(folder: &Path) -> anyhow::Result<String> {
     let path = folder.join(storage::SEED);
-    let known = std::fs::read(&path)
-        .ok()
-        .and_then(|text| serde_json::from_slice(&text).ok());
-    let known: serde_json::Value = known.unwrap_or_default();
-    if let Some(id) = known["UID"].as_str().filter(|id| !id.is_empty()) {
-        return Ok(id.to_owned());
+    let decode = |text: Vec<u8>| {
+        let seed: serde_json::Value = serde_json::from_slice(&text).ok()?;
+        let id = seed["UID"].as_str().filter(|id| !id.is_empty())?;
+        Some(id.to_owned())
+    };
+    let effect = "the agent has a new ID at the configuration server";
+    if let Ok(Some(id)) = storage::load(&path, effect, decode) {
+        return Ok(id);
     }
     let id = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
     let id = id

@@ -17,7 +17,7 @@ use super::lookups::{Lookups, Member};
 use super::saved_states::{Record, SavedStates};
 use super::{LOOKUPS, OwnPositions, Targets, lock};
 use crate::{Ownership, Shard, Turn};
-use alloy_system::{finished, join};
+use alloy_system::{finished, join, storage};
 
 /// The version of the protocol from which on members answer lookups.
 const SINCE_VERSION: u8 = 3;
@@ -132,8 +132,15 @@ impl Task {
 
     /// Loads the saved states and passes them to the handover.
     async fn restore(&mut self, own: OwnPositions) {
-        let file = self.file.take().expect("no write has begun");
-        let (loaded, file) = finished(spawn_blocking(move || (file.load(), file)).await);
+        let mut file = self.file.take().expect("no write has begun");
+        let load = move || {
+            if file.repair().unwrap_or(false) {
+                let effect = "damaged positions of shared logs are taken from other members, if they have them";
+                storage::report_damage(file.path(), effect);
+            }
+            (file.load(), file)
+        };
+        let (loaded, file) = finished(spawn_blocking(load).await);
         self.file = Some(file);
         let loaded = loaded.unwrap_or_else(|error| {
             tracing::error!(component_id = %self.shard.core.component, %error,

@@ -1,6 +1,6 @@
 //! Keeps the losses of the last day in a file, so that a restart does not remove them from the list.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -36,12 +36,9 @@ impl SavedLosses {
     /// Adds the losses that earlier runs have saved in this storage folder to the list of problems. Blocks.
     pub fn open(storage: &Path) -> Self {
         let path = storage.join(FILE);
-        match std::fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?)) {
-            Ok(losses) => *lock(&EARLIER) = losses,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "earlier losses are not listed")
-            }
+        let decode = |text: Vec<u8>| serde_json::from_slice(&text).ok();
+        if let Ok(Some(losses)) = storage::load(&path, "earlier losses are not listed", decode) {
+            *lock(&EARLIER) = losses;
         }
         SavedLosses {
             path,

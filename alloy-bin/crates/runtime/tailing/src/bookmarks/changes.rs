@@ -14,6 +14,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, Files, checksum, hex};
+use alloy_system::storage;
 
 /// The name of the file in the component's folder.
 pub(super) const FILE: &str = "bookmarks.changes";
@@ -65,15 +66,21 @@ pub(super) fn append(
 }
 
 /// Applies the changes of that generation to the bookmarks.
-pub(super) fn apply(folder: &Path, generation: &str, files: &mut Files) -> io::Result<()> {
-    let text = match fs::read(folder.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        text => text?,
+pub(super) fn apply(folder: &Path, generation: &str, files: &mut Files) {
+    let path = folder.join(FILE);
+    let effect = "earlier positions are used; lines may be sent again";
+    let Ok(Some(text)) = storage::load(&path, effect, Some) else {
+        return;
     };
-    for line in text.split(|byte| *byte == b'\n') {
-        let Some(change) = parse(line).filter(|change| change.generation == generation) else {
-            break;
+    let mut intact_bytes = 0;
+    for line in text.split_inclusive(|byte| *byte == b'\n') {
+        let Some(change) = parse(line) else {
+            return storage::repair(&path, &text[..intact_bytes], effect);
         };
+        if change.generation != generation {
+            return;
+        }
+        intact_bytes += line.len();
         files.extend(change.files.into_iter().filter_map(Entry::bookmark));
         for key in change
             .removed
@@ -83,7 +90,6 @@ pub(super) fn apply(folder: &Path, generation: &str, files: &mut Files) -> io::R
             files.remove(&key);
         }
     }
-    Ok(())
 }
 
 /// Removes the changes, after `bookmarks.json` was replaced.
