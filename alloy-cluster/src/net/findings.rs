@@ -62,15 +62,15 @@ impl Findings {
 
     /// Removes the faults that were not found again. Returns the events that report this.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<ClusterEvent> {
-        let is_old = |finding: &Finding| now >= finding.at + MEMORY;
-        let old: Vec<_> = self
-            .found
-            .extract_if(.., |_, finding| is_old(finding))
-            .collect();
-        let reported = old.into_iter().filter(|(_, finding)| finding.is_reported);
-        reported
-            .map(|(_, finding)| ClusterEvent::Solved(finding.problem))
-            .collect()
+        let mut solved = Vec::new();
+        self.found.retain(|_, finding| {
+            let is_old = now >= finding.at + MEMORY;
+            if is_old && finding.is_reported {
+                solved.push(ClusterEvent::Solved(finding.problem.clone()));
+            }
+            !is_old
+        });
+        solved
     }
 
     /// Returns true if a fault of this kind was found at the address, at least once.
