@@ -1,4 +1,4 @@
-//! The changes of the members, run on the real membership protocol. All methods get the same views, times and bytes.
+//! The changes of the members, for the model, run on the real membership protocol. All methods get the same views, times and bytes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::name;
 pub(crate) const EVENTS: [&str; 4] = ["join", "crash", "rolling restart", "leave"];
 /// A rolling restart is measured on its first members: on three, or on one in a large cluster, where each step takes seconds
 /// to compute.
-const RESTARTS: usize = 3;
+pub(crate) const RESTARTS: usize = 3;
 const LARGE: usize = 1_000;
 
 /// One change of the members.
@@ -74,7 +74,7 @@ fn step(network: &mut Network, change: impl FnOnce(&mut Network)) -> Step {
 }
 
 /// Checks the condition every 50 ms of virtual time, because a check looks at all members.
-pub(crate) fn run_until(network: &mut Network, is_done: impl Fn(&Network) -> bool) {
+fn run_until(network: &mut Network, is_done: impl Fn(&Network) -> bool) {
     let deadline = network.now() + Duration::from_secs(60);
     while !is_done(network) {
         assert!(

@@ -5,15 +5,17 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `events.rs` | the changes of the members, run on the real membership protocol |
-//! | `model.rs` | the owners of up to a million keys under each method, with a real balancer for each member |
-//! | `whole.rs` | smaller clusters in which the handovers run, too, as a check of the model |
+//! | `measured.rs` | up to 100 members, with the real membership, handovers and balancers |
+//! | `model.rs` | 1,000 members, and modulo: real hashing and balancers, but an assumed cost of a handover |
+//! | `events.rs` | the changes of the members for the model |
+//! | `outcome.rs` | the figures of one event |
 //! | `plot.rs` | the drawing |
 
 mod events;
+mod measured;
 mod model;
+mod outcome;
 mod plot;
-mod whole;
 
 use std::thread;
 use std::time::Duration;
@@ -21,10 +23,19 @@ use std::time::Duration;
 use alloy_cluster::Key;
 
 use events::{EVENTS, Script};
-use model::{Method, Model, Outcome};
+use model::{HANDOVER_BYTES, HANDOVER_TIME, Method, Model, PIN_BYTES};
+use outcome::Outcome;
 
-/// The numbers of members and of keys.
-const SIZES: [(usize, usize); 4] = [(3, 300), (10, 10_000), (100, 100_000), (1_000, 1_000_000)];
+/// The numbers of members and of keys. Each real handover has a table of all keys, which limits their product.
+const SIZES: [(usize, usize); 4] = [(3, 300), (10, 10_000), (100, 10_000), (1_000, 1_000_000)];
+/// The largest number of members whose handovers are the real ones.
+const MEASURED_MAX: usize = 100;
+const METHODS: [Method; 4] = [
+    Method::Rendezvous,
+    Method::RendezvousWithLoad,
+    Method::Ring,
+    Method::Modulo,
+];
 /// The number of members in the plot.
 const PLOTTED: usize = 10;
 /// The ratio of the largest cost to the smallest, as between kube-state-metrics and a small pod.
@@ -36,51 +47,59 @@ fn main() -> std::io::Result<()> {
     let plot = std::env::args()
         .skip_while(|argument| argument != "--plot")
         .nth(1);
-    println!(
-        "Each cell: keys moved / the fewest possible, busiest / mean, time until settled, bytes exchanged.\n"
-    );
-    println!(
-        "| members | keys | costs | method | {} |",
-        EVENTS.join(" | ")
-    );
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
-    let whole = thread::spawn(whole::table);
-    let mut plotted = Vec::new();
-    for (members, count) in SIZES {
-        let (script, keys) = (
-            Script::new(members),
-            Vec::from_iter((1..=count as u64).map(mix)),
-        );
-        let mut rows = [("equal", Vec::new()), ("Zipf", Vec::new())];
-        let costs = [
-            vec![1.0; count],
-            Vec::from_iter((0..count).map(|index| zipf(index, count))),
-        ];
-        for (methods, owners) in Method::groups(&script, &keys) {
-            thread::scope(|scope| {
-                for ((_, rows), costs) in rows.iter_mut().zip(&costs) {
-                    let run =
-                        |method: &Method| (*method, Model::run(*method, &script, &owners, costs));
-                    scope.spawn(move || rows.extend(methods.iter().map(run)));
-                }
-            });
-        }
-        for (kind, rows) in &rows {
-            for (method, outcomes) in rows {
+    print_head();
+    for (members, keys) in SIZES {
+        let script = Script::new(members);
+        let zipf_costs = Vec::from_iter((0..keys).map(|index| zipf(index, keys)));
+        for (kind, costs) in [("Zipf", zipf_costs), ("equal", vec![1.0; keys])] {
+            let rows = run_methods(&script, &costs);
+            for (method, outcomes) in &rows {
                 let cells: Vec<String> = outcomes.iter().map(Outcome::to_string).collect();
-                println!(
-                    "| {members} | {count} | {kind} | {} | {} |",
-                    method.name(),
-                    cells.join(" | ")
-                );
+                let (method, cells) = (method.name(), cells.join(" | "));
+                println!("| {members} | {keys} | {kind} | {method} | {cells} |");
+            }
+            if let Some(path) = plot
+                .as_ref()
+                .filter(|_| (members, kind) == (PLOTTED, "Zipf"))
+            {
+                std::fs::write(path, plot::draw(&rows))?;
             }
         }
-        if members == PLOTTED {
-            plotted = std::mem::take(&mut rows[1].1);
-        }
     }
-    print!("{}", whole.join().expect("the simulated clusters settle"));
-    plot.map_or(Ok(()), |path| std::fs::write(path, plot::draw(&plotted)))
+    Ok(())
+}
+
+fn print_head() {
+    println!(
+        "Each cell: keys moved / the fewest possible, busiest / mean, time until the last move, bytes until then.\n\
+         The fewest possible are the keys of one equal share, for each member that comes or goes.\n\
+         Plain figures are measured on the simulated network: a message takes up to 5 ms, a key stops within 300 ms,\n\
+         and its state of 8 bytes is copied every 4 s. Their bytes are all traffic, with these copies.\n\
+         Figures with ≈ are ASSUMED in part: no handover runs, and no state is copied. Each change is charged {HANDOVER_TIME:?},\n\
+         each move {HANDOVER_BYTES} bytes, and each announced pin {PIN_BYTES} bytes.\n"
+    );
+    let events = EVENTS.join(" | ");
+    println!("| members | keys | costs | method | {events} |");
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+}
+
+/// Runs each method in a thread.
+fn run_methods(script: &Script, costs: &[f64]) -> [(Method, Vec<Outcome>); 4] {
+    thread::scope(|scope| {
+        let threads =
+            METHODS.map(|method| scope.spawn(move || (method, run(method, script, costs))));
+        threads.map(|thread| thread.join().expect("the simulated clusters settle"))
+    })
+}
+
+fn run(method: Method, script: &Script, costs: &[f64]) -> Vec<Outcome> {
+    let members = script.first.members().len();
+    // A handover relies on a sharder that moves only the keys of the member that comes or goes.
+    if members <= MEASURED_MAX && method != Method::Modulo {
+        return measured::run(method, members, costs);
+    }
+    let keys = Vec::from_iter((1..=costs.len() as u64).map(mix));
+    Model::run(method, script, &method.owners(script, &keys), costs)
 }
 
 fn zipf(index: usize, count: usize) -> f64 {

@@ -1,10 +1,9 @@
 //! The owners of up to a million keys under each method. With load, each member has the [`Balancer`] that the agent runs.
 //!
 //! A thousand handovers with a million keys each do not fit into memory, so one table of owners stands for all of them, and
-//! each move is charged the time and the bytes that a handover takes.
+//! each move is charged an assumed time and assumed bytes. Modulo has no real handovers at any size.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,17 +11,18 @@ use alloy_cluster::{
     Balancer, Key, KeyCost, Load, Member, NodeName, Rendezvous, Ring, Sharder, View, Workload,
 };
 
+use super::WATCHED;
 use super::events::{Script, Step};
-use super::{WATCHED, bytes};
+use super::outcome::{Outcome, fewest_moves};
 
 /// The time in which the keys stop and their states arrive, as in the simulated network.
-const HANDOVER_TIME: Duration = Duration::from_millis(300);
+pub(crate) const HANDOVER_TIME: Duration = Duration::from_millis(300);
 /// The bytes for a key with a state of 8 bytes: reminder, claim and confirmation (8 each), answer (49) and copy (48).
-const HANDOVER_BYTES: u64 = 121;
+pub(crate) const HANDOVER_BYTES: u64 = 121;
 /// The bytes of one pin. A member sends all its pins to all others whenever it takes keys.
-const PIN_BYTES: u64 = 12;
-/// The time between the steps of a rolling restart.
-const RESTART_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const PIN_BYTES: u64 = 12;
+/// A ring has 256 tokens for a weight of 100.
+pub(crate) const RING_WEIGHT: u16 = 200;
 /// The balancers have all begun this long after a change. The cluster counts as settled when five rounds move nothing.
 const FIRST_MOVES: Duration = Duration::from_secs(38);
 const QUIET: Duration = Duration::from_secs(10);
@@ -49,27 +49,17 @@ impl Method {
         }
     }
 
-    /// Returns the methods, grouped by their hashing, with the owners that it gives.
-    pub(crate) fn groups(
-        script: &Script,
-        keys: &[Key],
-    ) -> impl Iterator<Item = (&'static [Method], Owners)> {
-        let groups: [&[Method]; 3] = [
-            &[Method::Rendezvous, Method::RendezvousWithLoad],
-            &[Method::Ring],
-            &[Method::Modulo],
-        ];
-        groups.into_iter().map(move |methods| {
-            // The members are the same after each restart.
-            let mut known = BTreeMap::new();
-            let owners = script.views().map(|view| {
-                known
-                    .entry(numbers(view))
-                    .or_insert_with(|| methods[0].hash(view, keys))
-                    .clone()
-            });
-            (methods, owners.collect())
-        })
+    /// Returns the owners that the method's hashing gives.
+    pub(crate) fn owners(self, script: &Script, keys: &[Key]) -> Owners {
+        // The members are the same after each restart.
+        let mut known = BTreeMap::new();
+        let owners = script.views().map(|view| {
+            known
+                .entry(numbers(view))
+                .or_insert_with(|| self.hash(view, keys))
+                .clone()
+        });
+        owners.collect()
     }
 
     fn hash(self, view: &View, keys: &[Key]) -> Vec<u16> {
@@ -80,9 +70,8 @@ impl Method {
                 Rendezvous.assign(keys, view, &mut owners, &mut draws)
             }
             Method::Ring => {
-                // A ring has 256 tokens for a weight of 100.
                 let members = view.members().iter().map(|member| Member {
-                    weight: 200,
+                    weight: RING_WEIGHT,
                     ..member.clone()
                 });
                 Ring::new().assign(
@@ -104,36 +93,6 @@ impl Method {
             .into_iter()
             .map(|index| numbers[index as usize])
             .collect()
-    }
-}
-
-/// The result of one event.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Outcome {
-    moved: usize,
-    /// The keys of the members that have gone, and those that the members that have come own in the end.
-    fewest: usize,
-    pub(crate) busiest: f64,
-    time: Duration,
-    bytes: u64,
-}
-
-impl Outcome {
-    pub(crate) fn moves_ratio(&self) -> f64 {
-        self.moved as f64 / self.fewest as f64
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.time.as_secs_f64();
-        write!(
-            f,
-            "{:.2}, {:.2}, {seconds:.1} s, {}",
-            self.moves_ratio(),
-            self.busiest,
-            bytes(self.bytes)
-        )
     }
 }
 
@@ -207,30 +166,20 @@ impl<'a> Model<'a> {
         let mut outcome = Outcome::default();
         (self.table.moved, self.table.bytes) = (0, 0);
         let begin = self.now;
-        for (index, step) in steps.iter().enumerate() {
-            let (before, after) = (
-                BTreeSet::from_iter(numbers(&self.view)),
-                BTreeSet::from_iter(numbers(&step.view)),
-            );
-            outcome.fewest += self.table.count(before.difference(&after));
+        for step in steps {
+            let (before, after) = (self.view.members().len(), step.view.members().len());
+            outcome.fewest += fewest_moves(self.table.costs.len(), before, after);
             self.now += step.time + HANDOVER_TIME;
             self.table.bytes += step.bytes;
             self.set_view(&step.view, owners.next().expect("each view has owners"));
-            (outcome.time, outcome.bytes) = (self.now - begin, self.table.bytes);
-            self.balance(
-                if index + 1 == steps.len() {
-                    WATCHED
-                } else {
-                    RESTART_PAUSE
-                },
-                &mut outcome,
-            );
-            outcome.fewest += self.table.count(after.difference(&before));
         }
+        (outcome.time, outcome.bytes) = (self.now - begin, self.table.bytes);
+        self.balance(WATCHED, &mut outcome);
         let loads = &self.table.loads;
         let mean = loads.iter().sum::<f64>() / self.table.members as f64;
         Outcome {
             moved: self.table.moved,
+            is_assumed: true,
             busiest: loads.iter().copied().fold(0.0, f64::max) / mean,
             ..outcome
         }
@@ -322,12 +271,6 @@ impl<'a> Table<'a> {
             self.loads[usize::from(*owner)] += self.costs[key];
         }
         (self.owners, self.hashed, self.members) = (owners, hashed, members.len() as u64);
-    }
-
-    fn count<'b>(&self, members: impl Iterator<Item = &'b u16>) -> usize {
-        members
-            .map(|member| self.keys[usize::from(*member)].len())
-            .sum()
     }
 }
 
