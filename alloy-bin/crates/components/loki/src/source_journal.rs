@@ -249,19 +249,18 @@ struct Reading {
 impl Reading {
     async fn new(base: Base, arguments: Arc<Arguments>) -> Self {
         let (folder, legacy) = (base.storage.clone(), arguments.legacy_position.clone());
-        let known = tokio::task::spawn_blocking(move || match cursor::load(&folder)? {
-            None => inherited_cursor(&folder, legacy.as_ref()),
+        let id = base.id.clone();
+        let log = move |error: &io::Error| {
+            tracing::error!(component_id = %id, %error, "the cursor is lost, beginning at max_age");
+        };
+        let load = move || match cursor::load(&folder)? {
+            None => inherited_cursor(&folder, legacy.as_ref()).inspect_err(log),
             saved => Ok(saved),
-        });
-        let cursor = match known
-            .await
-            .map_err(io::Error::other)
-            .and_then(|known| known)
-        {
-            Ok(cursor) => cursor,
-            Err(error) => {
+        };
+        let cursor = match tokio::task::spawn_blocking(load).await {
+            Ok(Ok(cursor)) => cursor,
+            _ => {
                 base.metrics.cursor_errors.fetch_add(1, Relaxed);
-                tracing::error!(component_id = %base.id, %error, "the cursor is lost, beginning at max_age");
                 None
             }
         };
@@ -416,7 +415,7 @@ impl Reading {
 /// Refuses positions of another program that are needed but cannot be read: without them, entries
 /// would be sent again. If the file does not exist, that program never ran here.
 fn check_legacy(storage: &Path, legacy: Option<&LegacyPosition>) -> anyhow::Result<()> {
-    if !matches!(cursor::load(storage), Ok(None)) {
+    if cursor::exists(storage) {
         return Ok(());
     }
     let Err(error) = inherited_cursor(storage, legacy) else {
