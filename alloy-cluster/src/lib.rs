@@ -12,6 +12,7 @@
 //! | [`Worker`] | runs a job for each key that this node owns |
 //! | [`KeyState`] | the state of a job, which moves with its key |
 //! | [`StopSignal`] | tells a job that its key moves |
+//! | `delivery::Pipeline` | a worker whose results go through a WAL to a sink, in order. It needs the feature `wal` |
 //!
 //! The modules have the rest. Each of their items can also be imported from the root.
 #![warn(missing_debug_implementations)]

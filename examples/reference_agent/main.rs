@@ -165,16 +165,14 @@ async fn tail(path: &Path, mut offset: u64, output: &Output, stop: &StopSignal) 
         let file = path.to_owned();
         let read = tokio::task::spawn_blocking(move || read_lines(&file, offset));
         match read.await.expect("reading does not panic") {
-            Ok((record, end)) if !record.is_empty() => {
-                if append(output, record, end).await {
+            Ok((record, end)) => {
+                if !record.is_empty() && append(output, record, end).await {
                     offset = end;
                     wait = Duration::ZERO;
                 }
             }
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                eprintln!("{}: {error}", path.display())
-            }
-            _ => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => eprintln!("{}: {error}", path.display()),
         }
     }
 }

@@ -445,7 +445,10 @@ impl Backlogs {
             return;
         };
         let name = member.name.as_str();
-        let name = &name[..name.floor_char_boundary(SUPERSEDED_NAME_BYTES)];
+        let start = (0..=SUPERSEDED_NAME_BYTES)
+            .rev()
+            .find_map(|end| name.get(..end));
+        let name = start.unwrap_or_default();
         let earlier = Absent {
             name: format!("{name}#{}", member.revision.incarnation).into(),
             kept_for: member.awaited_for,

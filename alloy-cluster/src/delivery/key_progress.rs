@@ -69,7 +69,11 @@ impl KeyProgress {
             return;
         }
         let safe_end = dispatcher.safe_end();
-        while let Some((_, key, progress)) = self.waiting.pop_front_if(|(end, ..)| *end <= safe_end)
+        while self
+            .waiting
+            .front()
+            .is_some_and(|(end, ..)| *end <= safe_end)
+            && let Some((_, key, progress)) = self.waiting.pop_front()
         {
             self.events.push_back(KeyEvent::Progress(key, progress));
         }

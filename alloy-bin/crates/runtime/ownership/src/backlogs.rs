@@ -99,7 +99,11 @@ impl Ownership {
             options.copies = !destinations.lacks_copies.load(Ordering::Relaxed);
             let me = self.membership().me().clone();
             let mut dispatcher = Dispatcher::new(now, me, options, random());
-            dispatcher.restore(now, &std::fs::read(&file).unwrap_or_default());
+            let effect = "data does not wait for the backlogs of members that are away";
+            // A failure is logged, and the other members tell what they know.
+            let _ = alloy_system::storage::load(&file, effect, |saved| {
+                dispatcher.restore(now, &saved).then_some(())
+            });
             Arc::new(Core {
                 channel,
                 saved: AtomicU64::new(dispatcher.backlogs().changes()),
