@@ -111,6 +111,15 @@ paths:
         "400": { $ref: "#/components/responses/Text" }
         "404": { $ref: "#/components/responses/Text" }
         "409": { $ref: "#/components/responses/Text" }
+  /api/v0/cluster/stop-waiting:
+    post:
+      summary: Ends the wait for the backlog of a member that is gone, on all members.
+      parameters:
+        - { name: member, in: query, required: true, description: The name of that member., schema: { type: string } }
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        "400": { $ref: "#/components/responses/Text" }
+        "404": { $ref: "#/components/responses/Text" }
   /api/v0/problems:
     get:
       summary: Returns the current problems of this member.

@@ -24,6 +24,7 @@ Examples:
   alloy cluster explain node-7:9100                   why a member owns a target, or which rule drops it
   alloy cluster simulate --kill=alloy-1               targets that would move
   alloy cluster simulate --join=alloy-3:zone-c:2      a new member in a zone, with the weight 2
+  alloy cluster stop-waiting alloy-1                  send the data that waits for a member that is gone
   alloy cluster status --url=https://alloy-0:12345 --http.config-file=client.alloy
 
 The file of --http.config-file has arguments of an HTTP client, as components have them:
@@ -106,6 +107,11 @@ enum Command {
         #[arg(long, default_value = "")]
         kill: String,
     },
+    /// Ends the wait for the backlog of a member that is gone. The endpoint may refuse that backlog later.
+    StopWaiting {
+        /// The name of the member, as `alloy doctor` prints it.
+        member: String,
+    },
 }
 
 pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
@@ -146,6 +152,11 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             }
             let given = [("join", join.as_str()), ("leave", leave), ("kill", kill)];
             (format!("simulation?{}", query(given)), simulation)
+        }
+        Command::StopWaiting { member } => {
+            let member = query([("member", member.as_str())]);
+            let path = format!("/api/v0/cluster/stop-waiting?{member}");
+            return super::print(&flags.agent.post(&path)?);
         }
     };
     let answer = flags.agent.ask(&format!("/api/v0/cluster/{path}"))?;

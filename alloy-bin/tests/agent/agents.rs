@@ -260,6 +260,9 @@ fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {
         "{err}"
     );
     assert_eq!(cluster(&["simulate"]).0, Some(1), "nothing changes");
+    let (code, _, err) = cluster(&["stop-waiting", "one"]);
+    assert_eq!(code, Some(1));
+    assert!(err.contains("no data waits for a member \"one\""), "{err}");
 }
 
 #[test]

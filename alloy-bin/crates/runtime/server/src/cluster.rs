@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::{Query, State as Extract};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,27 @@ pub(super) fn routes() -> Router<Arc<State>> {
         .route("/api/v0/cluster/members", get(members))
         .route("/api/v0/cluster/ownership", get(ownership))
         .route("/api/v0/cluster/simulation", get(simulation))
+        .route("/api/v0/cluster/stop-waiting", post(stop_waiting))
+}
+
+/// The query of `/api/v0/cluster/stop-waiting`.
+#[derive(Deserialize)]
+struct Awaited {
+    member: String,
+}
+
+async fn stop_waiting(
+    Extract(state): Extract<Arc<State>>,
+    Query(Awaited { member }): Query<Awaited>,
+) -> Response {
+    if state.ownership.end_backlog_wait(&member) {
+        format!("no member waits for the backlog of {member:?} any longer\n").into_response()
+    } else {
+        let text = format!(
+            "no data waits for a member {member:?}; `alloy doctor` names the members that are awaited\n"
+        );
+        (StatusCode::NOT_FOUND, text).into_response()
+    }
 }
 
 /// A member in the form of Alloy's API.
