@@ -8,7 +8,7 @@ use alloy_cluster::Key;
 
 use crate::history::{KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
 use crate::schedule::Kind;
-use crate::world::Hit;
+use crate::world::{Hit, SLOW_ANSWER_MS};
 
 /// The last time of a member whose items may be lost with it.
 const LAST_MS: Ms = 3000;
@@ -55,7 +55,7 @@ pub(crate) struct Delay {
 }
 
 /// Returns the items that a fault may cost.
-pub(crate) fn budgets(hit: &Hit) -> Vec<Budget> {
+pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());
     let keys = hit.keys.len() as u64 + hit.processes.len() as u64;
     let of_processes = |harm, times: RangeInclusive<Ms>, keys: u64| Budget {
@@ -72,10 +72,14 @@ pub(crate) fn budgets(hit: &Hit) -> Vec<Budget> {
         times: at - SLOT_MS..=until,
         items: hit.keys.range(..TARGETS).count() as u64 * (until - at).div_ceil(SLOT_MS),
     };
+    let is_endpoint_slow = all.iter().any(|Hit { fault, .. }| {
+        fault.kind == Kind::SlowEndpoint && fault.at <= at && at <= fault.end() + SLOW_ANSWER_MS
+    });
+    let answer_ms = if is_endpoint_slow { SLOW_ANSWER_MS } else { 0 };
     // The request in flight is repeated, and so are those that the holder of a copy has not heard of.
     let last_requests = |until| Budget {
         items: 512 * hit.processes.len() as u64,
-        ..of_processes(Harm::Doubled, at - LAST_MS..=until + 10, 0)
+        ..of_processes(Harm::Doubled, at - LAST_MS - answer_ms..=until + 10, 0)
     };
     let last_rows = of_processes(Harm::Reread, at - LAST_MS - ROW_MS..=at, keys);
     let death = |lost_until| {

@@ -33,7 +33,11 @@ struct Checker {
 
 pub(crate) fn check(run: &Run) -> Verdict {
     let mut checker = Checker {
-        budgets: run.hits.iter().flat_map(budgets).collect(),
+        budgets: run
+            .hits
+            .iter()
+            .flat_map(|hit| budgets(hit, &run.hits))
+            .collect(),
         unanswered: BTreeMap::new(),
         verdict: Verdict::default(),
     };

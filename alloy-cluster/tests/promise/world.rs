@@ -19,6 +19,9 @@ use crate::schedule::{END, Fault, Kind, SOURCES_END, Schedule};
 /// The number of a machine, which has a name, a disk and an address.
 pub(crate) type Host = usize;
 
+/// The time that a slow endpoint takes to answer a request that it has stored.
+pub(crate) const SLOW_ANSWER_MS: Ms = 3000;
+
 /// The result of a simulation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Run {
@@ -369,7 +372,7 @@ impl World {
             id: request.id,
             is_taken: is_stored && !is_answer_lost,
         };
-        self.after(if is_slow { 3000 } else { 5 }, answer);
+        self.after(if is_slow { SLOW_ANSWER_MS } else { 5 }, answer);
     }
 
     fn trace(&self) {
