@@ -4,6 +4,7 @@ pub(crate) mod announcement;
 mod rollout;
 pub(crate) mod survey;
 
+pub use alloy_cluster::delivery;
 pub use announcement::{Stage, Status};
 pub use rollout::{Action, Rollout};
 pub use survey::{KeyCount, Preview};

@@ -75,12 +75,6 @@ pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
 pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, SimulatedLoad, Simulation};
 pub use zone_labels::ZoneLabels;
 
-/// Items for the agent's own crates, which no release promises.
-#[doc(hidden)]
-pub mod internal {
-    pub use alloy_cluster::delivery;
-}
-
 // Released names.
 pub use facts::KeyFacts as Known;
 pub use periods::OwnerFence as Tenures;
