@@ -122,7 +122,7 @@ pub(crate) struct MoreFlags {
     /// The longest time that newer samples of a series wait for a member that is gone and had older ones.
     #[arg(long = "cluster.backlog-wait", value_name = "DURATION", default_value = "5m", value_parser = duration)]
     pub(crate) backlog_wait: Duration,
-    /// Whether a WAL that is behind has a copy on another member, which delivers it if this one dies.
+    /// Copy the backlog of each WAL to another member, which delivers it if this member dies.
     #[arg(long = "cluster.backlog-copies", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub(crate) backlog_copies: bool,
     /// The time from SIGTERM in which a member sends its logs or hands them to other members.

@@ -69,7 +69,7 @@ pub(super) struct Execution {
     pub(super) sent: Vec<(usize, Batch)>,
     /// The effects of its stages.
     pub(super) traces: Vec<LineTrace>,
-    /// Its relabelling rules.
+    /// The component's relabelling rules.
     pub(super) rules: Option<Arc<Rules>>,
     /// The problems that the agent would list.
     pub(super) problems: Vec<String>,

@@ -24,7 +24,7 @@ pub(super) struct Journey {
 
 /// A rule, a stage or a statement, and its effect on a record.
 pub(super) struct Step {
-    /// Its name and position.
+    /// The step's name and position.
     pub(super) title: String,
     pub(super) effect: Effect,
 }

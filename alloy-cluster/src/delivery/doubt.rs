@@ -1,6 +1,6 @@
 //! [`Doubt`]: a member that may be on the smaller side of a split goes on collecting, but sends nothing for a while.
 //!
-//! It holds its records only if the other side may have a backlog, which it would overtake. So a first start, or the death
+//! A member holds its records only if they could overtake a backlog on the other side. So a first start, or the death
 //! of most members, delays nothing while the destination is healthy.
 
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ pub(super) struct Gate {
 struct HeldFlow {
     /// The positions and stamps of the records, in their order. Never empty.
     records: VecDeque<(Position, u64)>,
-    /// When this record is delivered, all records of the flow before the held ones are delivered.
+    /// The record that is delivered last among the flow's records before the held ones.
     after: Option<Position>,
 }
 

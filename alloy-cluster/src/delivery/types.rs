@@ -303,7 +303,7 @@ pub enum Action {
 pub enum Inability {
     /// A sync of its log takes seconds.
     SlowDisk,
-    /// It does not reach the destination, while another member does.
+    /// The member does not reach the destination, while another member does.
     CannotDeliver,
 }
 

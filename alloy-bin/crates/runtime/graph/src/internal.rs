@@ -8,7 +8,7 @@ use alloy_config::{Scope, Value};
 pub use crate::check::check_with;
 
 /// A command that looks at each block of a configuration that is only checked, and may know more about it than the check.
-/// It gets the blocks in the order of their evaluation, but no component of a declaration that is not used.
+/// The visitor gets the blocks in the order of their evaluation. The components of unused declarations are left out.
 pub trait Visitor {
     /// Looks at a component without errors. Returns its exports if more is known about them than their types.
     fn component(

@@ -96,7 +96,7 @@ pub(crate) fn collect(status: &DeliveryStatus, page: &mut Page, labels: &[(&str,
         write_metrics! { page,
             /// Records that wait until another member or log has delivered older ones of the same series.
             gauge("alloy_wal_held_records") = status.held_records,
-            /// Undelivered records that this member has taken from members that have left.
+            /// Undelivered records that this member has taken from members that are gone or cannot deliver.
             gauge("alloy_wal_adopted_records") = status.adopted_records,
             /// Undelivered records on the volumes of members that are gone.
             gauge("alloy_wal_gone_members_records") = gone_records,

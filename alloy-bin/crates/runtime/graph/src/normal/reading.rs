@@ -24,7 +24,7 @@ pub(crate) struct Reading {
     pub(crate) origins: Option<usize>,
     /// The items that it has taken since its start.
     pub(crate) taken: u64,
-    /// Its attempts since its start.
+    /// The component's attempts since its start, by measure.
     pub(crate) attempts: Vec<(Measure, Attempts)>,
     /// The number of its own targets or files in the whole cluster, if it has such.
     pub(crate) keys: Option<usize>,
@@ -55,9 +55,9 @@ pub(crate) enum Role {
 pub(crate) enum Effect {
     #[default]
     None,
-    /// It gets its targets or its data from a component that has changed.
+    /// The component gets its targets or its data from a component that has changed.
     Indirect,
-    /// It is new, or has new arguments.
+    /// The component is new, or has new arguments.
     Direct,
 }
 

@@ -15,7 +15,7 @@ pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<SampleBatch, String>
 /// The keys of one component in the whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyCount {
-    /// Their number.
+    /// The number of keys.
     pub count: usize,
     /// True for scrape targets, and false for files and containers.
     pub are_targets: bool,

@@ -14,7 +14,7 @@ use alloy_otlp_core::group_otlp;
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct LaterMarks {
-    /// For each trace, the end of the last record whose spans are done.
+    /// The end of each trace's last record whose spans are done.
     ends: HashMap<TraceId, u64>,
 }
 
