@@ -199,7 +199,8 @@ impl World {
         };
         match event {
             Event::Packet { from, bytes, .. } => {
-                if !member.handle_packet(time, from, &bytes) {
+                let needs_step = member.handle_packet(time, from, &bytes);
+                if !needs_step {
                     return self.send_output(host);
                 }
             }

@@ -110,13 +110,14 @@ impl World {
             let is_delivering = !self.failing.contains(name);
             backlogs.set_delivering(now, is_delivering);
             if is_delivering {
-                for record in disk
-                    .records
-                    .extract_if(.., |(time, key)| backlogs.may_send(*key, *time))
-                {
-                    self.arrived.push(record);
-                    disk.delivered += 1;
-                }
+                disk.records.retain(|&(time, key)| {
+                    let is_sent = backlogs.may_send(key, time);
+                    if is_sent {
+                        self.arrived.push((time, key));
+                        disk.delivered += 1;
+                    }
+                    !is_sent
+                });
             }
             let oldest = disk.records.iter().map(|(time, key)| (*key, *time));
             backlogs.set_own(

@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use self::entry::Entry;
-pub(crate) use self::folder::FOLDER;
 pub use self::folder::{RefusedFolder, Selection};
 use crate::wal::endpoint_log::EndpointLog;
 use crate::{LogState, Options, Piece};

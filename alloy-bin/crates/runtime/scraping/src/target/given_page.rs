@@ -64,5 +64,5 @@ fn read(
         ..reading(&scraper.spec, &scraper.settings, time_ms)
     };
     let mut body = Body::plain(page.as_bytes());
-    Ok(scraper.series.read(&mut body, reading, counts)?)
+    scraper.series.read(&mut body, reading, counts)
 }

@@ -15,7 +15,7 @@ use super::Entry;
 use crate::Rejection;
 
 /// The name of the folder inside that of a log.
-pub(crate) const FOLDER: &str = "refused";
+const FOLDER: &str = "refused";
 
 /// The folder with the refused data of one endpoint.
 #[doc(hidden)]
