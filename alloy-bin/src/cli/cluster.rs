@@ -1,6 +1,5 @@
 //! The command `alloy cluster`: asks a running agent for its view of the cluster.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use clap::{Args, Subcommand};
 use http::{Method, Request};
 use serde_json::Value;
 
+use super::print;
 use super::table::table;
 use crate::config::{decode_statements, stdlib};
 use crate::http_client::{HttpClient, HttpClientOptions, escape, parse_url, read};
@@ -156,22 +156,16 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         Command::StopWaiting { member } => {
             let member = query([("member", member.as_str())]);
             let path = format!("/api/v0/cluster/stop-waiting?{member}");
-            return super::print(&flags.agent.post(&path)?);
+            return print(&flags.agent.post(&path)?);
         }
     };
     let answer = flags.agent.ask(&format!("/api/v0/cluster/{path}"))?;
     let parsed: Value =
         serde_json::from_slice(&answer).context("the answer is no JSON; is this an agent?")?;
     let shown = show(&parsed)?;
-    let mut out = anstream::stdout().lock();
-    let written = match flags.json {
-        true => out.write_all(&answer).and_then(|()| out.write_all(b"\n")),
-        false => out.write_all(shown.as_bytes()),
-    };
-    // A closed pipe, as with `| head`, is not an error.
-    match written.and_then(|()| out.flush()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(ExitCode::SUCCESS),
+    match flags.json {
+        true => print(&[&answer[..], b"\n"].concat()),
+        false => print(shown.as_bytes()),
     }
 }
 
