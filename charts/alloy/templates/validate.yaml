@@ -32,9 +32,11 @@ spec:
           args:
             - validate
             - {{ include "alloy.configPath" . }}
+            {{- /* These flags decide how the configuration is read. */}}
+            {{- $withValue := "--config.leave-out|--config.format|--config.extra-args" }}
             {{- $previous := "" }}
             {{- range .Values.alloy.extraArgs }}
-            {{- if or (hasPrefix "--config.leave-out" .) (eq $previous "--config.leave-out") }}
+            {{- if or (regexMatch (printf "^(%s|--config.bypass-conversion-errors)(=|$)" $withValue) .) (regexMatch (printf "^(%s)$" $withValue) $previous) }}
             - {{ . }}
             {{- end }}
             {{- $previous = . }}
