@@ -98,7 +98,7 @@ impl Copies {
             self.remove(context, id);
             return context.send(&from.name, &Message::Stored { id, sequence });
         }
-        if let Err(reason) = self.check(context, room, &parcel) {
+        if let Err(reason) = self.check(context, room, &from, &parcel) {
             match self.by_id.get_mut(&id) {
                 // The owner gives the rest to another member.
                 Some(copy) if reason == NO_ROOM && parcel.intent != Intent::Keep => {
@@ -196,7 +196,13 @@ impl Copies {
     }
 
     /// Returns the reason why a parcel is not taken.
-    fn check(&self, context: &Context, room: Room, parcel: &Parcel) -> Result<(), &'static str> {
+    fn check(
+        &self,
+        context: &Context,
+        room: Room,
+        from: &Node,
+        parcel: &Parcel,
+    ) -> Result<(), &'static str> {
         let copy = self.by_id.get(&parcel.id);
         let end = parcel.first + copy.map_or(0, |copy| copy.size.records);
         let is_same = copy.is_none_or(|copy| copy.name.first == Some(parcel.first));
@@ -206,7 +212,9 @@ impl Copies {
         if context.is_leaving(&context.me) {
             return Err("it leaves");
         }
-        if parcel.intent == Intent::Keep && !context.options.copies {
+        // The handover of a member that cannot deliver begins as a copy.
+        let is_backup = parcel.intent == Intent::Keep && !context.has_given_up(&from.name);
+        if is_backup && !context.options.copies {
             return Err("it keeps no copies");
         }
         if !room.is_writable {

@@ -27,7 +27,7 @@ use rand::{RngExt, SeedableRng};
 
 use checker::{Totals, check};
 use history::{Item, SLOT_MS};
-use schedule::{FAULTS_BEGIN, Schedule};
+use schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
 use world::{Run, World};
 
 /// The seeds of an ordinary test run.
@@ -70,6 +70,23 @@ fn no_fault_costs_more_than_its_budget() {
     }
     println!("seeds {:?}: {totals}", seeds());
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+}
+
+#[test]
+fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
+    let fault = Fault {
+        at: 30_000,
+        lasts: 150_000,
+        kind: Kind::NoEndpoint,
+        choice: 0,
+    };
+    let schedule = Schedule {
+        seed: 0,
+        members: 3,
+        has_copies: false,
+        faults: vec![fault],
+    };
+    assert_eq!(violations(&schedule), Vec::<String>::new());
 }
 
 #[test]

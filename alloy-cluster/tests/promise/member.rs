@@ -82,6 +82,7 @@ impl Member {
         node: Node,
         zone: &str,
         disk: &Disk,
+        options: DeliveryOptions,
         seed: u64,
     ) -> Member {
         let now = time.now();
@@ -107,7 +108,6 @@ impl Member {
         handover.expect_saved_states(now, &members);
         handover.set_keys(now, 0..KEYS);
         handover.restore(now, states);
-        let options = DeliveryOptions::default();
         Member {
             process,
             node,

@@ -96,6 +96,8 @@ const MEMBER_FAULTS: [(Kind, Ms, Ms); 18] = [
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
     pub(crate) members: usize,
+    /// False if backlogs get no copies. The budgets for a lost disk do not hold then.
+    pub(crate) has_copies: bool,
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -166,6 +168,7 @@ impl Schedule {
         Schedule {
             seed,
             members,
+            has_copies: true,
             faults,
         }
     }

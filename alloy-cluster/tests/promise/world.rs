@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use alloy_cluster::delivery::Request;
+use alloy_cluster::delivery::{DeliveryOptions, Request};
 use alloy_cluster::{Key, Node, NodeName};
 use alloy_wal::Crash;
 use bytes::Bytes;
@@ -97,11 +97,14 @@ pub(crate) struct World {
     events: BTreeMap<(Ms, u64), Event>,
     sequence: u64,
     processes: usize,
+    options: DeliveryOptions,
     is_traced: bool,
 }
 
 impl World {
     pub(crate) fn simulate(schedule: &Schedule) -> Run {
+        let mut options = DeliveryOptions::default();
+        options.copies = schedule.has_copies;
         let mut world = World {
             time: Time {
                 start: Instant::now(),
@@ -115,6 +118,7 @@ impl World {
             events: BTreeMap::new(),
             sequence: 0,
             processes: 0,
+            options,
             is_traced: std::env::var_os("PROMISE_TRACE").is_some(),
         };
         for _ in 0..schedule.members {
@@ -269,7 +273,15 @@ impl World {
         };
         let zone = ["x", "y", "z"][host % 3];
         let seed = self.random.random();
-        let mut member = Member::start(self.time, self.processes, node, zone, &machine.disk, seed);
+        let mut member = Member::start(
+            self.time,
+            self.processes,
+            node,
+            zone,
+            &machine.disk,
+            self.options.clone(),
+            seed,
+        );
         member.clock_offset_ms = machine.clock_offset_ms;
         machine.member = Some(member);
         machine.rejoin_at = 0;
