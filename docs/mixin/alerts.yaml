@@ -87,7 +87,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: An endpoint of {{ $labels.component_id }} has permanently refused data ({{ $labels.reason }}).
-          description: The label `reason` says why. `out_of_order` after the failure of an agent means that it was away for longer than --cluster.backlog-wait, or concerns its last second.
+          description: The label `reason` says why. `out_of_order` after the failure of an agent concerns its last seconds, or a backlog that had no copy.
       - alert: AlloyEndpointRefusesEverything
         expr: alloy_endpoint_refuses > 0
         for: 5m
@@ -108,7 +108,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Members of {{ $labels.job }} are gone with {{ $value }} undelivered records of {{ $labels.component_id }}.
-          description: The records are on their volumes. `alloy doctor` names the members. Start them again within --cluster.backlog-wait.
+          description: The records have no copy, and are only on their volumes. `alloy doctor` names the members. Start them again before the wait for them ends.
       - alert: AlloyLogUnwritable
         expr: alloy_wal_unwritable > 0
         for: 1m

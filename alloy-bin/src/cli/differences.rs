@@ -104,12 +104,7 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
     (
         "stage.cri",
         When::Always,
-        "A partial line that continues after 3 seconds, or after a rotation, becomes several lines",
-    ),
-    (
-        "stage.multiline",
-        When::Always,
-        "`max_wait_time` counts from the first line of a block, in Alloy from the last. A rotation ends a block",
+        "A partial line that continues after 3 seconds becomes several lines",
     ),
     (
         "stage.json",

@@ -33,7 +33,7 @@ const NO_COPY: Fault = Fault::warning(
 const IN_DOUBT: Fault = Fault::warning(
     "Data is held back",
     "this member does not reach others that may have older data of the same series",
-    "Repair the network between the members, or --cluster.join-addresses. The data is sent after a minute without them.",
+    "Repair the network between the members, or --cluster.join-addresses. The data is sent after a minute without them if the endpoint answers, and at the latest after --cluster.backlog-wait.",
 );
 
 /// Turns the state of a dispatcher into problems and log lines.
