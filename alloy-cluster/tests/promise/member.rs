@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use crate::disk::Disk;
 use crate::history::{History, Item, KEYS, Ms, Process, ROW_MS, Step};
+use crate::world::Machine;
 
 /// The time of day at the beginning of a simulation.
 const WALL_MS: u64 = 1_800_000_000_000;
@@ -79,15 +80,19 @@ impl Member {
     pub(crate) fn start(
         time: Time,
         process: Process,
-        node: Node,
-        zone: &str,
-        disk: &Disk,
+        machine: &Machine,
         options: DeliveryOptions,
         seed: u64,
     ) -> Member {
         let now = time.now();
+        let disk = &machine.disk;
+        let node = Node {
+            name: machine.name.clone(),
+            address: machine.address,
+            incarnation: process as u64,
+        };
         let me = alloy_cluster::Member {
-            zone: zone.into(),
+            zone: machine.zone.into(),
             phase: Phase::Joining,
             ..alloy_cluster::Member::new(node.clone())
         };
@@ -113,7 +118,7 @@ impl Member {
             node,
             swim: Swim::new(now, config).unwrap(),
             outbox: Outbox::open(now, name, options, seed, disk.clone()).unwrap(),
-            clock_offset_ms: 0,
+            clock_offset_ms: machine.clock_offset_ms,
             has_slow_disk: false,
             handover,
             disk: disk.clone(),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use alloy_cluster::delivery::{DeliveryOptions, Request};
-use alloy_cluster::{Key, Node, NodeName};
+use alloy_cluster::{Key, NodeName};
 use alloy_wal::Crash;
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -44,6 +44,7 @@ pub(crate) struct Hit {
 pub(crate) struct Machine {
     pub(crate) name: NodeName,
     pub(crate) address: SocketAddr,
+    pub(crate) zone: &'static str,
     pub(crate) disk: Disk,
     pub(crate) member: Option<Member>,
     pub(crate) clock_offset_ms: i64,
@@ -148,6 +149,7 @@ impl World {
         self.machines.push(Machine {
             name: format!("m{host}").into(),
             address: address_of.map_or(address, |other| self.machines[other].address),
+            zone: ["x", "y", "z"][host % 3],
             disk: Disk::new(self.random.random_range(0..1 << 60)),
             member: None,
             clock_offset_ms: 0,
@@ -266,23 +268,8 @@ impl World {
     fn start(&mut self, host: Host) {
         self.processes += 1;
         let machine = &mut self.machines[host];
-        let node = Node {
-            name: machine.name.clone(),
-            address: machine.address,
-            incarnation: self.processes as u64,
-        };
-        let zone = ["x", "y", "z"][host % 3];
-        let seed = self.random.random();
-        let mut member = Member::start(
-            self.time,
-            self.processes,
-            node,
-            zone,
-            &machine.disk,
-            self.options.clone(),
-            seed,
-        );
-        member.clock_offset_ms = machine.clock_offset_ms;
+        let (options, seed) = (self.options.clone(), self.random.random());
+        let member = Member::start(self.time, self.processes, machine, options, seed);
         machine.member = Some(member);
         machine.rejoin_at = 0;
         self.step(host);
