@@ -71,11 +71,12 @@ impl Message {
 
     /// Returns true if items are somewhere inside of such messages.
     pub(super) fn has_items(&self) -> bool {
+        // Each message that contains itself does so through a value.
+        if std::ptr::eq(self, &ANY_VALUE) {
+            return false;
+        }
         let leads_to_items = |field: &Field| match field.kind {
-            // Only attributes contain themselves.
-            Kind::Message(inner) => {
-                inner.is_item || !std::ptr::eq(inner, attribute()) && inner.has_items()
-            }
+            Kind::Message(inner) => inner.is_item || inner.has_items(),
             _ => false,
         };
         self.fields.iter().any(leads_to_items)
@@ -435,5 +436,33 @@ messages! {
     STATUS "Status" false {
         one(status::MESSAGE, "message", Text),
         one(status::CODE, "code", STATUS_CODE),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_message_knows_whether_it_has_items() {
+        let mut messages = [Signal::Metrics, Signal::Logs, Signal::Traces]
+            .map(request)
+            .to_vec();
+        let mut next = 0;
+        while let Some(message) = messages.get(next).copied() {
+            next += 1;
+            for field in message.fields {
+                if let Kind::Message(inner) = field.kind
+                    && !messages.iter().any(|known| known.name == inner.name)
+                {
+                    messages.push(inner);
+                }
+            }
+        }
+        messages.retain(|message| message.has_items());
+        let names: Vec<&str> = messages.iter().map(|message| message.name).collect();
+        // Each signal has a request, resources and scopes. A metric has one of five kinds of data.
+        assert_eq!(names.len(), 3 * 3 + 1 + 5, "{names:?}");
+        assert!(names.contains(&"Metric") && !names.contains(&"KeyValue"));
     }
 }
