@@ -7,13 +7,16 @@ use crate::loki::source_docker::pieces::tests::{NOW_NS, frame};
 /// the text with its line break.
 type Message<'m> = (u8, i64, &'m str);
 
+/// The time of the timestamp 0, in seconds since 1970.
+const BEGIN_S: i64 = 1_699_999_980;
+
 fn stamp(ms: i64) -> String {
     format!("2023-11-14T22:13:{:02}.{:03}000000Z ", ms / 1000, ms % 1000)
 }
 
 /// Returns what the engine sends for a reader with this position.
 fn stream(log: &[Message<'_>], has_terminal: bool, position: Option<Position>) -> Vec<u8> {
-    let since_ms = position.map_or(0, |position| position.since() * 1000 - 1_700_000_000_000);
+    let since_ms = position.map_or(0, |position| (position.since() - BEGIN_S) * 1000);
     let messages = log.iter().filter(|(_, ms, _)| *ms >= since_ms);
     let messages = messages.map(|(kind, ms, text)| {
         let text = stamp(*ms) + text;
@@ -175,6 +178,6 @@ fn after_a_rotation_the_oldest_line_that_is_left_comes_next() {
 #[test]
 fn after_alloy_its_last_second_comes_next() {
     let log = [(1, 999, "a\n"), (1, 1000, "b\n"), (1, 2500, "c\n")];
-    let from = Position::before_second(1_700_000_001);
+    let from = Position::before_second(BEGIN_S + 1);
     assert_eq!(texts(&read(&log, false, Some(from), false)), ["b", "c"]);
 }
