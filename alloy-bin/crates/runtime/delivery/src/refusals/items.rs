@@ -29,6 +29,7 @@ pub(super) enum Order {
     Strict,
     /// The endpoint takes a line after one that is a little newer.
     Loose,
+    #[cfg(feature = "otelcol")]
     Any,
 }
 

@@ -183,6 +183,7 @@ impl Search<'_> {
             let is_harmless = match item.order {
                 Order::Strict => *count == 0,
                 Order::Loose => *count == 0 || is_near && !keeps_order,
+                #[cfg(feature = "otelcol")]
                 Order::Any => true,
             };
             *count += 1;

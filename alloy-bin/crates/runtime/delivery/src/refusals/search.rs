@@ -157,8 +157,7 @@ impl<'a> Search<'a> {
 
     /// Sends the next parts once.
     async fn send_next(&mut self) -> Result<(), Closing> {
-        let overtaken = |part: &mut Part| matches!(part.group, Group::Overtaken(_));
-        if let Some(part) = self.parts.pop_front_if(overtaken) {
+        if let Some(part) = self.parts.pop_front_if(|part| part.is_overtaken()) {
             return self.skip_late(part).await;
         }
         let parts = self.next_parts();
@@ -183,17 +182,17 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Removes and returns the first parts, as far as they have no series in common.
+    /// Removes and returns the first parts, as far as they have no series in common and need no probes.
     fn next_parts(&mut self) -> Vec<Part> {
         let all = &self.items.all;
         let items_max = self.delivery.size.items_max();
         let mut parts = Vec::new();
         let mut series = HashSet::new();
-        let is_free = |id: &usize, series: &HashSet<u64>| !series.contains(&all[*id].series);
+        let may_join = |part: &Part, series: &HashSet<u64>| {
+            !part.is_overtaken() && part.ids.iter().all(|id| !series.contains(&all[*id].series))
+        };
         while parts.len() < if self.is_failing { 1 } else { REQUESTS_MAX }
-            && let Some(mut part) = self
-                .parts
-                .pop_front_if(|part| part.ids.iter().all(|id| is_free(id, &series)))
+            && let Some(mut part) = self.parts.pop_front_if(|part| may_join(part, &series))
         {
             part.ids.retain(|id| !all[*id].is_settled);
             if part.ids.len() > items_max {
@@ -365,6 +364,10 @@ impl Part {
             group,
             ..Part::default()
         }
+    }
+
+    fn is_overtaken(&self) -> bool {
+        matches!(self.group, Group::Overtaken(_))
     }
 
     fn is_known(&self) -> bool {
