@@ -108,6 +108,8 @@ impl Member {
     }
 
     async fn is_copied(&self) {
+        // The status knows only records that are written.
+        bounded(self.outbox.flush(Duration::ZERO)).await;
         self.has_status("the backlog is copied", |status| {
             status.uncopied_records == 0 && !status.holders.is_empty()
         })
