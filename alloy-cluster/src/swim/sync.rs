@@ -33,6 +33,10 @@ const GOSSIP_INTERVALS: u32 = 5;
 /// exchanged.
 const DISAGREEMENT: Duration = Duration::from_secs(10);
 
+/// Number of gossip intervals after which two views that have not changed belong to two groups of
+/// members. Gossip from the time of a split does not reach the other side afterwards.
+const STANDSTILL_INTERVALS: u32 = 25;
+
 /// The last request for the full state, and the reason for a new one.
 #[derive(Default)]
 pub(super) struct Syncs {
@@ -42,9 +46,32 @@ pub(super) struct Syncs {
     /// the full state completes it.
     differ_since: Option<Instant>,
     is_told: bool,
+    /// A difference that members with the same view as this node do not end.
+    standstill: Option<Standstill>,
+}
+
+/// The digests of two views, and the time at which they first met.
+struct Standstill {
+    mine: u64,
+    theirs: u64,
+    since: Instant,
 }
 
 impl Syncs {
+    /// Notes two different digests. Returns true if the same ones have met at least `patience` ago.
+    fn is_stuck(&mut self, now: Instant, mine: u64, theirs: u64, patience: Duration) -> bool {
+        let is_over = |known: &mut Standstill| {
+            known.mine != mine || known.theirs != theirs && now >= known.since + 2 * patience
+        };
+        self.standstill.take_if(is_over);
+        let known = self.standstill.get_or_insert(Standstill {
+            mine,
+            theirs,
+            since: now,
+        });
+        known.theirs == theirs && now >= known.since + patience
+    }
+
     /// Notes that a member has the same view as this node.
     fn reset(&mut self) {
         self.differ_since = None;
@@ -80,11 +107,16 @@ impl Swim {
             .attributes
             .of(&source.name, source.incarnation)
             .is_none();
-        let is_lasting = now >= since + self.timing.gossip_interval * GOSSIP_INTERVALS;
+        let patience = self.timing.gossip_interval * STANDSTILL_INTERVALS;
+        let is_stuck = self
+            .syncs
+            .is_stuck(now, self.view.digest(), digest, patience);
+        let is_lasting = is_stuck || now >= since + self.timing.gossip_interval * GOSSIP_INTERVALS;
         let pause = PAUSE * (self.view.members().len() as u32).div_ceil(100);
         let is_early = self.syncs.asked.is_some_and(|at| now < at + pause);
         if (is_stranger || is_lasting) && !is_early {
             self.syncs.asked = Some(now);
+            self.syncs.standstill = None;
             self.stats.syncs += 1;
             let state = self.full_state(SyncKind::Ask, &Told::default());
             self.push_message(source.name.clone(), state);

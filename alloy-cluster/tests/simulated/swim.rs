@@ -351,6 +351,23 @@ fn members_of_two_versions_are_one_cluster() {
     }
 }
 
+/// Each node hears members with its own view all the time, and the gossip of the other side has ended.
+#[test]
+fn attributes_that_change_during_a_split_reach_the_other_side() {
+    for seed in SEEDS {
+        let mut network = Network::new(NetworkOptions::healthy(seed), 0);
+        let names = ["a", "b", "c", "d"];
+        network.start_together(&names.map(String::from));
+        network.partition(&names[..2]);
+        for name in names {
+            network.set_metadata(name, b"changed");
+        }
+        network.run_for(ms(4000), |_| {});
+        network.heal();
+        network.run_until("all see all", ms(20_000), Network::agrees);
+    }
+}
+
 /// Nodes that no longer speak version 1 join, although the first packets to them are in that version.
 #[test]
 fn a_node_without_the_oldest_version_joins() {
@@ -372,12 +389,12 @@ fn a_node_without_the_oldest_version_joins() {
 fn nodes_without_a_common_version_are_told_on_both_sides() {
     let mut network = Network::new(NetworkOptions::healthy(1), 0);
     network.start("old");
-    network.speak(5..=6);
+    network.speak(6..=7);
     network.start("new");
     network.run_for(ms(20_000), |_| {});
     for (name, peer, theirs, ours) in [
-        ("old", 2, "5 to 6", "1 to 4"),
-        ("new", 1, "1 to 4", "5 to 6"),
+        ("old", 2, "6 to 7", "1 to 5"),
+        ("new", 1, "1 to 5", "6 to 7"),
     ] {
         assert_eq!(network.view(name).members().len(), 1);
         let expected = format!(

@@ -354,7 +354,8 @@ fn of_two_trials_that_began_in_a_split_one_ends() {
             world.in_stage(Stage::Trying).len() == 2
         });
         world.network.heal();
-        world.run_until("one goes on", TRIAL / 2, |world| {
+        world.run_until("the sides meet", TRIAL, |world| world.network.agrees());
+        world.run_until("one goes on", SETTLE, |world| {
             world.in_stage(Stage::Trying) == ["m0"]
         });
     }
