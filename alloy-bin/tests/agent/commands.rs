@@ -213,8 +213,9 @@ fn configurations_for_alloy_are_valid() {
         .output()
         .expect("it starts");
     let (code, out, err) = told(output);
-    let is_only_unchecked = err.lines().all(|line| line.starts_with("Not checked: "));
-    assert!(code == 0 && is_only_unchecked, "{out}{err}");
+    let is_note =
+        |line: &str| line.starts_with("Not checked: ") || line.starts_with("Differs from Alloy: ");
+    assert!(code == 0 && err.lines().all(is_note), "{out}{err}");
     assert_eq!(out.lines().count(), names.len());
 }
 

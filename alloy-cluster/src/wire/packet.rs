@@ -260,10 +260,10 @@ mod tests {
     fn another_version_and_an_unknown_kind_are_not_damage() {
         for mut sealer in sealers() {
             let theirs = Versions {
-                lowest: 5,
-                highest: 7,
+                lowest: SPOKEN.highest + 1,
+                highest: SPOKEN.highest + 3,
             };
-            let packet = seal(&mut sealer, head(5, theirs), b"of the future");
+            let packet = seal(&mut sealer, head(theirs.lowest, theirs), b"of the future");
             assert_eq!(
                 open(&mut sealer, SPOKEN, 7, &packet),
                 Err(PacketError::OtherVersion(theirs))
