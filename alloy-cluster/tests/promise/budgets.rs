@@ -18,6 +18,8 @@ const DETECTION_MS: Ms = 4000;
 pub(crate) const DELAY_MS: Ms = 2000;
 /// The time after a takeover, or after the end of a fault, in which all is fresh again.
 const TAKEOVER_MS: Ms = 10_000;
+/// The time that requests lose by their back-off if some answers are lost.
+const BACKOFF_MS: Ms = 3000;
 /// The time in which others deliver for a member that cannot.
 const RELIEF_MS: Ms = 45_000;
 
@@ -52,6 +54,8 @@ pub(crate) struct Delay {
     /// `None` for all keys.
     pub(crate) keys: Option<BTreeSet<Key>>,
     pub(crate) times: RangeInclusive<Ms>,
+    /// The longest time for which the fault delays one item.
+    pub(crate) longest: Ms,
 }
 
 /// Returns the items that a fault may cost.
@@ -163,8 +167,15 @@ pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
         Kind::NoEndpoint => (own, (end + TAKEOVER_MS).min(at + RELIEF_MS)),
         _ => return None,
     };
+    let longest = match hit.fault.kind {
+        // The endpoint still takes data. A key that moves waits for a request of each owner.
+        Kind::SlowEndpoint => 2 * SLOW_ANSWER_MS,
+        Kind::LostAnswers => BACKOFF_MS,
+        _ => until - at,
+    };
     Some(Delay {
         keys,
         times: at..=until,
+        longest,
     })
 }

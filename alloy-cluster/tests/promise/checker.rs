@@ -78,6 +78,11 @@ impl Checker {
         if life.stored.is_empty() {
             self.charge(Harm::Lost, item, life, &life.accepted);
         }
+        // The receiver refuses a slot that it has, so no fault explains a second one.
+        if item.is_of_target() && life.stored.len() > 1 {
+            let violation = format!("{item:?} is stored twice, {life:?}");
+            return self.verdict.violations.push(violation);
+        }
         // A row that two members have read is stored twice, unless one of them is lost.
         let readings = life.accepted.len().min(life.stored.len());
         for _ in 1..readings {
@@ -189,7 +194,8 @@ fn deadline(due: Ms, key: u64, delays: &[Delay]) -> Ms {
     for delay in delays {
         let concerns_key = delay.keys.as_ref().is_none_or(|keys| keys.contains(&key));
         if concerns_key && *delay.times.start() <= until + DELAY_MS {
-            until = until.max(*delay.times.end());
+            let begin = due.max(*delay.times.start());
+            until = until.max((begin + delay.longest).min(*delay.times.end()));
         }
     }
     until + DELAY_MS
