@@ -32,6 +32,12 @@ paths:
       <<: *reload
       parameters:
         - { name: force, in: query, description: A version that is loaded without a trial., schema: { type: string } }
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        "400": { $ref: "#/components/responses/Text" }
+        "409":
+          description: The version in `force` is not that of the member's files, or cannot be loaded.
+          content: { text/plain: { schema: { type: string } } }
   /-/support:
     get:
       summary: Creates a support bundle, a ZIP archive without secrets. Only one request at a time is possible.

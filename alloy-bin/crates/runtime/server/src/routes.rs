@@ -169,9 +169,13 @@ async fn reload(
         )
             .into_response();
     }
+    let refusal = match force {
+        Some(_) => StatusCode::CONFLICT,
+        None => StatusCode::BAD_REQUEST,
+    };
     match state.reload.reload_or_force(force).await {
         Ok(result) => (StatusCode::OK, format!("{result}\n")).into_response(),
-        Err(error) => (StatusCode::BAD_REQUEST, format!("{}\n", error.trim_end())).into_response(),
+        Err(error) => (refusal, format!("{}\n", error.trim_end())).into_response(),
     }
 }
 
