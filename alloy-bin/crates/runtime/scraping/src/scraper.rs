@@ -1,6 +1,7 @@
 //! Scrapes this member's share of a component's targets in their slots, each with its own settings,
 //! and passes the samples of each page on.
 
+mod additions;
 mod copies;
 mod duplicates;
 mod fallback;
@@ -21,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
+use self::additions::Additions;
 use self::copies::Copies;
 use self::fallback::{Failures, Fallback};
 use self::farewells::Farewells;
@@ -48,6 +50,7 @@ pub struct Scraper {
     replanned: Notify,
     /// The last slots of targets that have stopped here. The state with which one comes back may be older.
     last_slots: Mutex<HashMap<u64, i64>>,
+    additions: Mutex<Additions>,
     running: AtomicUsize,
     moved: AtomicU64,
     removal: Removal,
@@ -150,6 +153,7 @@ impl Scraper {
             plan,
             replanned: Notify::new(),
             last_slots: Mutex::default(),
+            additions: Mutex::default(),
             running: AtomicUsize::new(0),
             moved: AtomicU64::new(0),
             removal: context.removal.clone(),
@@ -191,6 +195,10 @@ impl Scraper {
             .set_interval(intervals.max().unwrap_or_default());
         self.last_slots()
             .retain(|key, _| plan.targets.contains_key(key));
+        let before = self.current();
+        let keys = plan.targets.keys().copied();
+        let added = keys.filter(|key| !before.targets.contains_key(key));
+        self.additions().note(added, crate::now_ms());
         // The plan is replaced first: a target that has to stop uses it to decide whether it is
         // removed or only moves to another member.
         *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
@@ -320,6 +328,12 @@ impl Scraper {
             .expect("no code panics while holding it")
     }
 
+    fn additions(&self) -> MutexGuard<'_, Additions> {
+        self.additions
+            .lock()
+            .expect("no code panics while holding it")
+    }
+
     /// The last slot that this agent took before a restart. It is ignored after a longer absence,
     /// and every target then waits for its next slot: otherwise all targets would be scraped at
     /// once.
@@ -376,6 +390,12 @@ impl Scraper {
             .or_else(|| self.slot_of_last_run(key, &way.settings));
         let done_ms =
             done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
+        // A target that comes back after more than one slot begins like a new one.
+        let absence_ms = 2 * way.settings.interval.as_millis() as i64;
+        let done_ms = done_ms.filter(|done_ms| {
+            let later_slot_ms = done_ms.saturating_add(absence_ms);
+            !self.additions().was_unlisted(key, later_slot_ms)
+        });
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
             // The inherited series are not needed any more, so the copy for a successor contains
             // only the slot.
