@@ -124,14 +124,8 @@ fn put_counters(page: &mut Page, device: &str, counters: &[(String, u64)], selec
             continue;
         }
         let lower = name.trim_start_matches('_').to_ascii_lowercase();
-        let spelled = |word| match word {
-            "rx" => "received",
-            "tx" => "transmitted",
-            word => word,
-        };
-        let words: Vec<&str> = lower.split('_').map(spelled).collect();
         metrics
-            .entry(words.join("_"))
+            .entry(spell_out(&lower))
             .and_modify(|twice| *twice = None)
             .or_insert(Some((TOTALS.contains(&&*name), *value)));
     }
@@ -155,6 +149,23 @@ fn put_counters(page: &mut Page, device: &str, counters: &[(String, u64)], selec
     }
 }
 
+/// Replaces `rx` and `tx` as node_exporter does: of two equal words in a row, the second one stays.
+fn spell_out(name: &str) -> String {
+    let mut words = Vec::new();
+    let mut replaced = None;
+    for word in name.split('_') {
+        let long = match word {
+            _ if replaced == Some(word) => None,
+            "rx" => Some("received"),
+            "tx" => Some("transmitted"),
+            _ => None,
+        };
+        replaced = long.map(|_| word);
+        words.push(long.unwrap_or(word));
+    }
+    words.join("_")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -162,7 +173,14 @@ mod tests {
     #[test]
     fn counters_and_link_modes_get_the_names_of_node_exporter() {
         let mut page = Page::default();
-        let counters = ["rx_bytes", "     Queue[0] TX: drops", "a.b", "a-b", "rxq"];
+        let counters = [
+            "rx_bytes",
+            "     Queue[0] TX: drops",
+            "a.b",
+            "a-b",
+            "rxq",
+            "tx_tx_timeouts",
+        ];
         let counters = counters.map(|name| (name.to_owned(), 7));
         put_counters(&mut page, "eth0", &counters, &Filter::default());
         let link = Link {
@@ -175,6 +193,7 @@ mod tests {
         for line in [
             "node_ethtool_received_bytes_total{device=\"eth0\"} 7",
             "node_ethtool_queue_0_transmitted_drops{device=\"eth0\"} 7",
+            "node_ethtool_transmitted_tx_timeouts{device=\"eth0\"} 7",
             "node_ethtool_rxq{device=\"eth0\"} 7",
             "node_network_supported_speed_bytes{device=\"eth0\",duplex=\"full\",mode=\"1000baseT\"} 125000000",
             "node_network_advertised_speed_bytes{device=\"eth0\",duplex=\"half\",mode=\"100baseT\"} 12500000",
