@@ -50,6 +50,8 @@ const NEWER: &[&str] = &[
     "node_softnet_flow_limit_count_total",
     "node_softnet_received_rps_total",
     "node_watchdog_",
+    // The fixture's only signed counter of ZFS.
+    "node_zfs_arc_l2_writes_lock_retry",
 ];
 /// The labels that node_exporter 1.5 does not have.
 const NEWER_LABELS: &[&str] = &["adminstate", "cntlid", "device_error", "rotational"];
