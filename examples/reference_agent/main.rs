@@ -138,6 +138,10 @@ async fn scrape(url: &Url, mut last_ms: u64, output: &Output, stop: &StopSignal)
             return;
         }
         last_ms = slot_ms;
+        // After a stall another member may have this slot.
+        if !output.state().may_act() {
+            continue;
+        }
         let request = url.request("GET", b"");
         let page = match timeout(Duration::from_millis(SCRAPE_INTERVAL_MS), request).await {
             Ok(Ok((200, page))) => page,

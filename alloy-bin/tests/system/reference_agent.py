@@ -152,7 +152,13 @@ def test() -> None:
         return any(crash - LAST_S <= at <= crash + 1 for crash in crashes)
 
     wait_until("all lines arrive", lambda: set(lines) <= set(texts()))
-    wait_until("all scrapes arrive", lambda: all(map(is_near_crash, missing_answers())))
+
+    def have_scrapes_arrived() -> bool:
+        if others := [at - crashes[0] for at in missing_answers() if not is_near_crash(at)]:
+            raise ValueError(f"{len(others)} are missing, from {others[0]:.1f} s after the kill on")
+        return True
+
+    wait_until("all scrapes arrive", have_scrapes_arrived)
     doubled = sum(count - 1 for count in texts().values())
     say(
         f"{len(lines)} lines, {len(answers)} scrapes: 0 lines and {len(missing_answers())} scrapes "
