@@ -3,7 +3,7 @@ alloy:
   stagedRollout: true
   clustering:
     enabled: true
-  extraArgs: [--config.leave-out, pyroscope.ebpf]
+  extraArgs: [--config.leave-out, pyroscope.ebpf, --config.format=alloy]
 controller:
   type: statefulset
   replicas: 3
