@@ -33,6 +33,8 @@ const OLDER_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The pause between two questions while the command waits.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The time for which a refusal must last before it ends the wait. A forced version reaches all members sooner.
+const FORCE_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct Flags {
@@ -69,11 +71,14 @@ struct Diagnosis {
 pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let gate = Gate::new(flags.expect.as_deref())?;
     let deadline = Instant::now() + flags.wait.unwrap_or_default();
+    let mut refused_since = None;
     let diagnosis = loop {
         let diagnosis = ask(&flags.agent).map(|answer| Diagnosis::new(answer, &gate, flags));
-        let is_final = diagnosis
-            .as_ref()
-            .is_ok_and(|found| found.is_well || found.is_refused);
+        let is_well = diagnosis.as_ref().is_ok_and(|found| found.is_well);
+        let is_refused = diagnosis.as_ref().is_ok_and(|found| found.is_refused);
+        refused_since = is_refused.then(|| refused_since.unwrap_or_else(Instant::now));
+        let is_final =
+            is_well || refused_since.is_some_and(|since| since.elapsed() >= FORCE_PATIENCE);
         if is_final || Instant::now() + PAUSE > deadline {
             break diagnosis?;
         }
