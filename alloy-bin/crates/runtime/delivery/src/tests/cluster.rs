@@ -60,7 +60,7 @@ async fn member(world: &World, name: &str, other: Option<&Member>, setup: Setup)
         ..world.options.clone()
     };
     options.batching.deadline = setup.deadline;
-    let outbox = Outbox::open(options.clone()).unwrap();
+    let outbox = Outbox::open_with(options.clone(), world.policy).unwrap();
     outbox.join_cluster(&ownership, "endpoint", &folder);
     let membership = tokio::spawn(member.run(CancellationToken::new()));
     ownership.activate().await;
@@ -109,7 +109,7 @@ impl Member {
 
     async fn is_copied(&self) {
         // The status knows only records that are written.
-        bounded(self.outbox.flush(Duration::ZERO)).await;
+        bounded(self.outbox.endpoint_log.durable()).await;
         self.has_status("the backlog is copied", |status| {
             status.uncopied_records == 0 && !status.holders.is_empty()
         })
