@@ -463,6 +463,8 @@ async fn the_copy_of_a_dead_member_is_delivered_and_is_not_repeated_when_it_retu
         one.accept_long(lane, 0..300).await;
     }
     one.is_copied().await;
+    // Without the next report, which names the copy, the other member would wait for a backlog of a minute.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     one.crash(crashing).await;
     two.accept(shared_lane(1), 300..310).await;
     two.holds(10).await;
