@@ -1,9 +1,10 @@
-"""A Kubernetes API: etcd, an API server, and objects for it. There are no nodes: what a kubelet would do, the test does."""
+"""A Kubernetes API: etcd, an API server, and objects for it. The test does what a kubelet would do, unless `cluster` adds nodes."""
 
 import json
 import ssl
 import urllib.error
 import urllib.request
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from .programs import FOLDER, Program, fail, run, start, wait_until
@@ -25,24 +26,29 @@ SERVER = Program(
         "kube-apiserver",
         "--etcd-servers=http://127.0.0.1:2379",
         "--bind-address=0.0.0.0",
-        "--advertise-address=10.0.0.9",
         f"--tls-cert-file={CERTIFICATE}",
         f"--tls-private-key-file={FOLDER}/api.key",
         "--service-account-issuer=https://kubernetes.default.svc",
         f"--service-account-key-file={FOLDER}/api.key",
         f"--service-account-signing-key-file={FOLDER}/api.key",
         f"--token-auth-file={FOLDER}/tokens.csv",
-        "--authorization-mode=AlwaysAllow",
         "--service-cluster-ip-range=10.0.0.0/16",
-        "--disable-admission-plugins=ServiceAccount",
         "--kubelet-preferred-address-types=InternalIP",
         "--event-ttl=1h",
     ],
 )
+WITHOUT_NODES = (
+    "--advertise-address=10.0.0.9",
+    "--authorization-mode=AlwaysAllow",
+    "--disable-admission-plugins=ServiceAccount",
+)
 
 
-def start_api() -> None:
-    make_certificate(CERTIFICATE, f"IP:127.0.0.1,IP:{HOST}")
+def start_api(host: str = HOST, flags: Sequence[str] = WITHOUT_NODES) -> None:
+    """Starts etcd and the API server, and writes a kubeconfig that names this host."""
+    SERVER.command = [*SERVER.command, *flags]
+    # Pods reach the API server at the first address of the Services' range.
+    make_certificate(CERTIFICATE, f"IP:127.0.0.1,IP:{host},IP:10.0.0.1")
     (FOLDER / "tokens.csv").write_text(f'{TOKEN},test,1,"system:masters"\n')
     (FOLDER / "token").write_text(TOKEN + "\n")
     kubeconfig = {
@@ -53,7 +59,7 @@ def start_api() -> None:
         "clusters": [
             {
                 "name": "a",
-                "cluster": {"server": f"https://{HOST}:6443", "certificate-authority": "api.crt"},
+                "cluster": {"server": f"https://{host}:6443", "certificate-authority": "api.crt"},
             }
         ],
         "users": [{"name": "b", "user": {"tokenFile": "token"}}],
@@ -85,6 +91,24 @@ def restart_server() -> None:
 
 def request(method: str, path: str, body: Json | None = None, is_sure: bool = True) -> Any:
     """Returns the answer of the API server. Without `is_sure`, it may refuse."""
+    try:
+        with send(method, path, body) as answer:
+            text = answer.read().decode()
+    except urllib.error.HTTPError as error:
+        return fail(f"{method} {path}: {error.code} {error.read()[:300]!r}") if is_sure else None
+    return json.loads(text) if text.startswith("{") else text
+
+
+def watch(path: str) -> Iterator[tuple[str, Json]]:
+    """Yields the objects at this path and all their changes, each with the type of its event."""
+    with send("GET", f"{path}?watch=true", timeout_s=None) as answer:
+        for line in answer:
+            event = json.loads(line)
+            yield event["type"], event["object"]
+
+
+def send(method: str, path: str, body: Json | None = None, timeout_s: float | None = 60) -> Any:
+    """Sends a request, and returns the open answer."""
     headers = {
         "Authorization": f"Bearer {TOKEN}",
         "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
@@ -95,14 +119,9 @@ def request(method: str, path: str, body: Json | None = None, is_sure: bool = Tr
         headers,
         method=method,
     )
-    try:
-        with urllib.request.urlopen(
-            question, timeout=60, context=ssl._create_unverified_context()
-        ) as answer:
-            text = answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return fail(f"{method} {path}: {error.code} {error.read()[:300]!r}") if is_sure else None
-    return json.loads(text) if text.startswith("{") else text
+    return urllib.request.urlopen(
+        question, timeout=timeout_s, context=ssl._create_unverified_context()
+    )
 
 
 def create(path: str, body: Json, status: Json | None = None) -> Any:

@@ -1,0 +1,131 @@
+"""A release of the chart, in a namespace of its own."""
+
+import json
+import os
+import pathlib
+import subprocess
+
+from lib import FOLDER, ROOT, fail, need, say, wait_until
+from lib.kubernetes import Json, create
+
+from .control_plane import HUB, KUBECONFIG
+from .machine import scratch
+from .pods import PODS, Pod
+
+CHART = ROOT / "charts/alloy"
+# A rollout of three pods takes about a minute on an idle machine.
+PATIENCE_S = 300
+
+
+class Release:
+    """The release `alloy`. It has the values of a file in the chart's folder `ci`, and `values` above them."""
+
+    def __init__(
+        self, namespace: str, example: str, size: int, standard: str, helm: str = "helm4"
+    ) -> None:
+        """Creates the namespace, which enforces this Pod Security Standard. `size` is the number of pods."""
+        self.namespace, self.example, self.size, self.program = namespace, example, size, helm
+        self.chart: pathlib.Path = CHART
+        self.values: Json = {}
+        labels = {"pod-security.kubernetes.io/enforce": standard}
+        create("/api/v1/namespaces", {"metadata": {"name": namespace, "labels": labels}})
+
+    def say(self, text: str) -> None:
+        say(f"{self.namespace}: {text}")
+
+    def version(self) -> str:
+        """Returns the tag of the chart's default image."""
+        return (self.chart / "Chart.yaml").read_text().split("\nappVersion:")[1].split()[0]
+
+    def install(self) -> None:
+        self.helm("install", *self.arguments())
+        self.wait_replaced([])
+
+    def upgrade(self) -> None:
+        """Applies the values. Helm waits for the chart's hook, but not for the pods."""
+        self.helm("upgrade", *self.arguments())
+
+    def begin_rollout(self) -> list[Pod]:
+        """Changes the pods' template. Returns the pods that are to be replaced."""
+        old = self.pods()
+        self.values.setdefault("controller", {})["podAnnotations"] = {"replaces": old[0].uid}
+        self.upgrade()
+        return old
+
+    def wait_replaced(self, old: list[Pod]) -> None:
+        """Waits until these pods are gone, and all new ones are ready."""
+        wait_until(
+            f"{self.namespace} has {self.size} new pods that are ready",
+            lambda: (
+                all(PODS[pod.uid].is_gone for pod in old)
+                and [pod.is_ready for pod in self.pods()] == [True] * self.size
+            ),
+            PATIENCE_S,
+        )
+
+    def expect_orderly_ends(self, old: list[Pod]) -> None:
+        """Fails if one of these has not ended by itself within its grace period, or if any agent has crashed."""
+        for pod in (PODS[pod.uid] for pod in old):
+            if pod.exit_code != 0 or pod.restarts:
+                fail(f"no orderly end: {pod}\n{pod.said()[-2000:]}")
+        for pod in self.pods():
+            if pod.restarts:
+                fail(f"an agent has crashed: {pod}\n{pod.said()[-2000:]}")
+
+    def pods(self) -> list[Pod]:
+        """Returns the agents that exist."""
+        return [pod for pod in self.all_pods("alloy") if not pod.is_gone]
+
+    def all_pods(self, application: str) -> list[Pod]:
+        """Returns the pods of the workload or of a hook in the order of their creation, also those that are gone."""
+        return [
+            pod
+            for pod in list(PODS.values())
+            if pod.namespace == self.namespace
+            and pod.labels.get("app.kubernetes.io/name") == application
+        ]
+
+    def add_service(self, name: str, port: int, addresses: tuple[str, ...] = (HUB,)) -> None:
+        """Adds a Service for a server of the test."""
+        ports = [{"name": "http", "port": port}]
+        create(
+            f"/api/v1/namespaces/{self.namespace}/services",
+            {"metadata": {"name": name}, "spec": {"ports": ports}},
+        )
+        create(
+            f"/apis/discovery.k8s.io/v1/namespaces/{self.namespace}/endpointslices",
+            {
+                "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+                "addressType": "IPv4",
+                "ports": ports,
+                "endpoints": [
+                    {"addresses": [address], "conditions": {"ready": True}} for address in addresses
+                ],
+            },
+        )
+
+    def arguments(self) -> list[str]:
+        """Writes the values. Returns the arguments of `helm install` and `helm upgrade`."""
+        own = FOLDER / f"{self.namespace}-values.json"
+        own.write_text(json.dumps(self.values))
+        example = self.chart / f"ci/{self.example}-values.yaml"
+        return [str(self.chart), f"--values={example}", f"--values={own}"]
+
+    def helm(self, command: str, *arguments: str) -> None:
+        if error := self.try_helm(command, *arguments):
+            fail(f"helm {command} in {self.namespace}: {error}")
+
+    def try_helm(self, command: str, *arguments: str) -> str:
+        """Returns what Helm says if it fails, and otherwise nothing."""
+        homes = {f"HELM_{kind}_HOME": f"{scratch()}/helm" for kind in ("CACHE", "CONFIG", "DATA")}
+        ran = subprocess.run(
+            [need(self.program), command, "alloy", f"--namespace={self.namespace}", *arguments],
+            env=os.environ
+            | homes
+            | {"KUBECONFIG": str(KUBECONFIG), "KUBECACHEDIR": f"{scratch()}/helm"},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        return f"{ran.returncode} {ran.stderr[-2000:]}" if ran.returncode else ""

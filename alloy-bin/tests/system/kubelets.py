@@ -1,0 +1,104 @@
+#!/usr/bin/env python3
+"""Installs the chart with its images on a real Kubernetes cluster, and judges at the receivers what arrives.
+
+A StatefulSet with claims, a DaemonSet on the kubelet's logs and a Deployment with OTLP run side by side. Each is rolled out during an outage of its
+receiver. No scrape, line or acknowledged span may be lost or doubled. This takes about five minutes, and needs root, cgroup v1 and a free core.
+
+--situation runs one of these with the StatefulSet instead, and prints what was lost, doubled and stale:
+
+  dead-node    a node dies for good with its volumes during an outage; --nodes 3 gives each member its own node
+  upgrade      `helm upgrade` from the chart of the commit --released, whose agent .ci/run has built
+  bad-change   invalid and harmful configurations meet the chart's hook and the staged rollout
+"""
+
+import functools
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from traceback import format_exception
+
+from cluster import images, machine
+from cluster.control_plane import start_control_plane
+from cluster.node import Node, start_nodes
+from cluster.pods import follow_pods
+from lib import OPTIONS, ROOT, fail, find, main, need, say
+from lib.programs import Failure
+from workloads.daemonset import test_daemonset
+from workloads.deployment import test_deployment
+from workloads.situations import test_bad_change, test_dead_node, test_upgrade
+from workloads.statefulset import test_statefulset
+
+SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
+    "rollouts": lambda nodes: side_by_side(
+        test_statefulset, functools.partial(test_daemonset, nodes), test_deployment
+    ),
+    "dead-node": test_dead_node,
+    "upgrade": lambda _: test_upgrade(machine.scratch() / "released/charts/alloy"),
+    "bad-change": lambda _: test_bad_change(),
+}
+
+
+def test() -> None:
+    # No proxy can be reached from this network.
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        del os.environ[name]
+    start_control_plane()
+    follow_pods()
+    nodes = start_nodes(int(OPTIONS.nodes))
+    say(f"the cluster has {len(nodes)} nodes")
+    SITUATIONS[OPTIONS.situation](nodes)
+
+
+def side_by_side(*tests: Callable[[], None]) -> None:
+    """Runs all tests to their ends, so that one run finds all faults."""
+    failures: list[str] = []
+
+    def handle_exception(raised: threading.ExceptHookArgs) -> None:
+        is_verdict = isinstance(raised.exc_value, Failure)
+        text = str(raised.exc_value) if is_verdict else "".join(format_exception(raised.exc_value))
+        failures.append(text)
+
+    threading.excepthook = handle_exception
+    threads = [threading.Thread(target=one, daemon=True) for one in tests]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if failures:
+        fail("\n".join(failures))
+
+
+def fetch() -> str:
+    """Prepares the machine and builds the images. Returns why the test cannot run."""
+    if OPTIONS.situation not in SITUATIONS:
+        sys.exit(f"--situation takes one of {', '.join(SITUATIONS)}, not {OPTIONS.situation}")
+    if OPTIONS.nodes not in ("2", "3"):
+        sys.exit(f"--nodes takes 2 or 3, not {OPTIONS.nodes}")
+    released_agent = f"alloy-{OPTIONS.released}"
+    if OPTIONS.situation == "upgrade" and not find(released_agent):
+        return f"there is no {released_agent}; .ci/run builds it"
+    if reason := machine.prepare():
+        return reason
+    images.build_busybox()
+    images.build_agent("current", ROOT, OPTIONS.alloy)
+    if OPTIONS.situation == "upgrade":
+        source = machine.scratch() / "released"
+        source.mkdir()
+        archive = subprocess.check_output(["git", "archive", OPTIONS.released], cwd=ROOT)
+        subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
+        images.build_agent("released", source, need(released_agent))
+    return ""
+
+
+if __name__ == "__main__":
+    main(
+        test,
+        "OK: the chart keeps its promises under real kubelets.",
+        needs=(*machine.NEEDS, *images.NEEDS, "helm3", "helm4", "prometheus"),
+        fetch=fetch,
+        situation="rollouts",
+        nodes="2",
+        released="5207b36",
+    )

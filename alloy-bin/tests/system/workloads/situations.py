@@ -1,0 +1,134 @@
+"""Rarer events in the life of the StatefulSet. What they may cost is in docs/concepts/what-can-be-lost.md and docs/reload.md."""
+
+import collections
+import json
+import pathlib
+import shutil
+import time
+
+from cluster.control_plane import add_volume
+from cluster.machine import scratch
+from cluster.node import Node
+from lib import fail, wait_until
+from lib.kubernetes import request
+
+from .scrapes import ADDRESSES, PORT
+from .statefulset import DISCOVERY, PIPELINES, StatefulSet, get
+
+# A member that dies may lose the scrapes of its last 3 s, and the others notice its death after 3 s.
+DEATH_S = 3
+# A trial takes 40 s, and up to 45 s more for an endpoint that does not answer.
+TRIAL_S = 40 + 45
+
+
+def test_dead_node(nodes: list[Node]) -> None:
+    """The node with the most members dies during an outage, and its volumes never return."""
+    release = StatefulSet()
+    release.values["alloy"]["clustering"] = {"zoneAware": True}
+    release.install()
+    release.begin()
+    release.begin_outage()
+    ((name, _),) = collections.Counter(pod.node for pod in release.pods()).most_common(1)
+    dead = [pod for pod in release.pods() if pod.node == name]
+    died_at = time.time()
+    next(node for node in nodes if node.name == name).crash()
+    release.say(f"{name} has died with {', '.join(pod.name for pod in dead)}")
+    release.scrapes.wait_scraped(3)
+    release.end_outage()
+    release.scrapes.wait_fresh(time.time())
+    release.say("all targets have new samples without it")
+    # This is what an administrator does with a node that will not return.
+    request("DELETE", f"/api/v1/nodes/{name}")
+    for pod in dead:
+        replace_with_new_volume(release, pod.name)
+    release.wait_replaced(dead)
+    release.wait_members_agree()
+    release.scrapes.wait_scraped(2)
+    outcome = release.end("a dead node")
+    times = [scrape.at for scrape in outcome.lost] + [at for _, at in outcome.missed]
+    if outcome.doubled or any(abs(at - died_at) > DEATH_S for at in times):
+        fail(f"{outcome}, at {sorted(round(at - died_at) for at in times)} s after the death")
+    release.expect_orderly_ends([])
+
+
+def replace_with_new_volume(release: StatefulSet, pod: str) -> None:
+    namespace = f"/api/v1/namespaces/{release.namespace}"
+    claim = request("DELETE", f"{namespace}/persistentvolumeclaims/alloy-wal-{pod}")
+    shutil.rmtree(scratch() / claim["spec"]["volumeName"])
+    add_volume()
+    request("DELETE", f"{namespace}/pods/{pod}?gracePeriodSeconds=0")
+
+
+def test_upgrade(released_chart: pathlib.Path) -> None:
+    """`helm upgrade` replaces the last release's chart and agent. It begins during an outage."""
+    release = StatefulSet()
+    # The released agent is built without the components for Kubernetes.
+    targets = json.dumps([{"__address__": f"{address}:{PORT}"} for address in ADDRESSES])
+    release.configure(f'discovery.relabel "targets" {{ targets = {targets} }}' + PIPELINES)
+    # Without a name, each chart chooses its default, and old and new pods must still form one cluster.
+    release.values["alloy"]["clustering"] = {"name": ""}
+    del release.values["image"]
+    chart, release.chart = release.chart, released_chart
+    release.install()
+    release.begin()
+    release.say(f"three members of {release.version()} see each other")
+    release.begin_outage()
+    release.chart, old = chart, release.pods()
+    release.upgrade()
+    wait_until(
+        "the first new pod is ready",
+        lambda: {pod.uid for pod in release.pods() if pod.is_ready} - {pod.uid for pod in old},
+    )
+    release.end_outage()
+    release.wait_replaced(old)
+    release.wait_members_agree()
+    release.helm("test")
+    release.end(f"an upgrade to {release.version()}").expect_complete()
+    release.expect_orderly_ends(old)
+
+
+def test_bad_change() -> None:
+    """With the staged rollout, an invalid change, two harmful ones and a good one are deployed."""
+    release, good = StatefulSet(), DISCOVERY + PIPELINES
+    release.values["alloy"]["stagedRollout"] = True
+    release.install()
+    release.begin()
+    release.helm("test")
+    release.expect_hook_refuses()
+    release.end("an invalid change").expect_complete()
+
+    release.begin()
+    expect_trial_refuses(release, good.replace("prometheus:9090", "prometheus.nowhere:9090"))
+    release.end("a wrong endpoint").expect_complete()
+
+    release.begin()
+    expect_trial_refuses(release, good.replace('"go_.*"', '".*"'))
+    outcome = release.end("a rule that drops everything")
+    times = [scrape.at for scrape in outcome.lost]
+    if len({scrape.client for scrape in outcome.lost}) != 1 or max(times) - min(times) > TRIAL_S:
+        fail(f"{outcome}: the loss is not that of one member's trial")
+    if outcome.doubled or outcome.missed:
+        fail(f"{outcome}: {outcome.doubled[:3]}, {outcome.missed[:3]}")
+
+    release.begin()
+    release.configure(good.replace('"go_.*"', '"go_.*|process_.*"'))
+    release.upgrade()
+    release.helm("test")
+    release.wait_all_report("all pods run the good change", release.digest())
+    release.end("a good change").expect_complete()
+    release.expect_orderly_ends([])
+
+
+def expect_trial_refuses(release: StatefulSet, config: str) -> None:
+    """Deploys a valid configuration. `helm test` must fail because of the trial, and all members must keep the last good one."""
+    release.configure(config)
+    release.upgrade()
+    if not release.try_helm("test"):
+        fail("helm test has passed a harmful change")
+    if "Rollout refused" not in (said := release.all_pods("alloy-test")[-1].said()):
+        fail(f"helm test has failed for another reason: {said}")
+    harmful = release.digest()
+    wait_until(
+        "no member runs the harmful change",
+        lambda: not any(harmful in get(pod, "/metrics") for pod in release.pods()),
+    )
