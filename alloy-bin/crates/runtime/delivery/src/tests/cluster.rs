@@ -116,6 +116,17 @@ impl Member {
         .await;
     }
 
+    /// Waits until the other members know this member's present state.
+    async fn has_reported(&self) {
+        let destination = self.destination();
+        let announcement = destination.dispatcher().announce();
+        eventually("the report is confirmed", async || {
+            let is_announced = destination.dispatcher().is_announced(announcement);
+            is_announced.then_some(())
+        })
+        .await;
+    }
+
     /// Ends the member without a word, and waits until its folder is free.
     async fn crash(self, sending: Sending) {
         self.membership.abort();
@@ -417,20 +428,21 @@ async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
 async fn records_that_another_member_has_sent_cost_no_others() {
     let mut world = World::new().await;
     world.options.batching.max_items = 300;
+    // Parts of different series are sent at the same time, so the answer depends on the content of a request.
+    let store = store::Store::of(&mut world).await;
+    let fresh = shared_lane(299);
+    store.refuse(move |sample| (sample.lane != fresh).then_some((400, "out of order sample")));
     let outbox = world.open().await;
     let pieces: Vec<Piece> = (0..300)
         .map(|key| record("test", shared_lane(key), 1))
         .collect();
     outbox.accept(&pieces).await.unwrap();
-    // Each request with one of the first 299 records is refused.
-    world.receiver.answer_next(vec![
-        Answer::RefuseSaying(400, "out of order sample");
-        2 * 300 - 2
-    ]);
     let _sending = send(&outbox);
-    world.counts(|counts| counts.samples == 1).await;
-    assert_eq!(arrived(&world.receiver, shared_lane(299)), [1]);
+    store.has(1).await;
     wait_for_count(&outbox, |metrics| &metrics.rejected_items, 299).await;
+    let lanes: Vec<u64> = store.stored().iter().map(|sample| sample.lane).collect();
+    assert_eq!(lanes, [fresh]);
+    assert!(store.requests() < 2 * 300, "{} requests", store.requests());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -464,7 +476,7 @@ async fn the_copy_of_a_dead_member_is_delivered_and_is_not_repeated_when_it_retu
     }
     one.is_copied().await;
     // Without the next report, which names the copy, the other member would wait for a backlog of a minute.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    one.has_reported().await;
     one.crash(crashing).await;
     two.accept(shared_lane(1), 300..310).await;
     two.holds(10).await;
