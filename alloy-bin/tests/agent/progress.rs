@@ -228,7 +228,13 @@ async fn serve(listener: tokio::net::TcpListener, receiver: Arc<Mutex<Receiver>>
 /// Returns the components from an input to the sink, with `;` for line breaks.
 fn pipeline(sink: Sink, input: SocketAddr, receiver: SocketAddr) -> String {
     let url = format!(r#"url = "http://{receiver}"; remote_timeout = "{TIMEOUT:?}""#);
-    let endpoint = format!(r#"{url}; min_backoff_period = "5ms"; max_backoff_period = "20ms""#);
+    // Pyroscope gets a request for each item, from eight senders that back off separately. Their shortest back-off has
+    // to cover eight intervals of the rate limit, or it is the configuration that asks for five tries of each item.
+    let backoff = match sink {
+        Sink::Pyroscope => r#"min_backoff_period = "50ms"; max_backoff_period = "90ms""#,
+        _ => r#"min_backoff_period = "5ms"; max_backoff_period = "20ms""#,
+    };
+    let endpoint = format!("{url}; {backoff}");
     let listen = format!(
         r#"http {{ listen_address = "127.0.0.1"; listen_port = {} }}"#,
         input.port()
