@@ -10,8 +10,8 @@
 //! - `CLUSTER_WARM=10000`: the size of a cluster that is already running
 //! - `CLUSTER_CRASHES=5`: the number of crashes in that cluster
 //!
-//! The tables in `docs/benchmarks.md` are the output of these tests with `--ignored`, `--nocapture` and
-//! `--release`.
+//! With `--ignored`, `--nocapture` and `--release`, these tests print tables, which
+//! `docs/benchmarks.md` summarizes.
 
 use std::time::{Duration, Instant};
 

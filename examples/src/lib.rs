@@ -10,8 +10,8 @@ struct WalGuide;
 #[doc = include_str!("../../docs/guides/embed-alloy-cluster.md")]
 struct ClusterGuide;
 
-/// Runs the code on the first screen of the README. It continues a feed at page 255, and ends with
-/// as many records as its state says.
+/// Runs the README's example of the libraries. It continues a feed at page 255, and ends with as
+/// many records as its state says.
 ///
 /// ```
 /// # use alloy_cluster::*;

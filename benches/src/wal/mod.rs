@@ -7,7 +7,7 @@
 //! | `alloy.rs` | `alloy-wal` as a candidate |
 //! | `limits.rs` | memcpy into hot pages; raw `pwrite` and `fdatasync` into prepared files |
 //! | `replay.rs` | reading a log back, opening it, memory |
-//! | `report.rs` | which cases, and the tables of docs/benchmarks.md |
+//! | `report.rs` | the cases, and the tables of their results |
 //! | `storages.rs` | mapped segments beside `pwrite` and `pread` |
 //! | `table.rs` | medians and tables |
 

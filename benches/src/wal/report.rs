@@ -1,4 +1,4 @@
-//! The tables of docs/benchmarks.md.
+//! Runs the cases and prints their tables, which docs/benchmarks.md summarizes.
 
 use std::path::Path;
 use std::time::Duration;
