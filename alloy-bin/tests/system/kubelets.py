@@ -13,7 +13,6 @@ receiver. No scrape, line or acknowledged span may be lost or doubled. This take
 
 import functools
 import os
-import subprocess
 import sys
 import threading
 from collections.abc import Callable
@@ -23,7 +22,7 @@ from cluster import images, machine
 from cluster.control_plane import start_control_plane
 from cluster.node import Node, start_nodes
 from cluster.pods import follow_pods
-from lib import OPTIONS, ROOT, fail, find, main, need, say
+from lib import OPTIONS, fail, find, main, need, say
 from lib.programs import Failure
 from workloads.daemonset import test_daemonset
 from workloads.deployment import test_deployment
@@ -82,13 +81,9 @@ def fetch() -> str:
     if reason := machine.prepare():
         return reason
     images.build_busybox()
-    images.build_agent("current", ROOT, OPTIONS.alloy)
+    images.build_agent(OPTIONS.alloy)
     if OPTIONS.situation == "upgrade":
-        source = machine.scratch() / "released"
-        source.mkdir()
-        archive = subprocess.check_output(["git", "archive", OPTIONS.released], cwd=ROOT)
-        subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
-        images.build_agent("released", source, need(released_agent))
+        images.build_released(OPTIONS.released, need(released_agent))
     return ""
 
 

@@ -1,6 +1,7 @@
 """The DNS server of the pods. It has the A records of Services, of the endpoints of headless Services, and of their named pods (RFC 1035, 4.1)."""
 
 import collections
+import contextlib
 import socket
 import struct
 import threading
@@ -29,7 +30,9 @@ def handle_queries(server: socket.socket) -> None:
     while True:
         query, client = server.recvfrom(2048)
         if time.monotonic() - read_at > AGE_S_MAX:
-            records, read_at = read_records(), time.monotonic()
+            # The API server ends before the pods do.
+            with contextlib.suppress(OSError):
+                records, read_at = read_records(), time.monotonic()
         server.sendto(answer(query, records), client)
 
 

@@ -10,7 +10,7 @@ import sys
 import tarfile
 
 from image import ARCH
-from lib import need
+from lib import ROOT, need
 
 from .machine import scratch
 
@@ -23,19 +23,28 @@ def folder() -> pathlib.Path:
     return scratch() / "images"
 
 
-def build_agent(name: str, source: pathlib.Path, program: str) -> None:
-    """Builds the full and the minimal image with the script of this source tree. This needs the network."""
-    build = scratch() / f"build-{name}"
-    build.mkdir()
+def build_agent(program: str) -> None:
+    """Builds the full and the minimal image as a user does. This needs the network."""
     # Without its symbols, the agent is packed in half the time.
-    subprocess.run(["strip", "-o", build / "alloy", program], check=True)
-    built = subprocess.run(
-        [source / "charts/image/build.sh", "--program", build / "alloy", folder() / f"{name}.tar"],
-        env=os.environ | {"CARGO_TARGET_DIR": str(build)},
-        check=False,
-    )
-    if built.returncode:
-        sys.exit(f"FAILED: charts/image/build.sh ended with {built.returncode}")
+    build("strip", "-o", scratch() / "alloy", program)
+    build(ROOT / "charts/image/build.sh", "--program", scratch() / "alloy", folder() / "alloy.tar")
+
+
+def build_released(commit: str, program: str) -> None:
+    """Unpacks the charts of a commit into the scratch folder `released`, and builds its image on the layers of `build_agent`."""
+    source = scratch() / "released"
+    source.mkdir()
+    build("git", "-C", ROOT, "archive", f"--output={source}.tar", commit)
+    build("tar", "-x", "-C", source, "-f", f"{source}.tar", "charts", "Cargo.toml", "LICENSE")
+    # build.sh would also write manual pages, for which the released agent of .ci/run has no command.
+    parts = f"{ARCH}={program},{scratch()}/target/package/{ARCH}"
+    build(sys.executable, source / "charts/image/oci.py", folder() / "released.tar", parts)
+
+
+def build(*command: str | pathlib.Path) -> None:
+    environment = os.environ | {"CARGO_TARGET_DIR": f"{scratch()}/target"}
+    if code := subprocess.run(command, env=environment, check=False).returncode:
+        sys.exit(f"FAILED: {command[0]} ended with {code}")
 
 
 def build_busybox() -> None:

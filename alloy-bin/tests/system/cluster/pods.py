@@ -14,7 +14,7 @@ class Pod:
     namespace: str
     name: str
     uid: str
-    labels: dict[str, str]
+    application: str
     node: str
     address: str
     is_ready: bool
@@ -41,13 +41,12 @@ def follow_pods() -> None:
 
 def handle_events() -> None:
     with (FOLDER / "pods.log").open("w", buffering=1) as log:
-        # The API server may end a watch.
-        while True:
-            for kind, body in watch("/api/v1/pods"):
-                pod = parse(kind, body)
-                if PODS.get(pod.uid) != pod:
-                    print(time.strftime("%T"), dataclasses.replace(pod, labels={}), file=log)
-                PODS[pod.uid] = pod
+        # The API server ends a watch after half an hour at the earliest, which is longer than any test.
+        for kind, body in watch("/api/v1/pods"):
+            pod = parse(kind, body)
+            if PODS.get(pod.uid) != pod:
+                print(time.strftime("%T"), pod, file=log)
+            PODS[pod.uid] = pod
 
 
 def parse(event: str, body: Json) -> Pod:
@@ -58,7 +57,7 @@ def parse(event: str, body: Json) -> Pod:
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata["uid"],
-        labels=metadata.get("labels", {}),
+        application=metadata.get("labels", {}).get("app.kubernetes.io/name", ""),
         node=body["spec"].get("nodeName", ""),
         address=status.get("podIP", ""),
         is_ready=conditions.get("Ready") == "True",

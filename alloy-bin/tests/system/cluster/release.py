@@ -54,21 +54,23 @@ class Release:
 
     def wait_replaced(self, old: list[Pod]) -> None:
         """Waits until these pods are gone, and all new ones are ready."""
-        wait_until(
-            f"{self.namespace} has {self.size} new pods that are ready",
-            lambda: (
-                all(PODS[pod.uid].is_gone for pod in old)
-                and [pod.is_ready for pod in self.pods()] == [True] * self.size
-            ),
-            PATIENCE_S,
-        )
+
+        def is_done() -> bool:
+            self.expect_no_crash()
+            is_ready = [pod.is_ready for pod in self.pods()] == [True] * self.size
+            return is_ready and all(PODS[pod.uid].is_gone for pod in old)
+
+        wait_until(f"{self.namespace} has {self.size} new pods that are ready", is_done, PATIENCE_S)
 
     def expect_orderly_ends(self, old: list[Pod]) -> None:
-        """Fails if one of these has not ended by itself within its grace period, or if any agent has crashed."""
+        """Fails unless each of these has ended by itself within its grace period."""
         for pod in (PODS[pod.uid] for pod in old):
-            if pod.exit_code != 0 or pod.restarts:
-                fail(f"no orderly end: {pod}\n{pod.said()[-2000:]}")
-        for pod in self.pods():
+            if pod.exit_code != 0:
+                fail(f"an agent has not ended in an orderly way: {pod}\n{pod.said()[-2000:]}")
+        self.expect_no_crash()
+
+    def expect_no_crash(self) -> None:
+        for pod in self.all_pods("alloy"):
             if pod.restarts:
                 fail(f"an agent has crashed: {pod}\n{pod.said()[-2000:]}")
 
@@ -81,8 +83,7 @@ class Release:
         return [
             pod
             for pod in list(PODS.values())
-            if pod.namespace == self.namespace
-            and pod.labels.get("app.kubernetes.io/name") == application
+            if pod.namespace == self.namespace and pod.application == application
         ]
 
     def add_service(self, name: str, port: int, addresses: tuple[str, ...] = (HUB,)) -> None:

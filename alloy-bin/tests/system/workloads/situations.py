@@ -1,7 +1,6 @@
 """Rarer events in the life of the StatefulSet. What they may cost is in docs/concepts/what-can-be-lost.md and docs/reload.md."""
 
 import collections
-import json
 import pathlib
 import shutil
 import time
@@ -17,6 +16,8 @@ from .statefulset import DISCOVERY, PIPELINES, StatefulSet, get
 
 # A member that dies may lose the scrapes of its last 3 s, and the others notice its death after 3 s.
 DEATH_S = 3
+# A member that loses all others at once takes itself for cut off, and waits so long before it takes their targets.
+ISOLATION_S = 15
 # A trial takes 40 s, and up to 45 s more for an endpoint that does not answer.
 TRIAL_S = 40 + 45
 
@@ -45,10 +46,16 @@ def test_dead_node(nodes: list[Node]) -> None:
     release.wait_members_agree()
     release.scrapes.wait_scraped(2)
     outcome = release.end("a dead node")
-    times = [scrape.at for scrape in outcome.lost] + [at for _, at in outcome.missed]
-    if outcome.doubled or any(abs(at - died_at) > DEATH_S for at in times):
-        fail(f"{outcome}, at {sorted(round(at - died_at) for at in times)} s after the death")
-    release.expect_orderly_ends([])
+    takeover_s = DEATH_S if len(dead) == 1 else ISOLATION_S
+    lost_s = sorted(round(scrape.at - died_at, 1) for scrape in outcome.lost)
+    missed_s = sorted(round(at - died_at, 1) for _, at in outcome.missed)
+    if (
+        outcome.doubled
+        or any(abs(at) > DEATH_S for at in lost_s)
+        or any(not -DEATH_S <= at <= takeover_s for at in missed_s)
+    ):
+        fail(f"{outcome}; in seconds after the death, lost are {lost_s} and missed {missed_s}")
+    release.expect_no_crash()
 
 
 def replace_with_new_volume(release: StatefulSet, pod: str) -> None:
@@ -63,8 +70,8 @@ def test_upgrade(released_chart: pathlib.Path) -> None:
     """`helm upgrade` replaces the last release's chart and agent. It begins during an outage."""
     release = StatefulSet()
     # The released agent is built without the components for Kubernetes.
-    targets = json.dumps([{"__address__": f"{address}:{PORT}"} for address in ADDRESSES])
-    release.configure(f'discovery.relabel "targets" {{ targets = {targets} }}' + PIPELINES)
+    targets = ", ".join(f'{{ __address__ = "{address}:{PORT}" }}' for address in ADDRESSES)
+    release.configure(f'discovery.relabel "targets" {{ targets = [{targets}] }}' + PIPELINES)
     # Without a name, each chart chooses its default, and old and new pods must still form one cluster.
     release.values["alloy"]["clustering"] = {"name": ""}
     del release.values["image"]
@@ -116,7 +123,7 @@ def test_bad_change() -> None:
     release.helm("test")
     release.wait_all_report("all pods run the good change", release.digest())
     release.end("a good change").expect_complete()
-    release.expect_orderly_ends([])
+    release.expect_no_crash()
 
 
 def expect_trial_refuses(release: StatefulSet, config: str) -> None:

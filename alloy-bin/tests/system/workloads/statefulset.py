@@ -58,9 +58,8 @@ class StatefulSet(Release):
             f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims",
             {"metadata": {"name": "logs"}, "spec": claim},
         )
-        self.files = [shared / f"{number}.log" for number in range(6)]
-        for path in self.files:
-            path.touch()
+        self.writer = Writer(*(shared / f"{number}.log" for number in range(6)))
+        self.judged_lines = 0
         mount = {"name": "logs", "mountPath": "/mnt/logs", "readOnly": True}
         volume = {"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}}
         self.values = {
@@ -76,14 +75,14 @@ class StatefulSet(Release):
         self.values["alloy"]["configMap"]["content"] = config.replace("; ", "\n")
 
     def begin(self) -> None:
-        """Waits until the members work together. What follows is judged."""
+        """Waits until the members work together. The scrapes that follow are judged."""
         self.wait_members_agree()
         self.scrapes.begin()
-        self.writer = Writer(*self.files)
 
     def end(self, what: str) -> Outcome:
-        """Judges the lines, and returns what has become of the scrapes."""
-        written = self.writer.end()
+        """Judges the lines since the last call, and returns what has become of the scrapes."""
+        written = self.writer.written[self.judged_lines :]
+        self.judged_lines += len(written)
         outcome = self.scrapes.outcome()
         self.say(f"{what}: {outcome}")
         self.store.expect(f"{self.namespace}: {what}: lines of shared files", written)
