@@ -2,7 +2,6 @@
 
 import contextlib
 import ctypes
-import errno
 import json
 import os
 import pathlib
@@ -40,7 +39,7 @@ iptables -t nat -A OUTPUT -m conntrack --ctstate NEW -m statistic --mode random 
 mkdir lower upper work rootfs
 cp "$1" lower/true
 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work overlay rootfs
-runc --root=state run probe
+runc --root=state run "$2"
 """
 
 
@@ -58,12 +57,14 @@ def prepare() -> str:
         return f"the cluster needs cgroup v1 with {', '.join(sorted(missing))}"
     signal.pthread_sigmask(signal.SIG_BLOCK, {*SIGNALS, signal.SIGCHLD})
     folder = pathlib.Path(tempfile.mkdtemp(prefix="alloy-cluster-"))
+    logs = pathlib.Path(tempfile.mkdtemp(prefix="alloy-cluster-logs-"))
     cgroups = [parent / folder.name for parent in own.values()]
     if child := os.fork():
-        guard(child, cgroups, folder)
+        guard(child, cgroups, folder, logs)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {*SIGNALS, signal.SIGCHLD})
-    os.environ[SCRATCH_VARIABLE] = str(folder)
+    # The test makes its own folder in TMPDIR.
+    os.environ.update({SCRATCH_VARIABLE: str(folder), "TMPDIR": str(logs)})
     try:
         for cgroup in cgroups:
             enter(cgroup)
@@ -114,7 +115,7 @@ def probe() -> str:
     # Within a cgroup namespace, runc would need the node's mounts, so that namespace is tried alone.
     for command in (
         [*UNSHARE, "--cgroup", "true"],
-        [*UNSHARE, "--net", "sh", "-ec", PROBE, "sh", need("busybox")],
+        [*UNSHARE, "--net", "sh", "-ec", PROBE, "sh", need("busybox"), scratch().name],
     ):
         tried = subprocess.run(
             command,
@@ -129,8 +130,10 @@ def probe() -> str:
     return ""
 
 
-def guard(child: int, cgroups: Sequence[pathlib.Path], folder: pathlib.Path) -> NoReturn:
-    """Waits for the child's end or for a signal, removes what the cluster has left, and exits."""
+def guard(
+    child: int, cgroups: Sequence[pathlib.Path], folder: pathlib.Path, logs: pathlib.Path
+) -> NoReturn:
+    """Waits for the child's end or for a signal, removes what the cluster has left, and exits. Only a test that has failed keeps its logs."""
     code = None
     while code is None:
         if (received := signal.sigwait({*SIGNALS, signal.SIGCHLD})) != signal.SIGCHLD:
@@ -145,21 +148,20 @@ def guard(child: int, cgroups: Sequence[pathlib.Path], folder: pathlib.Path) -> 
             sys.exit(f"FAILED: processes in {left[0]} do not end")
         time.sleep(0.1)
     shutil.rmtree(folder)
+    if code != 1 or not any(logs.iterdir()):
+        shutil.rmtree(logs)
     sys.exit(code)
 
 
 def remove(cgroup: pathlib.Path) -> bool:
-    """Kills the processes in a cgroup and below it, and removes those that are empty. Returns whether all are gone."""
+    """Kills the processes in a cgroup and below it, and removes the cgroups that are empty. Returns whether all are gone."""
     for path, _, _ in os.walk(cgroup, topdown=False):
-        # runc freezes a container for a moment, and a frozen process cannot end.
-        if (state := pathlib.Path(path, "freezer.state")).exists():
-            state.write_text("THAWED")
-        for process in pathlib.Path(path, "cgroup.procs").read_text().split():
-            with contextlib.suppress(ProcessLookupError):
+        # Processes and cgroups end meanwhile, and others are still busy. The caller tries again.
+        with contextlib.suppress(OSError):
+            # runc freezes a container for a moment, and a frozen process cannot end.
+            if (state := pathlib.Path(path, "freezer.state")).exists():
+                state.write_text("THAWED")
+            for process in pathlib.Path(path, "cgroup.procs").read_text().split():
                 os.kill(int(process), signal.SIGKILL)
-        try:
             os.rmdir(path)
-        except OSError as error:
-            if error.errno != errno.EBUSY:
-                raise
     return not cgroup.exists()

@@ -37,6 +37,8 @@ loki.source.file "logs" {{ targets = local.file_match.logs.targets; forward_to =
 loki.write "store" {{ endpoint {{ url = "http://loki:3101/loki/api/v1/push" }} }}
 """
 MISSPELT = "scrape_timeuot"
+# The next owner of a file may send the batches again that were on their way. The writer has 300 lines in 3 s.
+REPEATS_MAX = 300
 
 
 class StatefulSet(Release):
@@ -59,7 +61,7 @@ class StatefulSet(Release):
             {"metadata": {"name": "logs"}, "spec": claim},
         )
         self.writer = Writer(*(shared / f"{number}.log" for number in range(6)))
-        self.judged_lines = 0
+        self.first_line = 0
         mount = {"name": "logs", "mountPath": "/mnt/logs", "readOnly": True}
         volume = {"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}}
         self.values = {
@@ -75,17 +77,17 @@ class StatefulSet(Release):
         self.values["alloy"]["configMap"]["content"] = config.replace("; ", "\n")
 
     def begin(self) -> None:
-        """Waits until the members work together. The scrapes that follow are judged."""
+        """Waits until the members work together. What follows is judged."""
         self.wait_members_agree()
         self.scrapes.begin()
+        self.first_line = len(self.writer.written)
 
     def end(self, what: str) -> Outcome:
-        """Judges the lines since the last call, and returns what has become of the scrapes."""
-        written = self.writer.written[self.judged_lines :]
-        self.judged_lines += len(written)
+        """Judges the lines since `begin`, and returns what has become of the scrapes."""
+        written = self.writer.written[self.first_line :]
         outcome = self.scrapes.outcome()
         self.say(f"{what}: {outcome}")
-        self.store.expect(f"{self.namespace}: {what}: lines of shared files", written)
+        self.store.expect(f"{self.namespace}: {what}: lines of shared files", written, REPEATS_MAX)
         return outcome
 
     def begin_outage(self) -> None:

@@ -1,6 +1,5 @@
-"""A receiver of lines and spans that can be away. Unlike Loki, it counts an item each time that it arrives."""
+"""A receiver of lines and spans that can be away. It notes each arrival of an item."""
 
-import collections
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -13,11 +12,13 @@ from lib.servers import Quiet, serve
 
 # After an outage, an agent may pause for as long as it has lasted.
 PATIENCE_S = 180
+# This is the text of a line with its labels and its time, or the name of a span with its ID.
+Item = tuple[str, bytes]
 
 
 class Store:
-    def __init__(self, port: int, decode: Callable[[bytes], Iterator[str]]) -> None:
-        self.arrivals = collections.Counter[str]()
+    def __init__(self, port: int, decode: Callable[[bytes], Iterator[Item]]) -> None:
+        self.arrivals: dict[str, list[bytes]] = {}
         self.is_away, self.refusals = False, 0
         self.lock = threading.Lock()
         store = self
@@ -28,13 +29,14 @@ class Store:
 
         serve(Receiver, port, HUB)
 
-    def take(self, items: list[str]) -> int:
+    def take(self, items: list[Item]) -> int:
         """Returns the status of the answer. An outage loses no answer, so no agent has a reason to repeat what was taken."""
         with self.lock:
             if self.is_away:
                 self.refusals += 1
                 return 503
-            self.arrivals.update(items)
+            for name, identity in items:
+                self.arrivals.setdefault(name, []).append(identity)
             return 200
 
     def go_away(self) -> None:
@@ -47,32 +49,40 @@ class Store:
 
     def missing(self, sent: Collection[str]) -> list[str]:
         with self.lock:
-            return [item for item in sent if item not in self.arrivals]
+            return [name for name in sent if name not in self.arrivals]
 
-    def expect(self, what: str, sent: Collection[str]) -> None:
-        """Waits until all of these are here, and fails unless each has come once."""
+    def expect(self, what: str, sent: Collection[str], repeats_max: int = 0) -> None:
+        """Waits until all of these are here, and fails unless each has come once.
+
+        A repeat has the labels and the time of its original, so Loki shows it once. Any other second arrival is a double.
+        """
         try:
             wait_until("all have arrived", lambda: not self.missing(sent), PATIENCE_S)
         except Failure:
             say(f"{what}: {PATIENCE_S} s are over")
-        # A repeat would follow its original.
+        # A second arrival would follow the first.
         time.sleep(3)
-        lost, doubled = self.missing(sent), [item for item in sent if self.arrivals[item] > 1]
-        say(f"{what}: {len(sent)} sent, {len(lost)} lost, {len(doubled)} doubled")
-        if lost or doubled or not sent:
-            fail(f"{what}: of {len(sent)}, lost are {lost[:5]} and doubled {doubled[:5]}")
+        lost = self.missing(sent)
+        with self.lock:
+            again = [name for name in sent if len(self.arrivals.get(name, [])) > 1]
+            doubled = [name for name in again if len(set(self.arrivals[name])) > 1]
+        repeats = len(again) - len(doubled)
+        outcome = f"{len(sent)} sent, {len(lost)} lost, {len(doubled)} doubled, {repeats} repeated"
+        say(f"{what}: {outcome}")
+        if lost or doubled or repeats > repeats_max or not sent:
+            fail(f"{what}: {outcome}, such as {(lost or doubled or again)[:5]}")
 
 
-def lines(body: bytes) -> Iterator[str]:
-    """Yields the texts in a request of Loki's protocol."""
+def lines(body: bytes) -> Iterator[Item]:
+    """Yields the lines in a request of Loki's protocol."""
     for stream in fields(unsnap(body), 1):
         for entry in fields(stream, 2):
-            yield text(entry, 2)
+            yield text(entry, 2), fields(stream, 1)[0] + fields(entry, 1)[0]
 
 
-def spans(body: bytes) -> Iterator[str]:
-    """Yields the names of the spans in a request of OTLP. The spans must have no times, which `fields` cannot skip."""
+def spans(body: bytes) -> Iterator[Item]:
+    """Yields the spans in a request of OTLP. They must have no times, which `fields` cannot skip."""
     for resource in fields(body, 1):
         for scope in fields(resource, 2):
             for span in fields(scope, 2):
-                yield text(span, 5)
+                yield text(span, 5), fields(span, 2)[0]
