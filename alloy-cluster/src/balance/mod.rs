@@ -15,7 +15,7 @@
 //!   ----------- offer: keys with costs -------->       takes those for which it has room
 //!   ----------- exchange: its heaviest keys --->       if no key fits anywhere: takes one, and offers lighter ones
 //! ```
-//! A member takes a key by pinning it (`handover/pins.rs`). The key then moves by a normal handover.
+//! A member takes a key by pinning it (`handover/overrides.rs`). The key then moves by a normal handover.
 
 mod balancer;
 mod cost;

@@ -13,9 +13,6 @@
 
 use std::time::{Duration, Instant};
 
-use super::machine::Handover;
-use crate::Phase;
-
 /// Time for which failures have to last before the keys move. Members that share the fault report it in this time.
 const FAILING_MAX: Duration = Duration::from_secs(3);
 /// Time without a failure after which a member is able again. It doubles with each relapse, up to the second value.
@@ -34,17 +31,9 @@ pub(super) enum Ability {
     Retired = 3,
 }
 
-impl Ability {
-    /// Returns the ability if it makes the rank skip the member.
-    pub(super) fn as_obstacle(self) -> Option<Ability> {
-        matches!(self, Ability::Unable | Ability::Retired).then_some(self)
-    }
-}
-
-/// The failures of this node.
+/// The failures of this node. They decide on its next ability.
 #[derive(Default)]
 pub(super) struct Failures {
-    pub(super) ability: Ability,
     failing_since: Option<Instant>,
     working_since: Option<Instant>,
     /// The time of success that ends the current or the last period as unable.
@@ -52,90 +41,47 @@ pub(super) struct Failures {
     recovered_at: Option<Instant>,
 }
 
-impl Handover {
-    /// Reports a failure that concerns all keys of this node, such as a full disk. If failures span 3 s and another
-    /// member has none, the keys move to the next members in rank. For a single key, see
-    /// [`report_unable`](Handover::report_unable).
-    ///
-    /// While [`is_failing`](Handover::is_failing) is true, test the cause about once a second, and report each result
-    /// here or to [`report_success`](Handover::report_success).
-    pub fn report_failure(&mut self, now: Instant) {
-        self.failures.working_since = None;
-        let since = *self.failures.failing_since.get_or_insert(now);
-        match self.failures.ability {
-            Ability::Able => self.set_ability(now, Ability::Failing),
-            Ability::Failing if now >= since + FAILING_MAX && self.is_another_able() => {
-                let failures = &mut self.failures;
-                let is_relapse = failures
+impl Failures {
+    /// Notes a failure, and returns the ability after it.
+    pub(super) fn fail(
+        &mut self,
+        now: Instant,
+        ability: Ability,
+        is_another_able: bool,
+    ) -> Ability {
+        self.working_since = None;
+        let since = *self.failing_since.get_or_insert(now);
+        match ability {
+            Ability::Able => Ability::Failing,
+            Ability::Failing if now >= since + FAILING_MAX && is_another_able => {
+                let is_relapse = self
                     .recovered_at
                     .is_some_and(|at| now < at + RELAPSE_WITHIN);
-                failures.recovery = if is_relapse {
-                    (failures.recovery * 2).min(RECOVERY_MAX)
+                self.recovery = if is_relapse {
+                    (self.recovery * 2).min(RECOVERY_MAX)
                 } else {
                     RECOVERY_MIN
                 };
-                self.set_ability(now, Ability::Unable);
+                Ability::Unable
             }
-            Ability::Failing | Ability::Unable | Ability::Retired => {}
+            _ => ability,
         }
     }
 
-    /// Reports that this node could work again. Its keys come back after 10 s without a failure. That time doubles, up
-    /// to 5 minutes, whenever they have to move again within 10 minutes.
-    pub fn report_success(&mut self, now: Instant) {
-        let failures = &mut self.failures;
-        let needed = match failures.ability {
-            Ability::Able | Ability::Retired => return,
+    /// Notes a success, and returns the ability after it.
+    pub(super) fn succeed(&mut self, now: Instant, ability: Ability) -> Ability {
+        let needed = match ability {
+            Ability::Able | Ability::Retired => return ability,
             Ability::Failing => RECOVERY_MIN,
-            Ability::Unable => failures.recovery,
+            Ability::Unable => self.recovery,
         };
-        if now >= *failures.working_since.get_or_insert(now) + needed {
-            if failures.ability == Ability::Unable {
-                failures.recovered_at = Some(now);
-            }
-            failures.failing_since = None;
-            self.set_ability(now, Ability::Able);
+        if now < *self.working_since.get_or_insert(now) + needed {
+            return ability;
         }
-    }
-
-    /// Returns true from a [failure](Handover::report_failure) until this node has recovered.
-    pub fn is_failing(&self) -> bool {
-        self.failures.ability != Ability::Able
-    }
-
-    /// Hands all keys over like a leaving node, while this node stays active for its other groups. The handover has to
-    /// be driven as long as the node is a member, because it tells the others to skip this node.
-    pub fn retire(&mut self, now: Instant) {
-        if !self.is_retired() {
-            self.restart.is_loading = false;
-            self.set_ability(now, Ability::Retired);
+        if ability == Ability::Unable {
+            self.recovered_at = Some(now);
         }
-    }
-
-    pub(super) fn is_retired(&self) -> bool {
-        self.failures.ability == Ability::Retired
-    }
-
-    /// Returns true if another member works on the keys of this group, or is about to, and would take those of this node.
-    pub(crate) fn has_heirs(&self) -> bool {
-        if self.is_retired() && !self.eligibility.is_enabled {
-            // Older members do not skip this node. They take its keys when it leaves.
-            return false;
-        }
-        self.view.members().iter().any(|member| {
-            let peer = self.key_sets.peers.get(&member.node.name);
-            let is_retired = peer.is_some_and(|peer| peer.ability == Ability::Retired);
-            member.node.name != self.me && member.phase != Phase::Leaving && !is_retired
-        })
-    }
-
-    fn set_ability(&mut self, now: Instant, ability: Ability) {
-        let before = std::mem::replace(&mut self.failures.ability, ability);
-        for name in self.others() {
-            self.ask_for_summary(&name);
-        }
-        if before.as_obstacle() != ability.as_obstacle() {
-            self.place_all(now);
-        }
+        self.failing_since = None;
+        Ability::Able
     }
 }

@@ -8,86 +8,66 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::entry::{Entry, Role};
-use super::machine::Handover;
-use crate::{Key, Member, NodeName, Phase, Rank, View};
+use super::entry::Role;
+use super::members::Members;
+use super::placement::Moved;
+use super::table::Table;
+use crate::{Member, Phase, Rank, Sharder, View};
 
 /// Number of keys below which all keys are checked, because the preparation would cost as much.
 const KEYS_MIN: usize = 64;
 
-/// The differences between two views that can change ranks.
-struct Changes {
-    came: Vec<Member>,
-    gone: BTreeSet<NodeName>,
-}
-
-impl Handover {
-    /// Returns the keys to check after the view has changed from `before`.
-    pub(super) fn affected(&self, before: &View) -> Vec<Key> {
-        let phase_before = before.member(&self.me).map(|me| me.phase);
-        let is_mine_changed = phase_before != self.view.member(&self.me).map(|me| me.phase);
-        if self.entries.len() < KEYS_MIN
-            || is_mine_changed
-            || !zones_are_uniform(before, &self.view)
-        {
-            return self.entries.keys().copied().collect();
-        }
-        let changes = Changes {
-            came: active(&self.view)
-                .filter(|member| !is_same(before, member))
-                .cloned()
-                .collect(),
-            gone: active(before)
-                .filter(|member| !is_same(&self.view, member))
-                .map(|member| member.node.name.clone())
-                .collect(),
-        };
-        let mut contests = HashMap::new();
-        let mut rank = Rank::new();
-        let entries = self.entries.iter();
-        let affected = entries.filter(|(key, entry)| {
-            matches!(entry.role, Role::Claiming(_))
-                || self.is_moved(**key, entry, &changes, &mut contests, &mut rank)
-        });
-        affected.map(|(key, _)| *key).collect()
+/// Returns the keys to check after the view has changed from `before`.
+pub(super) fn affected(
+    table: &Table,
+    sharder: &dyn Sharder,
+    before: &View,
+    members: &Members,
+) -> Moved {
+    let view = members.view();
+    let phase_before = before.member(members.me()).map(|me| me.phase);
+    let is_mine_changed = phase_before != view.member(members.me()).map(|me| me.phase);
+    if table.stats().keys < KEYS_MIN || is_mine_changed || !zones_are_uniform(before, view) {
+        return Moved::all_if(true);
     }
-
-    fn is_moved(
-        &self,
-        key: Key,
-        entry: &Entry,
-        changes: &Changes,
-        contests: &mut HashMap<(NodeName, NodeName), View>,
-        rank: &mut Rank,
-    ) -> bool {
-        let (Some(owner), Some(successor)) = (&entry.owner, &entry.successor) else {
+    let came: Vec<&Member> = active(view)
+        .filter(|member| !is_same(before, member))
+        .collect();
+    let gone: BTreeSet<_> = active(before)
+        .filter(|member| !is_same(view, member))
+        .map(|member| &member.node.name)
+        .collect();
+    let mut contests = HashMap::new();
+    let mut rank = Rank::new();
+    let affected = table.iter().filter(|(key, entry)| {
+        let (Some(owner), Some(successor)) = (entry.owner(), &entry.seats.successor) else {
             return true;
         };
-        if changes.gone.contains(owner) || changes.gone.contains(successor) {
+        if matches!(entry.role, Role::Claiming(_))
+            || gone.contains(owner)
+            || gone.contains(successor)
+        {
             return true;
         }
-        if changes.came.is_empty() {
+        if came.is_empty() {
             return false;
         }
-        let contest = contests
-            .entry((owner.clone(), successor.clone()))
-            .or_insert_with(|| {
-                let two = [owner, successor]
-                    .into_iter()
-                    .filter_map(|name| self.view.member(name))
-                    .cloned();
-                View::new(0, changes.came.iter().cloned().chain(two).collect())
-            });
-        self.sharder.rank(key, contest, 2, rank);
-        let name = |place: usize| {
-            rank.get(place)
-                .map(|index| &contest.members()[*index].node.name)
-        };
-        name(0) != Some(owner) || name(1) != Some(successor)
-    }
+        let contest = contests.entry((owner, successor)).or_insert_with(|| {
+            let mut rivals = came.clone();
+            rivals.extend(view.member(owner));
+            rivals.extend(view.member(successor));
+            View::new(0, rivals.into_iter().cloned().collect())
+        });
+        sharder.rank(*key, contest, 2, &mut rank);
+        let winners = rank
+            .iter()
+            .map(|index| &contest.members()[*index].node.name);
+        !winners.eq([owner, successor])
+    });
+    Moved::keys(affected.map(|(key, _)| key))
 }
 
-fn active(view: &View) -> impl Iterator<Item = &Member> {
+pub(super) fn active(view: &View) -> impl Iterator<Item = &Member> {
     view.members()
         .iter()
         .filter(|member| member.phase == Phase::Active)
@@ -116,7 +96,7 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::{HandoverOptions, Node, Rendezvous, Sharder};
+    use crate::{Handover, HandoverOptions, Node, Rendezvous};
 
     fn view(epoch: u64, names: &[usize], zones: usize) -> Arc<View> {
         let node = |index: &usize| Node {

@@ -1,12 +1,12 @@
-//! [`Entry`]: what a handover knows about one key.
+//! [`Entry`]: what a handover knows about one key. Only the table (`table.rs`) changes an entry.
 
 use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::loans::Loan;
+use super::placement::Seats;
 use super::saved::History;
-use super::types::Version;
+use super::types::{Origin, Version};
 use super::wire::StateCopy;
 use crate::NodeName;
 
@@ -19,10 +19,8 @@ pub(super) struct Entry {
     pub(super) is_in_doubt: bool,
     /// True if a member that may have a state of the key is gone, until the key starts.
     pub(super) may_lack_state: bool,
-    pub(super) owner: Option<NodeName>,
-    pub(super) successor: Option<NodeName>,
+    pub(super) seats: Seats,
     pub(super) role: Role,
-    pub(super) loan: Loan,
     pub(super) since: Instant,
     pub(super) copy: Option<Held>,
     /// A newer state from another node that also acted on the key. This node takes it over once it has stopped.
@@ -35,11 +33,33 @@ pub(super) struct Entry {
 pub(super) enum Role {
     Idle,
     /// The claim is boxed because only a few keys have one.
-    Claiming(Box<super::claims::Claim>),
+    Claiming(Box<Claim>),
     Acting,
     Stopping {
         claimants: Vec<NodeName>,
     },
+}
+
+/// A claim that waits for answers.
+pub(super) struct Claim {
+    pub(super) waiting: Vec<NodeName>,
+    /// All members that have been asked.
+    pub(super) told: Vec<NodeName>,
+    pub(super) asked: Asked,
+    pub(super) deadline: Instant,
+    pub(super) give_up: Instant,
+    pub(super) resend_at: Instant,
+    /// The rest of the state in a member's next answer, with that member.
+    pub(super) attachment: Option<(NodeName, Bytes)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Asked {
+    /// The previous owner was asked. If it is idle, all other members are asked next.
+    OwnerBefore,
+    /// The successor, which has the copy of an owner that is gone, was asked.
+    Successor,
+    Everybody,
 }
 
 /// A state with its source.
@@ -61,6 +81,36 @@ pub(super) enum Source {
     Replica { heard: Option<Instant> },
 }
 
+impl Held {
+    pub(super) fn own(me: &NodeName, version: Version, state: Option<Bytes>) -> Self {
+        let writer = me.clone();
+        Held {
+            copy: StateCopy {
+                version,
+                writer,
+                state,
+            },
+            source: Source::Own,
+        }
+    }
+
+    pub(super) fn origin(&self, me: &NodeName) -> Origin {
+        let writer = self.copy.writer.clone();
+        let last_heard = match self.source {
+            _ if self.copy.state.is_none() => return Origin::Fresh,
+            Source::Own => return Origin::Restored,
+            Source::Saved if writer == *me => return Origin::Restored,
+            Source::Writer => return Origin::Handed { from: writer },
+            Source::Saved => None,
+            Source::Replica { heard } => heard,
+        };
+        Origin::Replica {
+            of: writer,
+            last_heard,
+        }
+    }
+}
+
 impl Entry {
     pub(super) fn new(now: Instant) -> Self {
         Entry {
@@ -68,10 +118,8 @@ impl Entry {
             wanted_at: now,
             is_in_doubt: false,
             may_lack_state: false,
-            owner: None,
-            successor: None,
+            seats: Seats::default(),
             role: Role::Idle,
-            loan: Loan::None,
             since: now,
             copy: None,
             incoming: None,
@@ -80,13 +128,22 @@ impl Entry {
         }
     }
 
-    /// Returns the member that keeps a copy while `me` acts on the key. This is the successor, or if `me` is the
-    /// successor, the owner that has not claimed the key yet.
-    pub(super) fn keeper(&self, me: &NodeName) -> Option<&NodeName> {
-        [&self.successor, &self.owner]
-            .into_iter()
-            .flatten()
-            .find(|name| *name != me)
+    pub(super) fn owner(&self) -> Option<&NodeName> {
+        self.seats.owner.as_ref()
+    }
+
+    /// Returns true if the key is in the set and belongs to the member.
+    pub(super) fn belongs_to(&self, name: &NodeName) -> bool {
+        self.wanted && self.owner() == Some(name)
+    }
+
+    /// Returns true if the member gets the key when it claims it.
+    pub(super) fn is_due_to(&self, name: &NodeName) -> bool {
+        !self.wanted || self.owner() == Some(name)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self.role, Role::Idle)
     }
 
     pub(super) fn version(&self) -> Option<Version> {
@@ -101,7 +158,8 @@ impl Entry {
     /// Returns true if the other state has to replace the known one.
     pub(super) fn is_outranked_by(&self, other: &Held, history: History) -> bool {
         let Some(known) = &self.copy else { return true };
-        let (old, new) = (&known.copy, &other.copy);
+        let old = &known.copy;
+        let new = &other.copy;
         // A start without a state has term 0 or 1. If two writers have the same such term, one of them started without
         // knowing the state on the other's disk. But in a cluster that has kept running, that is an older copy.
         let are_rivals = history == History::Unknown
@@ -115,17 +173,9 @@ impl Entry {
     }
 
     /// Stores the owner's next state with the next version.
-    pub(super) fn write(&mut self, me: NodeName, state: Bytes) {
+    pub(super) fn write(&mut self, me: &NodeName, state: Bytes) {
         let mut version = self.version().unwrap_or_default();
         version.sequence += 1;
-        let copy = StateCopy {
-            version,
-            writer: me,
-            state: Some(state),
-        };
-        self.copy = Some(Held {
-            copy,
-            source: Source::Own,
-        });
+        self.copy = Some(Held::own(me, version, Some(state)));
     }
 }

@@ -1,5 +1,5 @@
-//! The comparison of this node's keys with those of the other members. It finds the keys that a member does not know,
-//! and tells whether the member can work. `eligibility.rs` draws the conclusions.
+//! [`KeySets`]: the comparison of this node's keys with those of the other members. It finds the keys that a member does
+//! not know, whether the member can work, and whether it gives the keys the same zones.
 //!
 //! ```text
 //!   this node                                       another member
@@ -8,20 +8,22 @@
 //!   ---- buckets: 128 checksums ------------------>
 //!   <--- keys: those of the buckets that differ ---
 //! ```
+//! A member that had a key and has dropped it is either broken or the first to learn that the key is deleted. So it
+//! is skipped only after a longer grace, and not if most members agree with it. Otherwise one member with an outdated
+//! set would keep deleted keys alive.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use twox_hash::XxHash3_64;
 
 use super::ability::Ability;
-use super::eligibility::Missing;
-use super::machine::Handover;
-use super::pins::Terms;
-use super::wire::{Answer, AnswerKind, BUCKETS, BucketKeys, Message, Summary};
-use super::zones::Agreement;
-use crate::{Key, NodeName, Phase};
+use super::affected::active;
+use super::outbox::Outbox;
+use super::overrides::Obstacle;
+use super::table::Table;
+use super::wire::{BUCKETS, BucketKeys, Message, Summary};
+use crate::{Key, NodeName, Phase, View};
 
 /// The version of the protocol from which on members compare their keys.
 pub(super) const SINCE_VERSION: u8 = 3;
@@ -30,274 +32,383 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of members that are asked in one round, besides those that have never answered. Each of 100 members is asked
 /// every 50 s, and the traffic of a node does not grow with the cluster.
 const ROUND_MEMBERS: usize = 4;
+/// Time for which a member may lack a new key, or give the same keys other zones. It can be short: a stand-in only begins
+/// the work early.
+const GRACE: Duration = Duration::from_secs(10);
+/// The default of the time that members need to learn of a deleted key.
+const SKEW: Duration = Duration::from_secs(60);
+/// Longest time to stand in for a key that half of the members have dropped, or most members if they have no keys at
+/// all.
+const UNDECIDED_MAX: Duration = Duration::from_secs(600);
 
 /// The key sets of the other active members, as far as this node knows them.
 #[derive(Default)]
 pub(super) struct KeySets {
     /// The digest of this node's keys; 0 if it has none.
-    pub(super) digest: u64,
-    pub(super) peers: BTreeMap<NodeName, Peer>,
-    pub(super) round_at: Option<Instant>,
+    digest: u64,
+    peers: BTreeMap<NodeName, Peer>,
+    /// The keys that most members have dropped. This node does not stand in for them.
+    deleted: BTreeSet<Key>,
+    skew: Option<Duration>,
+    round_at: Option<Instant>,
     /// The index of the member with which the next round begins.
     next: usize,
 }
 
 /// One life of another member.
 #[derive(Default)]
-pub(super) struct Peer {
+struct Peer {
     incarnation: u64,
-    pub(super) ability: Ability,
-    pub(super) zones: Agreement,
-    pub(super) compared: Option<Compared>,
+    ability: Ability,
+    zones: Agreement,
+    compared: Option<Compared>,
     /// The keys of this node that the member does not know.
-    pub(super) missing: BTreeMap<Key, Missing>,
+    missing: BTreeMap<Key, Missing>,
 }
 
 /// The last comparison with a member.
 #[derive(Clone, Copy)]
-pub(super) struct Compared {
-    pub(super) at: Instant,
+struct Compared {
+    at: Instant,
     mine: u64,
     theirs: u64,
 }
 
+/// A key of this node that another member does not know.
+#[derive(Clone, Copy)]
+struct Missing {
+    since: Instant,
+    /// True if the member knew the key before.
+    is_dropped: bool,
+    /// True if the grace is over.
+    is_overdue: bool,
+}
+
+/// The result of comparing the zones of this node's keys with those of another member.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Agreement {
+    #[default]
+    Same,
+    DifferentSince(Instant),
+    Different,
+    /// The member has keys, and none of them has a zone.
+    NoZones,
+}
+
 impl Peer {
     /// Returns true if the member has reported at least one key.
-    pub(super) fn has_keys(&self) -> bool {
+    fn has_keys(&self) -> bool {
         self.compared.is_some_and(|compared| compared.theirs != 0)
     }
 }
 
-impl Handover {
-    /// Returns the reply to a message for a group that does not exist on this node. The sender then knows that this
-    /// node has none of the keys, and does not wait for it.
-    pub fn reply_without_group(message: &[u8]) -> Option<Bytes> {
-        let reply = match Message::decode(message).ok()? {
-            Message::Claim(keys) => {
-                let answers = keys.into_iter().map(|key| Answer {
-                    key,
-                    kind: AnswerKind::Idle,
-                    copy: None,
-                });
-                Message::Answer(answers.collect())
-            }
-            Message::Answer(answers) => {
-                Message::Taken(answers.iter().map(|answer| answer.key).collect())
-            }
-            Message::Summary(Summary {
-                is_question: true, ..
-            }) => Message::Summary(Summary::default()),
-            _ => return None,
-        };
-        Some(reply.encode())
+impl KeySets {
+    /// Returns the digest of a member's pins; 0 if it has none.
+    pub(super) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.round_at
+    }
+
+    pub(super) fn set_skew(&mut self, skew: Duration) {
+        self.skew = Some(skew);
+    }
+
+    /// Returns true if most members have dropped the key.
+    pub(super) fn is_deleted(&self, key: Key) -> bool {
+        self.deleted.contains(&key)
+    }
+
+    pub(super) fn ability(&self, name: &NodeName) -> Option<Ability> {
+        Some(self.peers.get(name)?.ability)
+    }
+
+    /// Returns the reason to skip another member for a key.
+    pub(super) fn obstacle(&self, name: &NodeName, key: Key) -> Option<Obstacle> {
+        let peer = self.peers.get(name)?;
+        let is_unknown = peer
+            .missing
+            .get(&key)
+            .is_some_and(|missing| missing.is_overdue);
+        Obstacle::of(peer.ability).max(is_unknown.then_some(Obstacle::UnknownKey))
+    }
+
+    /// Returns true if some member may be skipped for some key.
+    pub(super) fn has_obstacles(&self) -> bool {
+        self.peers
+            .values()
+            .any(|peer| Obstacle::of(peer.ability).is_some() || !peer.missing.is_empty())
+    }
+
+    /// Returns true if another member could take over keys of this node.
+    pub(super) fn is_another_able(&self) -> bool {
+        self.peers
+            .values()
+            .any(|peer| peer.ability == Ability::Able && peer.has_keys())
+    }
+
+    pub(super) fn do_zones_differ(&self) -> bool {
+        self.peers
+            .values()
+            .any(|peer| matches!(peer.zones, Agreement::Different | Agreement::NoZones))
     }
 
     /// Notes a new set of keys of this node.
     pub(super) fn follow_keys(&mut self, now: Instant, keys: &BTreeSet<Key>) {
-        self.key_sets.digest = keys.iter().fold(0, |sum, key| hash(*key).wrapping_add(sum));
-        for peer in self.key_sets.peers.values_mut() {
+        self.digest = keys.iter().fold(0, |sum, key| hash(*key).wrapping_add(sum));
+        for peer in self.peers.values_mut() {
             peer.missing.retain(|key, _| keys.contains(key));
         }
-        self.eligibility.deleted.retain(|key| keys.contains(key));
+        self.deleted.retain(|key| keys.contains(key));
         self.schedule_round(now);
     }
 
-    /// Forgets the members that are no longer active, and asks the new ones.
-    pub(super) fn follow_members(&mut self, now: Instant) {
-        let view = self.view.clone();
-        self.key_sets.peers.retain(|name, peer| {
-            let member = view
-                .member(name)
-                .filter(|member| member.phase == Phase::Active);
-            member.is_some_and(|member| member.node.incarnation == peer.incarnation)
+    /// Forgets the members that are no longer active. Returns the new ones.
+    pub(super) fn follow_members(
+        &mut self,
+        now: Instant,
+        me: &NodeName,
+        view: &View,
+    ) -> Vec<NodeName> {
+        self.peers.retain(|name, peer| {
+            view.member(name).is_some_and(|member| {
+                member.phase == Phase::Active && member.node.incarnation == peer.incarnation
+            })
         });
-        for member in view
-            .members()
-            .iter()
-            .filter(|member| member.phase == Phase::Active)
-        {
+        let mut new = Vec::new();
+        for member in active(view) {
             let name = &member.node.name;
-            let is_new = *name != self.me && !self.key_sets.peers.contains_key(name);
-            if is_new && view.understands(name, SINCE_VERSION) {
-                let peer = Peer {
-                    incarnation: member.node.incarnation,
-                    ..Peer::default()
-                };
-                self.key_sets.peers.insert(name.clone(), peer);
-                self.ask_for_summary(name);
+            if name != me && !self.peers.contains_key(name) && view.understands(name, SINCE_VERSION)
+            {
+                let peer = self.peers.entry(name.clone()).or_default();
+                peer.incarnation = member.node.incarnation;
+                new.push(name.clone());
             }
         }
         self.schedule_round(now);
+        new
     }
 
-    /// Asks the next members for their summaries, if it is time.
-    pub(super) fn compare_keys(&mut self, now: Instant) {
-        if self.key_sets.round_at.take_if(|at| *at <= now).is_none() {
-            return;
-        }
-        let count = self.key_sets.peers.len().max(1);
-        // Each node begins at another place, so that not all ask the same member at once.
-        let first = (self.key_sets.next + self.view.index_of(&self.me).unwrap_or(0)) % count;
-        self.key_sets.next = (self.key_sets.next + ROUND_MEMBERS) % count;
+    /// Returns the members to ask for their summaries now. Each node begins at its own index, so that not all ask the same
+    /// member at once.
+    pub(super) fn poll_round(&mut self, now: Instant, own_index: usize) -> Vec<NodeName> {
         let mut due = Vec::new();
-        for (index, (name, peer)) in self.key_sets.peers.iter().enumerate() {
+        if self.round_at.take_if(|at| *at <= now).is_none() {
+            return due;
+        }
+        let count = self.peers.len().max(1);
+        let first = (self.next + own_index) % count;
+        self.next = (self.next + ROUND_MEMBERS) % count;
+        for (index, (name, peer)) in self.peers.iter().enumerate() {
             if peer.compared.is_none() || (index + count - first) % count < ROUND_MEMBERS {
                 due.push(name.clone());
             }
         }
-        for name in due {
-            self.ask_for_summary(&name);
-        }
         self.schedule_round(now);
+        due
     }
 
-    /// Sends this node's summary to a member, which answers with its own.
-    pub(super) fn ask_for_summary(&mut self, name: &NodeName) {
-        if self.key_sets.digest != 0 && self.view.understands(name, SINCE_VERSION) {
-            self.outbox.first(
-                name,
-                Message::Summary(Summary {
-                    is_question: true,
-                    ..self.summary(name)
-                }),
-            );
-        }
-    }
-
-    pub(super) fn handle_summary(&mut self, now: Instant, from: &NodeName, summary: Summary) {
-        if summary.is_question {
-            self.outbox
-                .first(from, Message::Summary(self.summary(from)));
-        }
-        if self.key_sets.digest != 0 && summary.your_pins != self.pins.digest(&self.me) {
-            self.tell_pins(from);
-        }
-        if summary.digest == 0 {
-            // The member may lack the group, and then cannot withdraw its pins.
-            self.handle_pins(now, from, Terms::new());
-        }
-        self.compare_zones(now, from, summary);
-        let (mine, theirs) = (self.key_sets.digest, summary.digest);
-        let Some(peer) = self.key_sets.peers.get_mut(from) else {
+    /// Compares the zones in a member's summary with the digest of this node's zones.
+    pub(super) fn compare_zones(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        summary: Summary,
+        zones: u64,
+    ) {
+        let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
-        let before = std::mem::replace(&mut peer.ability, summary.ability);
-        let missing = if mine == theirs || mine == 0 {
-            Some(Vec::new())
-        } else if peer
-            .compared
-            .is_some_and(|last| (last.mine, last.theirs) == (mine, theirs))
-        {
-            Some(peer.missing.keys().copied().collect())
-        } else if theirs == 0 {
-            Some(self.wanted().collect())
-        } else {
-            None
+        peer.zones = match peer.zones {
+            _ if summary.digest != 0 && summary.zones == 0 => Agreement::NoZones,
+            _ if summary.digest == 0 || summary.zones == zones => Agreement::Same,
+            Agreement::Different => Agreement::Different,
+            // The digests of different keys say nothing about their zones.
+            _ if summary.digest != self.digest => Agreement::Same,
+            Agreement::DifferentSince(since) if now >= since + GRACE => Agreement::Different,
+            Agreement::DifferentSince(since) => Agreement::DifferentSince(since),
+            Agreement::Same | Agreement::NoZones => Agreement::DifferentSince(now),
         };
-        match missing {
-            Some(missing) => self.note_missing(
-                now,
-                from,
-                Compared {
-                    at: now,
-                    mine,
-                    theirs,
-                },
-                missing,
-            ),
-            None if summary.is_question => {}
-            None => self.outbox.first(
-                from,
-                Message::Buckets {
-                    digest: mine,
-                    sums: self.bucket_sums(),
-                },
-            ),
-        }
-        if before.as_obstacle() != summary.ability.as_obstacle() {
-            self.place_all(now);
-        }
     }
 
-    pub(super) fn handle_buckets(&mut self, from: &NodeName, digest: u64, sums: &[u32; BUCKETS]) {
+    /// Takes a member's ability and digest from its summary. Returns the keys for which its eligibility has changed.
+    pub(super) fn compare(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        summary: Summary,
+        table: &Table,
+        outbox: &mut Outbox,
+    ) -> Vec<Key> {
+        let Some(peer) = self.peers.get_mut(from) else {
+            return Vec::new();
+        };
+        peer.ability = summary.ability;
+        let mine = self.digest;
+        let theirs = summary.digest;
+        let missing = if mine == theirs || mine == 0 {
+            Vec::new()
+        } else if peer
+            .compared
+            .is_some_and(|last| last.mine == mine && last.theirs == theirs)
+        {
+            peer.missing.keys().copied().collect()
+        } else if theirs == 0 {
+            table.wanted().collect()
+        } else {
+            if !summary.is_question {
+                let sums = bucket_sums(table);
+                outbox.first(from, Message::Buckets { digest: mine, sums });
+            }
+            return Vec::new();
+        };
+        self.note_missing(now, from, theirs, missing, table)
+    }
+
+    /// Returns this node's keys in the buckets whose sums differ from those of the asker.
+    pub(super) fn reply(&self, asked: u64, sums: &[u32; BUCKETS], table: &Table) -> Message {
         let mut buckets = 0_u128;
-        for (index, (mine, theirs)) in self.bucket_sums().iter().zip(sums).enumerate() {
+        for (index, (mine, theirs)) in bucket_sums(table).iter().zip(sums).enumerate() {
             // The asker has no keys in a bucket whose sum is 0.
             buckets |= u128::from(mine != theirs && *theirs != 0) << index;
         }
-        let keys = self.wanted().filter(|key| is_in(buckets, *key)).collect();
-        let reply = BucketKeys {
-            asked: digest,
-            digest: self.key_sets.digest,
+        let keys = table.wanted().filter(|key| is_in(buckets, *key)).collect();
+        Message::Keys(BucketKeys {
+            asked,
+            digest: self.digest,
             buckets,
             keys,
-        };
-        self.outbox.first(from, Message::Keys(reply));
+        })
     }
 
-    pub(super) fn handle_keys(&mut self, now: Instant, from: &NodeName, reply: BucketKeys) {
-        if reply.asked != self.key_sets.digest {
+    /// Returns the keys for which the reply changes the member's eligibility.
+    pub(super) fn handle_keys(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        reply: BucketKeys,
+        table: &Table,
+    ) -> Vec<Key> {
+        if reply.asked != self.digest {
             // This node's keys have changed since it asked.
-            return;
+            return Vec::new();
         }
         let known: HashSet<Key> = reply.keys.into_iter().collect();
-        let missing = self
+        let missing = table
             .wanted()
             .filter(|key| is_in(reply.buckets, *key) && !known.contains(key));
-        let compared = Compared {
+        self.note_missing(now, from, reply.digest, missing.collect(), table)
+    }
+
+    /// Notes that a member knows a key, because it claims it. Returns the key if it counted as missing.
+    pub(super) fn note_known(&mut self, from: &NodeName, key: Key) -> Option<Key> {
+        let peer = self.peers.get_mut(from)?;
+        peer.missing.remove(&key)?;
+        if let Some(compared) = &mut peer.compared {
+            // The next summary is compared in full, in case the claim is older than the last one.
+            compared.mine = 0;
+        }
+        self.deleted.remove(&key);
+        Some(key)
+    }
+
+    /// Notes all keys of this node that a member does not know. Returns those whose rank may have changed.
+    fn note_missing(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        theirs: u64,
+        keys: Vec<Key>,
+        table: &Table,
+    ) -> Vec<Key> {
+        let mut changed = Vec::new();
+        let Some(peer) = self.peers.get_mut(from) else {
+            return changed;
+        };
+        let last = peer.compared.replace(Compared {
             at: now,
-            mine: reply.asked,
-            theirs: reply.digest,
-        };
-        self.note_missing(now, from, compared, missing.collect());
-    }
-
-    /// Notes that a member knows a key, because it claims it.
-    pub(super) fn note_known(&mut self, now: Instant, from: &NodeName, key: Key) {
-        let Some(peer) = self.key_sets.peers.get_mut(from) else {
-            return;
-        };
-        if peer.missing.remove(&key).is_some() {
-            if let Some(compared) = &mut peer.compared {
-                // The next summary is compared in full, in case the claim is older than the last one.
-                compared.mine = 0;
+            mine: self.digest,
+            theirs,
+        });
+        let mut before = std::mem::take(&mut peer.missing);
+        let mut dropped = Vec::new();
+        for key in keys {
+            let Some(entry) = table.get(key) else {
+                continue;
+            };
+            let is_dropped = last.is_some_and(|last| last.at > entry.wanted_at);
+            let mut missing = before.remove(&key).unwrap_or(Missing {
+                since: if is_dropped { now } else { entry.wanted_at },
+                is_dropped,
+                is_overdue: false,
+            });
+            let mut waited = now.saturating_duration_since(missing.since);
+            if missing.is_dropped {
+                waited = waited.saturating_sub(self.skew.unwrap_or(SKEW));
             }
-            self.eligibility.deleted.remove(&key);
-            self.place(now, key);
+            if !missing.is_overdue && waited >= GRACE {
+                missing.is_overdue = true;
+                changed.push(key);
+            }
+            if missing.is_overdue && (missing.is_dropped || self.deleted.contains(&key)) {
+                dropped.push((key, missing.since));
+            }
+            peer.missing.insert(key, missing);
         }
+        // The member has learned the remaining keys.
+        for key in before.into_keys() {
+            self.deleted.remove(&key);
+            changed.push(key);
+        }
+        for (key, since) in dropped {
+            let has_changed = if self.counts_as_deleted(key, now - since) {
+                self.deleted.insert(key)
+            } else {
+                self.deleted.remove(&key)
+            };
+            if has_changed {
+                changed.push(key);
+            }
+        }
+        changed
     }
 
-    fn summary(&self, to: &NodeName) -> Summary {
-        Summary {
-            is_question: false,
-            ability: self.failures.ability,
-            digest: self.key_sets.digest,
-            zones: self.zones.digest,
-            your_pins: self.pins.digest(to),
+    /// Compares the numbers of members that know the key, that have dropped it, and that have never known it. A member
+    /// without any keys is more likely broken than right.
+    fn counts_as_deleted(&self, key: Key, dropped_for: Duration) -> bool {
+        let (mut knowing, mut dropping, mut empty, mut unaware) = (1, 0, 0, 0);
+        for peer in self.peers.values().filter(|peer| peer.compared.is_some()) {
+            match peer.missing.get(&key) {
+                None => knowing += 1,
+                Some(missing) if !missing.is_dropped => unaware += 1,
+                Some(_) if peer.has_keys() => dropping += 1,
+                Some(_) => empty += 1,
+            }
         }
+        if self.is_deleted(key) {
+            // Members that restart forget that they have dropped the key.
+            return dropping + empty + unaware >= knowing;
+        }
+        let is_undecided = dropping == knowing || dropping + empty > knowing;
+        dropping > knowing || (is_undecided && dropped_for >= UNDECIDED_MAX)
     }
 
     fn schedule_round(&mut self, now: Instant) {
-        if self.key_sets.digest != 0 && !self.key_sets.peers.is_empty() {
-            self.key_sets.round_at.get_or_insert(now + ROUND_INTERVAL);
+        if self.digest != 0 && !self.peers.is_empty() {
+            self.round_at.get_or_insert(now + ROUND_INTERVAL);
         }
     }
+}
 
-    pub(super) fn wanted(&self) -> impl Iterator<Item = Key> {
-        self.entries
-            .iter()
-            .filter(|(_, entry)| entry.wanted)
-            .map(|(key, _)| *key)
+fn bucket_sums(table: &Table) -> Box<[u32; BUCKETS]> {
+    let mut sums = Box::new([0_u32; BUCKETS]);
+    for key in table.wanted() {
+        let sum = &mut sums[bucket(key)];
+        *sum = sum.wrapping_add((hash(key) >> 32) as u32);
     }
-
-    fn bucket_sums(&self) -> Box<[u32; BUCKETS]> {
-        let mut sums = Box::new([0_u32; BUCKETS]);
-        for key in self.wanted() {
-            let sum = &mut sums[bucket(key)];
-            *sum = sum.wrapping_add((hash(key) >> 32) as u32);
-        }
-        sums
-    }
+    sums
 }
 
 pub(super) fn hash(key: Key) -> u64 {

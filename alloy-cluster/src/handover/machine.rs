@@ -1,40 +1,35 @@
-//! [`Handover`]: the functions that the caller uses.
+//! [`Handover`]: the functions that the caller uses. They pass each input to the parts, and act on their decisions.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::ability::Failures;
-use super::attachments::Attachments;
-use super::confirmations::Unconfirmed;
+use super::ability::Ability;
+use super::affected::affected;
+use super::claims::Claims;
 use super::costs::Costs;
-use super::eligibility::Eligibility;
-use super::entry::{Entry, Held, Role};
-use super::key_sets::KeySets;
+use super::entry::{Entry, Role};
+use super::loans::Loan;
+use super::members::Members;
 use super::outbox::Outbox;
-use super::pins::Pins;
-use super::replicas::Replicas;
-use super::rules::{OtherRules, Rules};
+use super::overrides::{PINS_MAX, Terms};
+use super::placement::{Moved, Placement, Placer};
+use super::rules::Rules;
 use super::saved::Restart;
+use super::table::Table;
+use super::transfers::{Attached, Transfers};
 use super::types::{
-    Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version,
+    ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem, KeyStatus,
+    STATE_BYTES_MAX, Version,
 };
-use super::wire::Message;
-use super::zones::Zones;
-use crate::members::event::ClusterEvent;
+use super::wire::{Answer, AnswerKind, Message, Summary};
 use crate::wire::codec::CodecError;
-use crate::{Key, NodeName, Phase, Sharder, View};
-
-/// Interval at which the deadlines of claims are checked while there are any. Deadlines are exact to this time.
-pub(super) const TICK: Duration = Duration::from_millis(100);
-/// Interval at which this node reminds the owner of a key that this node still acts on it.
-pub(super) const REMIND_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of events for which the queue keeps memory when it is empty.
-const EVENTS_KEPT: usize = 64;
-/// Interval at which the states of unused keys are checked for removal.
-const FORGET_TICK: Duration = Duration::from_secs(30);
+use crate::{
+    ClusterEvent, Hint, Key, KeyCost, Lease, Load, NodeName, PeerProblem, Phase, Sharder, View,
+    Workload,
+};
 
 /// A handover moves the keys of one group, with their states, between the nodes of a cluster. There is one
 /// instance per node and group. All nodes use the same group, sharder and options. The documentation of the
@@ -57,49 +52,26 @@ const FORGET_TICK: Duration = Duration::from_secs(30);
 /// A handover needs about 270 bytes plus the state (at most 64 KiB) for each key of the set, and for at most
 /// `unknown_keys_max` other keys.
 pub struct Handover {
-    pub(super) me: NodeName,
     pub(super) options: HandoverOptions,
-    pub(super) sharder: Arc<dyn Sharder>,
-    pub(super) view: Arc<View>,
-    /// The values are boxed: a map is half empty, and there are tens of thousands of large entries.
-    pub(super) entries: BTreeMap<Key, Box<Entry>>,
-    pub(super) outbox: Outbox,
-    pub(super) replicas: Replicas,
-    pub(super) events: VecDeque<Event>,
-    pub(super) claiming: BTreeSet<Key>,
-    pub(super) misplaced: BTreeSet<Key>,
-    pub(super) asked: BTreeSet<Key>,
-    pub(super) unconfirmed: Unconfirmed,
+    pub(super) members: Members,
     pub(super) restart: Restart,
-    pub(super) failures: Failures,
-    pub(super) key_sets: KeySets,
-    pub(super) eligibility: Eligibility,
-    /// True if all members that own keys rank by zones and pins.
-    pub(super) all_know_placement: bool,
-    pub(super) zones: Zones,
-    pub(super) pins: Pins,
-    pub(super) costs: Costs,
-    pub(super) attachments: Attachments,
-    pub(super) rules: Rules,
-    pub(super) other_rules: OtherRules,
-    pub(super) reports: VecDeque<ClusterEvent>,
-    pub(super) stats: HandoverStats,
-    pub(super) tick_at: Option<Instant>,
-    pub(super) remind_at: Option<Instant>,
-    /// The time of this node's last interruption, and the time until which it claims no keys after it.
-    pub(super) interrupted_at: Option<Instant>,
-    pub(super) recovered_at: Option<Instant>,
-    pub(super) prefers_handed_states: bool,
-    unknown: usize,
-    forget_at: Option<Instant>,
+    pub(super) placer: Placer,
+    pub(super) table: Table,
+    pub(super) transfers: Transfers,
+    pub(super) claims: Claims,
+    pub(super) outbox: Outbox,
+    costs: Costs,
+    /// The keys that other members have offered, until the caller polls them.
+    asked: BTreeSet<Key>,
+    messages_refused: u64,
 }
 
 impl std::fmt::Debug for Handover {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("Handover")
-            .field("me", &self.me)
-            .field("keys", &self.entries.len())
+            .field("me", self.members.me())
+            .field("keys", &self.table.stats().keys)
             .finish_non_exhaustive()
     }
 }
@@ -107,40 +79,19 @@ impl std::fmt::Debug for Handover {
 impl Handover {
     /// Creates a handover without keys and without members.
     pub fn new(me: NodeName, options: HandoverOptions, sharder: Arc<dyn Sharder>) -> Self {
-        let rules = Rules::of(&*sharder, &options);
+        let members = Members::new(me.clone(), Rules::of(&*sharder, &options));
         Handover {
-            me,
+            placer: Placer::new(&members, sharder),
+            table: Table::new(me, &options),
             options,
-            sharder,
-            view: Arc::new(View::new(0, Vec::new())),
-            entries: BTreeMap::new(),
-            outbox: Outbox::default(),
-            replicas: Replicas::default(),
-            events: VecDeque::new(),
-            claiming: BTreeSet::new(),
-            misplaced: BTreeSet::new(),
-            asked: BTreeSet::new(),
-            unconfirmed: Unconfirmed::default(),
+            members,
             restart: Restart::default(),
-            failures: Failures::default(),
-            key_sets: KeySets::default(),
-            eligibility: Eligibility::default(),
-            all_know_placement: false,
-            zones: Zones::default(),
-            pins: Pins::default(),
+            transfers: Transfers::default(),
+            claims: Claims::default(),
+            outbox: Outbox::default(),
             costs: Costs::default(),
-            attachments: Attachments::default(),
-            rules,
-            other_rules: OtherRules::default(),
-            reports: VecDeque::new(),
-            stats: HandoverStats::default(),
-            tick_at: None,
-            remind_at: None,
-            interrupted_at: None,
-            recovered_at: None,
-            prefers_handed_states: false,
-            unknown: 0,
-            forget_at: None,
+            asked: BTreeSet::new(),
+            messages_refused: 0,
         }
     }
 
@@ -148,299 +99,558 @@ impl Handover {
     /// states that only follow the clock, such as the time of the last poll. By default the higher version wins, which
     /// protects a position from a member that had to start without it.
     pub fn prefer_handed_states(&mut self) {
-        self.prefers_handed_states = true;
+        self.table.prefer_handed_states();
     }
 
     /// Sets all keys of the group in the whole cluster, as far as this node knows them. Removed keys are stopped,
     /// and their states are kept for `forget_after`.
     pub fn set_keys(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {
         let keys: BTreeSet<Key> = keys.into_iter().collect();
-        self.follow_keys(now, &keys);
-        let gone: Vec<Key> = self
-            .entries
-            .iter()
-            .filter(|(key, entry)| entry.wanted && !keys.contains(key))
-            .map(|(key, _)| *key)
-            .collect();
-        for key in gone {
-            self.entry(now, key).wanted = false;
-            self.unknown += 1;
-            self.place(now, key);
-        }
-        for key in keys {
-            let is_known = self.entries.contains_key(&key);
-            let entry = self.entry(now, key);
-            if !entry.wanted {
-                (entry.wanted, entry.wanted_at) = (true, now);
-                self.unknown -= usize::from(is_known);
-                self.place(now, key);
-            }
-        }
-        self.digest_zones();
-        self.schedule_forgetting(now);
+        self.placer.follow_keys(now, &keys, &mut self.outbox);
+        let moved = self.table.set_keys(now, &keys);
+        self.apply(now, moved);
+    }
+
+    /// Replaces the preferred zones of the keys. A key belongs to a member whose [zone](crate::Member::zone) is the same,
+    /// as long as one is active and can work on it, and otherwise to any member. Its successor is in another zone.
+    ///
+    /// All members have to set the same zones. They have no effect while one member has none or others, or does not speak
+    /// version 4 of the protocol. Set the zone of a new key first, or use [`set_keys_and_zones`](Handover::set_keys_and_zones).
+    pub fn set_zones(&mut self, now: Instant, zones: impl IntoIterator<Item = (Key, Arc<str>)>) {
+        self.set_keys_and_zones(now, self.table.keys_with(|entry| entry.wanted), zones);
+    }
+
+    /// Does the work of [`set_keys`](Handover::set_keys) and [`set_zones`](Handover::set_zones) in one step.
+    pub fn set_keys_and_zones(
+        &mut self,
+        now: Instant,
+        keys: impl IntoIterator<Item = Key>,
+        zones: impl IntoIterator<Item = (Key, Arc<str>)>,
+    ) {
+        let zones = zones.into_iter().filter(|(_, zone)| !zone.is_empty());
+        let mut moved = self.placer.set_zones(zones.collect());
+        moved.keys.retain(|key| self.table.get(*key).is_some());
+        self.set_keys(now, keys);
+        self.apply(now, moved);
+    }
+
+    /// Sets the longest time between the first and the last member removing a key from its set, such as the interval of a
+    /// discovery. Default 60 s. If the owner drops a key that other members keep, they take it over 10 s after this time.
+    pub fn set_skew(&mut self, skew: Duration) {
+        self.placer.set_skew(skew);
     }
 
     /// Sets the current view of the cluster.
     pub fn set_view(&mut self, now: Instant, view: Arc<View>) {
-        let is_same = view.digest() == self.view.digest();
-        let restarted = self.view.members().iter().filter_map(|old| {
-            let new = view.member(&old.node.name)?;
-            (new.node.incarnation != old.node.incarnation).then(|| old.node.name.clone())
-        });
-        let restarted: BTreeSet<NodeName> = restarted.collect();
-        let before = std::mem::replace(&mut self.view, view);
-        let is_interrupted = self.view.interruptions > before.interruptions;
-        if is_same && !is_interrupted {
-            return;
-        }
-        let view = self.view.clone();
+        let change = self.members.set_view(now, &view);
+        let moved = self
+            .placer
+            .follow_view(now, &self.members, change.as_ref(), &mut self.outbox);
+        let Some(change) = change else { return };
         self.outbox.retain(|name| view.member(name).is_some());
-        self.unconfirmed.follow(&view);
-        self.other_rules
-            .retain(|name| view.member(name).is_some() && !restarted.contains(name));
-        let had_obstacles = self.has_obstacles();
-        self.follow_versions();
-        let pinned: Vec<Key> = self.pins.keys().collect();
-        self.follow_pins(&restarted);
-        self.follow_members(now);
-        self.review_zones();
-        if is_interrupted {
-            self.ask_again(now);
-        }
-        self.follow_restart(now, &before);
-        if had_obstacles || !self.zones.by_key.is_empty() {
-            self.place_all(now);
-        } else {
-            self.affected(&before)
-                .into_iter()
-                .for_each(|key| self.place(now, key));
-            self.place_known(now, pinned);
-        }
-        self.remove_needless_pins(now);
-        self.renew_second_copies(now);
-        if !restarted.is_empty() {
-            self.loans_forgotten(now, &restarted);
-            // A successor that restarted has lost its copies.
-            let lost = |entry: &Entry| {
-                entry
-                    .keeper(&self.me)
-                    .is_some_and(|name| restarted.contains(name))
-            };
-            let again: Vec<Key> = self
-                .entries
-                .iter()
-                .filter(|(_, entry)| lost(entry))
-                .map(|(key, _)| *key)
-                .collect();
-            for key in again {
-                self.replicas.forget_key(key);
-                self.mark_changed(now, key);
+        self.transfers.follow(&view);
+        if change.is_interrupted {
+            for key in self.table.keys_with(|entry| !entry.is_idle()) {
+                self.table.doubt(now, key);
+                match self.placer.overrides().loan(key) {
+                    Some(Loan::Borrowed(_)) => self.set_loan(now, key, None),
+                    _ => self.apply(now, Moved::keys([key])),
+                }
             }
         }
+        let wait = self.restart.follow_view(now, &change.before, &view);
+        self.follow_wait(now, wait);
+        let wait = self.restart.review(now, &self.members, &mut self.outbox);
+        self.follow_wait(now, wait);
+        if !moved.is_all {
+            self.apply(
+                now,
+                affected(
+                    &self.table,
+                    self.placer.sharder(),
+                    &change.before,
+                    &self.members,
+                ),
+            );
+        }
+        self.apply(now, moved);
+        self.remove_needless_pins(now);
+        // Members that restarted no longer know what they borrowed.
+        for key in self.loans(|loan| matches!(loan, Loan::Lent(to) | Loan::Offered(to) if change.restarted.contains(to))) {
+            self.set_loan(now, key, None);
+        }
+        self.table.renew_copies(now, &change.restarted);
+    }
+
+    /// Returns true if this node may work on the key at this moment. Check it before a piece of work begins, and again
+    /// before its result is written.
+    ///
+    /// The result is false as soon as the process continues after a stall, even if neither the membership protocol nor
+    /// this handover has run since. The key then gets an [`Event::Stop`](super::Event::Stop), and the work in progress has
+    /// to be discarded: another member may have done it. The same holds if a newer state of the key has arrived.
+    pub fn may_act(&self, now: Instant, key: Key, lease: &Lease) -> bool {
+        let is_current =
+            !lease.is_expired(now) && lease.interruptions <= self.members.view().interruptions;
+        is_current
+            && self
+                .table
+                .get(key)
+                .is_some_and(|entry| entry.acts() && !entry.is_in_doubt && entry.incoming.is_none())
     }
 
     /// Stores the newest state of a key on which this node acts. The successor receives it within one replicate
     /// interval. A state of another key is ignored. A state longer than [`STATE_BYTES_MAX`] is ignored and
     /// counted.
     pub fn update_state(&mut self, now: Instant, key: Key, state: Bytes) {
-        if state.len() > STATE_BYTES_MAX {
-            self.stats.states_refused += 1;
-            return;
-        }
-        let me = self.me.clone();
-        let Some(entry) = self.entries.get_mut(&key) else {
-            return;
-        };
-        if !entry.acts() {
-            return;
-        }
-        entry.write(me, state);
-        self.restart.note_change(key);
-        self.mark_changed(now, key);
+        self.table.update(now, key, state);
     }
 
     /// Offers a state from this node's disk, with its version, that was saved before a restart. The state is used
     /// if no newer one is known when the key starts. For a restart of all members, see
     /// [`expect_saved_states`](Handover::expect_saved_states).
     pub fn offer_state(&mut self, now: Instant, key: Key, state: Bytes, version: Version) {
-        if self.has_room_for(key) {
+        if self.table.has_room_for(key, self.options.unknown_keys_max) {
             self.keep_saved(now, key, version, state);
         }
     }
 
     /// Discards the state of a key on which this node does not act.
     pub fn forget_state(&mut self, key: Key) {
-        if let Some(entry) = self.entries.get_mut(&key)
-            && !entry.acts()
-        {
-            entry.copy = None;
-        }
+        self.table.forget_state(key);
     }
 
     /// Confirms that the caller has stopped a key and flushed its data after [`Event::Stop`]. With `None`, the
     /// state of the last update is kept.
     pub fn handle_stopped(&mut self, now: Instant, key: Key, state: Option<Bytes>) {
-        self.stopped(
-            now,
+        let state = state.filter(|state| state.len() <= STATE_BYTES_MAX);
+        self.stopped(now, key, state);
+    }
+
+    /// Does the same as [`handle_stopped`](Handover::handle_stopped), with up to [`ATTACHMENT_BYTES_MAX`] further bytes. The
+    /// member that has claimed the key starts it with the state followed by the attachment.
+    ///
+    /// The key starts with the state alone if the attachment is longer or is lost with its connection, if the member does
+    /// not speak version 4 of the protocol, or if the key does not move straight to that member.
+    pub fn handle_stopped_with_attachment(
+        &mut self,
+        now: Instant,
+        key: Key,
+        state: Bytes,
+        attachment: Bytes,
+    ) {
+        let fits = state.len() <= STATE_BYTES_MAX && attachment.len() <= ATTACHMENT_BYTES_MAX;
+        if !fits || self.attachment_receiver(key).is_none() {
+            return self.handle_stopped(now, key, Some(state));
+        }
+        self.transfers.attach(Attached {
             key,
-            state.filter(|state| state.len() <= STATE_BYTES_MAX),
-        );
+            state,
+            bytes: attachment,
+        });
+        self.send_attachments(now);
+    }
+
+    /// Announces that the members save the states of this group on their disks. Call it before the first view and the
+    /// first message, with the members that this node saw before its restart.
+    ///
+    /// Until [`restore`](Handover::restore) is called, no key starts and the claims of others have to wait. After
+    /// that, no key starts while one of these members, or one that another member expects, is missing: for at most a
+    /// minute, and not at all if the cluster kept running while this node was away.
+    pub fn expect_saved_states(&mut self, now: Instant, before: &Hint) {
+        self.restart = Restart::loading();
+        self.table.collect_unsaved();
+        self.expect_members(now, before);
+    }
+
+    /// Adds members from before the restart, for a caller that reads them together with its states.
+    pub(crate) fn expect_members(&mut self, now: Instant, before: &Hint) {
+        let names = before.members().iter().map(|(name, _)| name.clone());
+        if let Some(wait) = self.restart.expect(now, names.collect(), &self.members) {
+            self.follow_wait(now, wait);
+        }
+    }
+
+    /// Passes all states from this node's disk, whoever owns their keys, as [`state`](Handover::state) returned them.
+    /// Each key starts with the newest state that any member has. A key that has started without a state is started
+    /// again if a saved one turns up.
+    pub fn restore(
+        &mut self,
+        now: Instant,
+        states: impl IntoIterator<Item = (Key, Version, Bytes)>,
+    ) {
+        for (key, version, state) in states {
+            self.keep_saved(now, key, version, state);
+        }
+        let was_loading = self.restart.end_loading();
+        self.apply(now, Moved::all_if(was_loading));
+    }
+
+    /// Holds back all keys until another member is in the view, at most for `patience`. This is for a node that has
+    /// found nobody at its addresses to join: it may be a new member that has started before those with saved states.
+    /// The call has an effect only soon after [`expect_saved_states`](Handover::expect_saved_states).
+    pub fn wait_if_alone(&mut self, now: Instant, patience: Duration) {
+        self.restart.wait_if_alone(now, patience, &self.members);
+    }
+
+    /// Returns the members from before a restart for which the keys of this node wait.
+    pub fn awaited(&self) -> impl Iterator<Item = &NodeName> {
+        self.restart.awaited(&self.members)
+    }
+
+    /// Reports a failure that concerns all keys of this node, such as a full disk. If failures span 3 s and another
+    /// member has none, the keys move to the next members in rank. For a single key, see
+    /// [`report_unable`](Handover::report_unable).
+    ///
+    /// While [`is_failing`](Handover::is_failing) is true, test the cause about once a second, and report each result
+    /// here or to [`report_success`](Handover::report_success).
+    pub fn report_failure(&mut self, now: Instant) {
+        let moved = self.placer.report_failure(now, &mut self.outbox);
+        self.apply(now, moved);
+    }
+
+    /// Reports that this node could work again. Its keys come back after 10 s without a failure. That time doubles, up
+    /// to 5 minutes, whenever they have to move again within 10 minutes.
+    pub fn report_success(&mut self, now: Instant) {
+        let moved = self.placer.report_success(now, &mut self.outbox);
+        self.apply(now, moved);
+    }
+
+    /// Returns true from a [failure](Handover::report_failure) until this node has recovered.
+    pub fn is_failing(&self) -> bool {
+        self.placer.ability() != Ability::Able
+    }
+
+    /// Hands all keys over like a leaving node, while this node stays active for its other groups. The handover has to
+    /// be driven as long as the node is a member, because it tells the others to skip this node.
+    pub fn retire(&mut self, now: Instant) {
+        if self.placer.ability() != Ability::Retired {
+            self.restart.end_loading();
+        }
+        let moved = self.placer.set_ability(Ability::Retired, &mut self.outbox);
+        self.apply(now, moved);
+    }
+
+    /// Reports that this node acts on a key but cannot work on it. If this node owns the key, the
+    /// key is offered to another member, whose name is returned. An `attempt` of 0 selects the next
+    /// member in rank, 1 the one after it, and so on. After the last member, the first one follows
+    /// again. A borrowed key is given back.
+    pub fn report_unable(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
+        let me = self.members.me();
+        match self.placer.overrides().loan(key) {
+            _ if !self.table.is_running(key) => {}
+            None | Some(Loan::Offered(_)) if self.table.owner(key) == Some(me) => {
+                let mut others = self
+                    .placer
+                    .first_ranked(key, self.members.view().members().len());
+                others.retain(|name| name != me && self.placer.is_eligible(name, key));
+                let to = others.get(attempt % others.len().max(1))?;
+                self.set_loan(now, key, Some(Loan::Offered(to.clone())));
+                self.outbox.offer(to, key);
+                return Some(to.clone());
+            }
+            // The key belongs to its owner again. The owner is reminded and then claims it.
+            Some(Loan::Borrowed(_)) => self.set_loan(now, key, None),
+            _ => {}
+        }
+        None
+    }
+
+    /// Reports that this node can work on a key on which it does not act yet. If the key was
+    /// offered to this node, it is borrowed. If this node has lent the key, it is taken back.
+    /// Returns true if one of the two happens.
+    pub fn report_able(&mut self, now: Instant, key: Key) -> bool {
+        let loan = match self.placer.overrides().loan(key) {
+            _ if !self.table.is_idle(key) => return false,
+            Some(Loan::Asked(from)) => Some(Loan::Borrowed(from.clone())),
+            Some(Loan::Lent(_)) => None,
+            _ => return false,
+        };
+        self.set_loan(now, key, loan);
+        true
+    }
+
+    /// Calls [`report_unable`](Handover::report_unable), which has the clearer name.
+    pub fn cannot(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
+        self.report_unable(now, key, attempt)
+    }
+
+    /// Calls [`report_able`](Handover::report_able), which has the clearer name.
+    pub fn can(&mut self, now: Instant, key: Key) -> bool {
+        self.report_able(now, key)
+    }
+
+    /// Returns the next key that another member cannot work on. The caller should try it, and call
+    /// [`report_able`](Handover::report_able) if it succeeds.
+    pub fn poll_asked(&mut self) -> Option<Key> {
+        self.asked.pop_first()
+    }
+
+    /// Returns the keys of this node on which other members act.
+    pub fn lent(&self) -> impl Iterator<Item = Key> {
+        self.loans(|loan| matches!(loan, Loan::Lent(_))).into_iter()
+    }
+
+    /// Returns the keys whose loans pass the test.
+    fn loans(&self, test: impl Fn(&Loan) -> bool) -> Vec<Key> {
+        self.placer
+            .overrides()
+            .keys_with(|row| row.loan.as_deref().is_some_and(&test))
+    }
+
+    /// Reports that a key on which this node acts costs `amount` in each `interval`, such as the rows of a poll. The cost
+    /// holds until the next report, and is smoothed over about eight. The unit is the caller's choice, and has to be the
+    /// same in all groups. Keys without a cost never move to [balance](crate::Balancer) the load.
+    pub fn set_cost(&mut self, key: Key, amount: f64, interval: Duration) {
+        if self.table.acts(key) {
+            self.costs.of_key(key).set(amount, interval);
+        }
+    }
+
+    /// Does the same as [`set_cost`](Handover::set_cost) for work without an interval, such as the bytes of a stream. The
+    /// cost is the sum of the amounts per second. Use only one of the two functions for a key.
+    pub fn add_cost(&mut self, key: Key, amount: f64) {
+        if self.table.acts(key) {
+            self.costs.of_key(key).add(amount);
+        }
+    }
+
+    /// Returns the keys of this node that have a cost, with that cost per second.
+    pub fn costs(&self) -> impl Iterator<Item = (Key, f64)> {
+        self.costs
+            .iter()
+            .map(|(key, cost)| (key, cost.per_second()))
     }
 
     /// Processes a message that a peer returned from [`poll_message`](Handover::poll_message). Late, duplicate,
     /// reordered and damaged messages are safe. Messages from nodes that are not in the view are ignored.
     pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: &[u8]) {
-        let is_member = *from != self.me && self.view.member(from).is_some();
-        let message = if is_member {
-            Message::decode(message)
-        } else {
-            Err(CodecError::Malformed)
-        };
-        match message {
-            Ok(Message::Claim(keys)) => {
-                self.tell_expected(from);
-                keys.into_iter()
-                    .for_each(|key| self.handle_claim(now, from, key));
-            }
-            Ok(Message::Acting(keys)) => {
-                keys.into_iter()
-                    .for_each(|key| self.handle_acting(now, from, key));
-            }
-            Ok(Message::Answer(answers)) => {
-                answers
-                    .into_iter()
-                    .for_each(|answer| self.handle_answer(now, from, answer));
-            }
-            Ok(Message::Offer(keys)) => keys
-                .into_iter()
-                .for_each(|key| self.handle_offer(from, key)),
-            Ok(Message::Replicate { batch, copies }) => {
-                self.handle_copies(now, from, batch, copies)
-            }
-            Ok(Message::Replicated { batch }) => self.handle_replicated(from, batch),
-            Ok(Message::Taken(keys)) => {
-                self.handle_taken(from, keys);
-                self.send_attachments(now);
-            }
-            Ok(Message::Pins(terms)) => self.handle_pins(now, from, terms),
-            Ok(Message::Attachment { key, bytes }) => self.handle_attachment(from, key, bytes),
-            Ok(Message::Rules(rules)) => self.handle_rules(from, rules),
-            Ok(Message::Expected(names)) => self.handle_expected(now, from, names),
-            Ok(Message::Established) => self.handle_established(now),
-            Ok(Message::Summary(summary)) => self.handle_summary(now, from, summary),
-            Ok(Message::Buckets { digest, sums }) => self.handle_buckets(from, digest, &sums),
-            Ok(Message::Keys(reply)) => self.handle_keys(now, from, reply),
+        if !self.members.is_other(from) {
+            self.messages_refused += 1;
+            return;
+        }
+        match Message::decode(message) {
+            Ok(message) => self.dispatch(now, from, message),
             // A newer member does not rely on the receipt of such a message.
             Err(CodecError::Unknown) => {}
-            Err(_) => self.stats.messages_refused += 1,
+            Err(_) => self.messages_refused += 1,
         }
+    }
+
+    fn dispatch(&mut self, now: Instant, from: &NodeName, message: Message) {
+        match message {
+            Message::Claim(keys) => {
+                self.restart
+                    .tell(std::slice::from_ref(from), &self.members, &mut self.outbox);
+                for key in keys {
+                    self.handle_claim(now, from, key);
+                }
+            }
+            Message::Acting(keys) => {
+                for key in keys {
+                    self.handle_acting(now, from, key);
+                }
+            }
+            Message::Answer(answers) => {
+                for answer in answers {
+                    self.handle_answer(now, from, answer);
+                }
+            }
+            Message::Offer(keys) => {
+                for key in keys {
+                    let is_free = matches!(
+                        self.placer.overrides().loan(key),
+                        None | Some(Loan::Asked(_))
+                    );
+                    if is_free && self.table.is_idle_for(from, key) {
+                        self.set_loan(now, key, Some(Loan::Asked(from.clone())));
+                        self.asked.insert(key);
+                    }
+                }
+            }
+            Message::Replicate { batch, copies } => self.handle_copies(now, from, batch, copies),
+            Message::Replicated { batch } => self.table.handle_replicated(from, batch),
+            Message::Taken(keys) => {
+                self.transfers.handle_taken(from, keys);
+                self.send_attachments(now);
+            }
+            Message::Pins(terms) => self.handle_pins(now, from, terms),
+            Message::Attachment { key, bytes } => {
+                if let Some(claim) = self.table.claim_mut(key) {
+                    claim.attachment = Some((from.clone(), bytes));
+                }
+            }
+            Message::Rules(rules) => self.members.handle_rules(from, rules, &mut self.outbox),
+            Message::Expected(names) => {
+                let wait = self.restart.expire(now, &self.members);
+                self.follow_wait(now, wait);
+                match self.restart.expect(now, names, &self.members) {
+                    Some(wait) => self.follow_wait(now, wait),
+                    None => self.outbox.first(from, Message::Established),
+                }
+            }
+            Message::Established => {
+                let wait = self.restart.handle_established();
+                self.follow_wait(now, wait);
+            }
+            Message::Summary(summary) => self.handle_summary(now, from, summary),
+            Message::Buckets { digest, sums } => {
+                let reply = self.placer.key_sets().reply(digest, &sums, &self.table);
+                self.outbox.first(from, reply);
+            }
+            Message::Keys(reply) => {
+                let moved = self.placer.handle_keys(now, from, reply, &self.table);
+                self.apply(now, moved);
+            }
+        }
+    }
+
+    fn handle_summary(&mut self, now: Instant, from: &NodeName, summary: Summary) {
+        self.placer.answer_summary(from, summary, &mut self.outbox);
+        if summary.digest == 0 {
+            // The member may lack the group, and then cannot withdraw its pins.
+            self.handle_pins(now, from, Terms::new());
+        }
+        let moved = self.placer.compare_zones(now, from, summary);
+        self.apply(now, moved);
+        let moved = self
+            .placer
+            .compare(now, from, summary, &self.table, &mut self.outbox);
+        self.apply(now, moved);
+    }
+
+    fn handle_pins(&mut self, now: Instant, from: &NodeName, terms: Terms) {
+        let moved = self.placer.handle_pins(from, terms);
+        if !moved.keys.is_empty() {
+            self.apply(now, moved);
+            self.remove_needless_pins(now);
+        }
+    }
+
+    /// Removes this node's pins that no longer matter, and evaluates their keys.
+    fn remove_needless_pins(&mut self, now: Instant) {
+        let moved = self
+            .placer
+            .remove_needless_pins(&self.table, &mut self.outbox);
+        self.apply(now, moved);
+    }
+
+    /// Returns the reply to a message for a group that does not exist on this node. The sender then knows that this
+    /// node has none of the keys, and does not wait for it.
+    pub fn reply_without_group(message: &[u8]) -> Option<Bytes> {
+        let reply = match Message::decode(message).ok()? {
+            Message::Claim(keys) => {
+                let answers = keys.into_iter().map(|key| Answer {
+                    key,
+                    kind: AnswerKind::Idle,
+                    copy: None,
+                });
+                Message::Answer(answers.collect())
+            }
+            Message::Answer(answers) => {
+                Message::Taken(answers.iter().map(|answer| answer.key).collect())
+            }
+            Message::Summary(Summary {
+                is_question: true, ..
+            }) => Message::Summary(Summary::default()),
+            _ => return None,
+        };
+        Some(reply.encode())
     }
 
     /// Does all work that is due at `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.tick_at.is_some_and(|at| at <= now) {
-            self.tick_at = None;
-            self.check_claims(now);
-            self.hand_over_again(now);
-            self.send_attachments(now);
-        }
-        if self.remind_at.is_some_and(|at| at <= now) {
-            self.remind_at = None;
-            self.remind_owners(now);
-        }
-        self.replicate(now);
-        self.check_restart(now);
-        self.check_recovery(now);
-        self.compare_keys(now);
-        if self.forget_at.is_some_and(|at| at <= now) {
-            self.forget_at = None;
-            self.forget(now);
+        self.repeat(now);
+        self.table.replicate(now, &self.placer, &mut self.outbox);
+        let is_over = self.restart.end_wait_alone(now);
+        self.apply(now, Moved::all_if(is_over));
+        let wait = self
+            .restart
+            .handle_timeout(now, &self.members, &mut self.outbox);
+        self.follow_wait(now, wait);
+        let has_recovered = self.members.end_recovery(now);
+        self.apply(now, Moved::all_if(has_recovered));
+        self.placer.compare_keys(now, &mut self.outbox);
+        if self.table.forget(now, self.options.forget_after) {
+            self.remove_needless_pins(now);
         }
     }
 
     /// Returns the time at which [`handle_timeout`](Handover::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
         let deadlines = [
-            self.tick_at,
-            self.remind_at,
-            self.replicas.flush_at,
-            self.forget_at,
+            self.table.deadline(),
+            self.restart.deadline(),
+            self.members.recovered_at(),
+            self.placer.key_sets().deadline(),
         ];
         deadlines
             .into_iter()
-            .chain([
-                self.restart.deadline(),
-                self.recovered_at,
-                self.key_sets.round_at,
-            ])
+            .chain(self.claims.deadlines())
             .flatten()
             .min()
     }
 
     /// Returns the next request to the caller.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.events.pop_front();
-        if self.events.is_empty() {
-            // All keys start at once, and then hardly any for a long time.
-            self.events.shrink_to(EVENTS_KEPT);
-        }
-        event
+        self.table.poll_event()
     }
 
     /// Returns the next message to send, with its receiver.
     pub fn poll_message(&mut self) -> Option<(NodeName, Bytes)> {
-        if let Some((name, pins)) = self.poll_pins() {
-            return Some((name, pins.encode()));
+        if let Some(name) = self.outbox.pop_pins() {
+            return Some((name, Message::Pins(self.placer.own_pins().clone()).encode()));
         }
-        let mut outbox = std::mem::take(&mut self.outbox);
-        let message = outbox.pop(|name| self.rules_for(name));
-        self.outbox = outbox;
-        message
+        self.outbox.pop(|name| self.members.rules_for(name))
     }
 
     /// Returns the next report for logs: another member distributes the keys by other rules.
     pub fn poll_report(&mut self) -> Option<ClusterEvent> {
-        self.reports.pop_front()
+        self.members.poll_report()
+    }
+
+    /// Returns the next key whose [`state`](Handover::state) has changed, by this node or by a copy from another one.
+    /// Keys are collected only after [`expect_saved_states`](Handover::expect_saved_states).
+    pub fn poll_changed_state(&mut self) -> Option<Key> {
+        self.table.poll_unsaved()
     }
 
     /// Returns the status of a key.
     pub fn status(&self, key: Key) -> Option<KeyStatus> {
-        self.entries
-            .get(&key)
-            .map(|entry| self.status_of(key, entry))
+        Some(self.status_of(key, self.table.get(key)?))
     }
 
     /// Returns the status of every key, in the order of the keys.
     pub fn statuses(&self) -> impl Iterator<Item = KeyStatus> {
-        self.entries
+        self.table
             .iter()
-            .map(|(key, entry)| self.status_of(*key, entry))
+            .map(|(key, entry)| self.status_of(key, entry))
     }
 
     fn status_of(&self, key: Key, entry: &Entry) -> KeyStatus {
-        let activity = match &entry.role {
-            Role::Idle => Activity::Idle,
-            Role::Claiming(_) => Activity::Claiming,
-            Role::Acting => Activity::Acting,
-            Role::Stopping { .. } => Activity::Stopping,
+        let (activity, waiting_for) = match &entry.role {
+            Role::Idle => (Activity::Idle, Vec::new()),
+            Role::Claiming(claim) => (Activity::Claiming, claim.waiting.clone()),
+            Role::Acting => (Activity::Acting, Vec::new()),
+            Role::Stopping { .. } => (Activity::Stopping, Vec::new()),
+        };
+        let stands_in_for = match self.placer.overrides().loan(key) {
+            Some(Loan::Borrowed(from)) if activity == Activity::Acting => Some(from.clone()),
+            _ => None,
         };
         KeyStatus {
             key,
-            owner: entry.owner.clone(),
-            successor: entry.successor.clone(),
+            owner: entry.seats.owner.clone(),
+            successor: entry.seats.successor.clone(),
             activity,
-            stands_in_for: Self::stands_in_for(&entry.loan, activity),
+            stands_in_for,
             since: entry.since,
             misplaced_since: entry.misplaced_since,
-            replicated: if entry.acts() {
-                self.replicas.acknowledged(key)
-            } else {
-                None
-            },
-            waiting_for: match &entry.role {
-                Role::Claiming(claim) => claim.waiting.clone(),
-                Role::Idle | Role::Acting | Role::Stopping { .. } => Vec::new(),
-            },
+            replicated: self
+                .table
+                .replicas()
+                .acknowledged(key)
+                .filter(|_| entry.acts()),
+            waiting_for,
             version: entry.version(),
         }
     }
@@ -448,41 +658,74 @@ impl Handover {
     /// Returns the newest known state with its version. Save both on disk, and pass them to
     /// [`restore`](Handover::restore) after a restart.
     pub fn state(&self, key: Key) -> Option<(Version, Bytes)> {
-        let held = self.entries.get(&key)?.copy.as_ref()?;
-        Some((held.copy.version, held.copy.state.clone()?))
+        let copy = self.table.copy(key)?;
+        Some((copy.version, copy.state.clone()?))
     }
 
     /// Returns true if the successor has this version of the key's state or a newer one, or `None` if there is no
     /// successor.
     pub fn is_replicated(&self, key: Key, version: Version) -> Option<bool> {
-        self.entries.get(&key)?.keeper(&self.me)?;
-        Some(
-            self.replicas
-                .acknowledged(key)
-                .is_some_and(|has| has.term == version.term && has >= version),
-        )
+        self.table.get(key)?.seats.keeper(self.members.me())?;
+        let acknowledged = self.table.replicas().acknowledged(key);
+        Some(acknowledged.is_some_and(|has| has.term == version.term && has >= version))
+    }
+
+    /// Returns the reasons for the owner of a key.
+    pub fn placement(&self, key: Key) -> Placement {
+        self.placer.placement(key)
+    }
+
+    /// Returns the first member in rank for each key under any view, as an index in its members, or `u32::MAX` if none is
+    /// active. The result is that of [`Sharder::assign`](crate::Sharder::assign), with the zones and the keys that have moved
+    /// to balance the load.
+    pub fn owners_under(&self, view: &View, keys: &[Key]) -> Vec<u32> {
+        self.placer.owners_under(view, keys)
+    }
+
+    /// Returns the number of keys that this node has taken from other members to balance the load.
+    pub fn pinned(&self) -> usize {
+        self.placer.own_pins().len()
+    }
+
+    /// Returns the members that distribute the keys by another sharder or with other options than this node. Then some
+    /// keys have no owner, and others have two.
+    pub fn problems(&self) -> Vec<PeerProblem> {
+        self.members.problems()
+    }
+
+    /// Returns the keys on which this node acts because their owner does not know them or cannot work, and the keys of
+    /// this node's set for which no member is left.
+    pub fn key_problems(&self) -> Vec<KeyProblem> {
+        if !self.placer.has_obstacles() {
+            return Vec::new();
+        }
+        self.table
+            .wanted()
+            .filter_map(|key| self.placer.key_problem(key, &self.table))
+            .collect()
     }
 
     /// Returns the number of keys on which this node acts.
     pub fn acting(&self) -> usize {
-        self.stats.acting
+        self.table.stats().acting
     }
 
     /// Returns the counters and the current numbers of keys.
     pub fn stats(&self, now: Instant) -> HandoverStats {
-        let is_overdue = |key: &&Key| {
-            let since = self.entries[*key].misplaced_since;
-            since.is_some_and(|since| now >= since + self.options.unclaimed_after)
-        };
-        let (lent, borrowed) = self.loans();
+        let misplaced = self
+            .table
+            .misplaced()
+            .iter()
+            .filter_map(|key| self.table.get(*key)?.misplaced_since);
         HandoverStats {
-            lent,
-            borrowed,
-            keys: self.entries.len(),
-            claiming: self.claiming.len(),
-            misplaced: self.misplaced.len(),
-            unclaimed: self.misplaced.iter().filter(is_overdue).count(),
-            ..self.stats
+            lent: self.lent().count(),
+            borrowed: self.loans(|loan| matches!(loan, Loan::Borrowed(_))).len(),
+            unclaimed: misplaced
+                .filter(|since| now >= *since + self.options.unclaimed_after)
+                .count(),
+            claims_expired: self.claims.expired(),
+            messages_refused: self.messages_refused,
+            ..self.table.stats()
         }
     }
 
@@ -492,25 +735,35 @@ impl Handover {
     /// Without another member that could take over its keys, a leaving node is asked to stop them. So it is drained,
     /// too, after it has stopped.
     pub fn is_drained(&self) -> bool {
-        let is_idle =
-            self.stats.acting == 0 && self.stats.stopping == 0 && self.claiming.is_empty();
-        is_idle && self.unconfirmed.is_empty()
-    }
-
-    /// Returns true if this node leaves and no other member owns keys or will own some.
-    pub(super) fn is_last(&self) -> bool {
-        self.phase() == Phase::Leaving && !self.has_heirs()
+        self.keys_left() == 0 && self.table.claiming().is_empty()
     }
 
     /// Returns the number of keys that a leaving node has not handed over yet.
-    #[cfg(feature = "tokio")]
     pub(crate) fn keys_left(&self) -> usize {
-        self.stats.acting + self.stats.stopping + self.unconfirmed.len()
+        let stats = self.table.stats();
+        stats.acting + stats.stopping + self.transfers.unconfirmed().len()
+    }
+
+    /// Returns the phase of this node in its own view. A retired handover counts as leaving.
+    pub(crate) fn phase(&self) -> Phase {
+        if self.placer.ability() == Ability::Retired {
+            return Phase::Leaving;
+        }
+        self.members
+            .view()
+            .member(self.members.me())
+            .map_or(Phase::Joining, |member| member.phase)
+    }
+
+    /// Returns true if another member works on the keys of this group, or is about to, and would take those of this node.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn has_heirs(&self) -> bool {
+        self.placer.has_heirs()
     }
 
     #[cfg(feature = "tokio")]
     pub(crate) fn view_epoch(&self) -> u64 {
-        self.view.epoch()
+        self.members.view().epoch()
     }
 
     #[cfg(feature = "tokio")]
@@ -518,85 +771,92 @@ impl Handover {
         self.options.claim_patience
     }
 
-    /// Returns the phase of this node in its own view. A retired handover counts as leaving.
-    pub(crate) fn phase(&self) -> Phase {
-        if self.is_retired() {
-            return Phase::Leaving;
+    /// Stops a key on which this node acts. It starts again with its last state if this node still owns it.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn restart_key(&mut self, now: Instant, key: Key) {
+        if self.table.is_running(key) {
+            self.table.stop(now, key, None);
         }
-        self.view
-            .member(&self.me)
-            .map_or(Phase::Joining, |member| member.phase)
     }
 
-    /// Returns true if all members that own keys, or have owned some, speak this version of the protocol. The version of
-    /// a joining member may still be unknown.
-    pub(super) fn do_all_understand(&self, version: u8) -> bool {
-        let mut others = self
-            .view
-            .members()
-            .iter()
-            .filter(|member| member.node.name != self.me);
-        others.all(|member| {
-            member.phase == Phase::Joining || self.view.understands(&member.node.name, version)
+    /// Returns true if this node has started the key before its last interruption.
+    #[cfg(feature = "testing")]
+    pub(crate) fn is_in_doubt(&self, key: Key) -> bool {
+        self.table.get(key).is_some_and(|entry| entry.is_in_doubt)
+    }
+
+    /// Checks that the parts agree with each other, in time linear in the keys.
+    ///
+    /// # Panics
+    /// Panics with the key and the broken rule if they do not.
+    #[doc(hidden)]
+    #[cfg(feature = "testing")]
+    pub fn check_invariants(&self) {
+        super::invariants::check(self);
+    }
+
+    fn may_balance(&self) -> bool {
+        self.placer.may_pin(self.members.me()) && !self.is_on_hold()
+    }
+}
+
+impl Workload for Handover {
+    fn measure(&mut self, now: Instant) -> Load {
+        let me = self.members.me();
+        self.costs.measure(now, |key| {
+            self.table
+                .get(key)
+                .is_some_and(|entry| entry.belongs_to(me))
         })
     }
 
-    pub(super) fn place_all(&mut self, now: Instant) {
-        for key in self.entries.keys().copied().collect::<Vec<Key>>() {
-            self.place(now, key);
+    fn movable(&self) -> Vec<KeyCost> {
+        let mut keys = Vec::new();
+        if !self.may_balance() {
+            return keys;
         }
-    }
-
-    /// Evaluates those of the keys that this node knows.
-    pub(super) fn place_known(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {
-        for key in keys {
-            if self.entries.contains_key(&key) {
-                self.place(now, key);
+        let doubtful = if self.placer.has_obstacles() {
+            self.members.others()
+        } else {
+            Vec::new()
+        };
+        for (key, cost) in self.costs.iter() {
+            let is_settled = self.table.is_running(key) && !self.table.misplaced().contains(&key);
+            if cost.per_second() > 0.0 && is_settled && self.placer.overrides().loan(key).is_none()
+            {
+                let mut excluded = doubtful.clone();
+                excluded.retain(|name| !self.placer.is_eligible(name, key));
+                keys.push(KeyCost {
+                    stays_in_zone: self.placer.is_in_zone(self.members.me(), key),
+                    excluded,
+                    ..KeyCost::new(key, cost)
+                });
             }
         }
+        keys
     }
 
-    pub(super) fn entry(&mut self, now: Instant, key: Key) -> &mut Entry {
-        self.entries
-            .entry(key)
-            .or_insert_with(|| Box::new(Entry::new(now)))
-    }
-
-    pub(super) fn has_room_for(&self, key: Key) -> bool {
-        self.entries.contains_key(&key) || self.unknown < self.options.unknown_keys_max
-    }
-
-    /// Stores a state from another source if it is newer than the known one.
-    pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held) {
-        let is_known = self.entries.contains_key(&key);
-        let history = self.restart.history;
-        let entry = self.entry(now, key);
-        if entry.is_outranked_by(&held, history) {
-            entry.copy = Some(held);
-            self.restart.note_change(key);
+    fn take(&mut self, now: Instant, from: &NodeName, keys: &[KeyCost]) -> f64 {
+        if !self.may_balance() || self.is_failing() {
+            return 0.0;
         }
-        if !is_known {
-            self.unknown += 1;
-            self.schedule_forgetting(now);
+        let room = PINS_MAX.saturating_sub(self.pinned());
+        let mut taken = Vec::new();
+        let mut sum = 0.0;
+        for offer in keys {
+            let key = offer.key;
+            let leaves_zone = self.placer.is_in_zone(from, key)
+                && !self.placer.is_in_zone(self.members.me(), key);
+            let is_free =
+                self.table.is_idle_for(from, key) && self.placer.overrides().loan(key).is_none();
+            if taken.len() < room && is_free && !leaves_zone {
+                *self.costs.of_key(key) = offer.cost;
+                sum += offer.per_second();
+                taken.push(key);
+            }
         }
-    }
-
-    fn schedule_forgetting(&mut self, now: Instant) {
-        if self.unknown > 0 && self.forget_at.is_none() {
-            self.forget_at = Some(now + FORGET_TICK);
-        }
-    }
-
-    fn forget(&mut self, now: Instant) {
-        let forget_after = self.options.forget_after;
-        self.entries.retain(|_, entry| {
-            let is_idle = matches!(entry.role, Role::Idle);
-            entry.wanted || !is_idle || now < entry.since + forget_after
-        });
-        let entries = &self.entries;
-        self.replicas.forget_keys(|key| !entries.contains_key(key));
-        self.unknown = self.entries.values().filter(|entry| !entry.wanted).count();
-        self.remove_needless_pins(now);
-        self.schedule_forgetting(now);
+        let moved = self.placer.pin(taken, &mut self.outbox);
+        self.apply(now, moved);
+        sum
     }
 }

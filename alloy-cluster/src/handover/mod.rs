@@ -1,27 +1,28 @@
 //! Handover of keys and their state between owners: claim, release, replicate.
 //!
+//! A handover has three parts. Their fields are private, and they return decisions.
+//!
+//! | part | file | purpose |
+//! | --- | --- | --- |
+//! | membership | `members.rs` | the view, the interruptions of this node, and members with other rules |
+//! | | `rules.rs` | the hashes of the sharder and the options |
+//! | | `saved.rs` | the wait for the members that have states on their disks |
+//! | placement | `placement.rs` | who ranks first for a key; each change returns the keys that have moved |
+//! | | `overrides.rs`, `loans.rs` | the table of zones, pins and loans, and the reasons to skip a member |
+//! | | `key_sets.rs`, `ability.rs` | which members know a key and can work |
+//! | | `affected.rs` | the keys that a new view affects |
+//! | | `costs.rs` | the costs of the keys, for the balancer |
+//! | state | `table.rs`, `entry.rs` | one versioned state for each key, and this node's role for it |
+//! | | `replicas.rs` | copies of the state on the successor |
+//! | | `transfers.rs` | states and attachments that are handed over, until the new owners have them |
+//!
 //! | file | purpose |
 //! | --- | --- |
 //! | `types.rs` | options, events, origins, versions, status |
 //! | `machine.rs` | [`Handover`]: the functions that the caller uses |
-//! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file with I/O |
-//! | `entry.rs` | what a handover knows about one key |
-//! | `affected.rs` | finds the keys that a new view affects |
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
-//! | `confirmations.rs` | states that were handed over, until the new owners have them |
-//! | `loans.rs` | keys that another member works on because their owner cannot |
-//! | `placement.rs` | the rank of the members for a key |
-//! | `zones.rs` | the members in a key's zone rank first |
-//! | `pins.rs` | keys that a member has taken to balance the load |
-//! | `costs.rs` | the costs of the keys, for the balancer |
-//! | `attachments.rs` | states that are too long to be replicated |
-//! | `eligibility.rs` | the rank skips members that do not know a key or cannot work |
-//! | `key_sets.rs` | members compare their keys |
-//! | `ability.rs` | a member that cannot work at all |
-//! | `interruptions.rs` | a node that was stalled or cut off claims its keys again |
-//! | `saved.rs` | states on disk, and the wait for the members that have them |
-//! | `replicas.rs` | copies of the state on the successor |
-//! | `rules.rs` | members whose sharder or options differ |
+//! | `invariants.rs` | the rules that hold between the parts after each input |
+//! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file with I/O |
 //! | `outbox.rs` | the waiting messages for each peer, combined into large ones |
 //! | `wire.rs` | the byte format of the messages |
 //!
@@ -39,27 +40,27 @@
 
 mod ability;
 mod affected;
-mod attachments;
 mod claims;
-mod confirmations;
 mod costs;
 #[cfg(feature = "tokio")]
 pub(crate) mod driver;
-mod eligibility;
 mod entry;
-mod interruptions;
+#[cfg(feature = "testing")]
+mod invariants;
 mod key_sets;
 mod loans;
 mod machine;
+mod members;
 mod outbox;
-mod pins;
+mod overrides;
 mod placement;
 mod replicas;
 mod rules;
 mod saved;
+mod table;
+mod transfers;
 mod types;
 mod wire;
-mod zones;
 
 pub use machine::Handover;
 pub use placement::Placement;

@@ -14,6 +14,8 @@ use crate::{Key, NodeName};
 #[derive(Default)]
 pub(super) struct Outbox {
     peers: BTreeMap<NodeName, Waiting>,
+    /// The members to which this node has to send its pins.
+    pins: BTreeSet<NodeName>,
 }
 
 #[derive(Default)]
@@ -33,6 +35,15 @@ struct Waiting {
 }
 
 impl Outbox {
+    pub(super) fn pins(&mut self, to: &NodeName) {
+        self.pins.insert(to.clone());
+    }
+
+    /// Returns the next receiver of this node's pins, which precede all other messages.
+    pub(super) fn pop_pins(&mut self) -> Option<NodeName> {
+        self.pins.pop_first()
+    }
+
     pub(super) fn claim(&mut self, to: &NodeName, key: Key) {
         self.waiting(to).claims.insert(key);
     }
@@ -118,12 +129,7 @@ impl Outbox {
     }
 
     fn waiting(&mut self, peer: &NodeName) -> &mut Waiting {
-        if !self.peers.contains_key(peer) {
-            self.peers.insert(peer.clone(), Waiting::default());
-        }
-        self.peers
-            .get_mut(peer)
-            .expect("it was inserted if it was not there")
+        self.peers.entry(peer.clone()).or_default()
     }
 }
 

@@ -1,10 +1,23 @@
-//! The rank of the members for a key: those in its zone, among them the one that has pinned it, then the sharder's order.
+//! [`Placer`]: says which member ranks first for a key, from the order of the sharder and the overrides (`overrides.rs`).
+//!
+//! Each function that can change a rank returns [`Moved`], which the compiler does not let its caller ignore.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use super::machine::Handover;
+use super::ability::{Ability, Failures};
+use super::key_sets::{KeySets, SINCE_VERSION, hash};
+use super::loans::Loan;
+use super::members::{Members, ViewChange};
+use super::outbox::Outbox;
+use super::overrides::{Obstacle, Overrides, Terms};
+use super::table::Table;
+use super::types::{KeyProblem, KeyProblemKind};
+use super::wire::{BucketKeys, Message, Summary};
 use crate::sharding::rendezvous::is_another_zone;
-use crate::{Key, NodeName, Rank, View};
+use crate::wire::versions::PLACEMENT_VERSION;
+use crate::{Key, NodeName, Phase, Rank, Sharder, StableKey, View};
 
 /// The reasons for the owner of a key.
 #[derive(Debug, Clone, PartialEq)]
@@ -20,77 +33,539 @@ pub struct Placement {
     pub moved_from: Option<NodeName>,
 }
 
-impl Handover {
-    /// Returns the reasons for the owner of a key.
-    pub fn placement(&self, key: Key) -> Placement {
+/// The keys whose owner or successor may have changed.
+#[must_use = "these keys have to be placed again"]
+#[derive(Default)]
+pub(super) struct Moved {
+    pub(super) keys: Vec<Key>,
+    /// True if any other key may have moved, too.
+    pub(super) is_all: bool,
+}
+
+impl Moved {
+    pub(super) fn keys(keys: impl IntoIterator<Item = Key>) -> Self {
+        Moved {
+            keys: keys.into_iter().collect(),
+            is_all: false,
+        }
+    }
+
+    pub(super) fn all_if(is_all: bool) -> Self {
+        Moved {
+            keys: Vec::new(),
+            is_all,
+        }
+    }
+}
+
+/// The first two members for a key.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Seats {
+    pub(super) owner: Option<NodeName>,
+    pub(super) successor: Option<NodeName>,
+}
+
+impl Seats {
+    /// Returns the member that keeps a copy while `me` acts on the key. This is the successor, or if `me` is the
+    /// successor, the owner that has not claimed the key yet.
+    pub(super) fn keeper(&self, me: &NodeName) -> Option<&NodeName> {
+        self.successor
+            .iter()
+            .chain(&self.owner)
+            .find(|name| *name != me)
+    }
+}
+
+pub(super) struct Placer {
+    me: NodeName,
+    view: Arc<View>,
+    sharder: Arc<dyn Sharder>,
+    overrides: Overrides,
+    key_sets: KeySets,
+    ability: Ability,
+    failures: Failures,
+    /// True if all members that own keys skip members with obstacles.
+    all_skip: bool,
+    /// True if all members that own keys rank by zones and pins.
+    all_pin: bool,
+    /// The digest of the zones of the keys in the set; 0 if none has a zone.
+    zones_digest: u64,
+    uses_zones: bool,
+}
+
+impl Placer {
+    pub(super) fn new(members: &Members, sharder: Arc<dyn Sharder>) -> Self {
+        Placer {
+            me: members.me().clone(),
+            view: members.view().clone(),
+            sharder,
+            overrides: Overrides::default(),
+            key_sets: KeySets::default(),
+            ability: Ability::Able,
+            failures: Failures::default(),
+            all_skip: false,
+            all_pin: false,
+            zones_digest: 0,
+            uses_zones: false,
+        }
+    }
+
+    pub(super) fn sharder(&self) -> &dyn Sharder {
+        &*self.sharder
+    }
+
+    pub(super) fn overrides(&self) -> &Overrides {
+        &self.overrides
+    }
+
+    pub(super) fn key_sets(&self) -> &KeySets {
+        &self.key_sets
+    }
+
+    pub(super) fn ability(&self) -> Ability {
+        self.ability
+    }
+
+    /// Returns the owner and the successor with all overrides.
+    pub(super) fn seats(&self, key: Key) -> Seats {
+        let ranked = self.ranked(key);
+        let borrower = match self.overrides.loan(key) {
+            Some(Loan::Lent(to)) => to,
+            Some(Loan::Borrowed(_)) => &self.me,
+            _ => return ranked,
+        };
+        Seats {
+            owner: Some(borrower.clone()),
+            successor: ranked.owner,
+        }
+    }
+
+    /// Returns the owner and the successor without the key's loan.
+    fn ranked(&self, key: Key) -> Seats {
+        let members = self.view.members();
+        let mut rank = self.rank(key, &self.view, 2);
+        let is_skipped = rank
+            .iter()
+            .any(|index| !self.is_eligible(self.name(*index), key));
+        if is_skipped && !self.key_sets.is_deleted(key) {
+            rank = self.rank(key, &self.view, members.len());
+            // The sort is stable, so an obstacle that all members share changes nothing.
+            let zone = self.zone_of(key);
+            rank.sort_by_key(|index| {
+                let is_outside = zone.is_some_and(|zone| *members[*index].zone != *zone);
+                (self.obstacle(self.name(*index), key), is_outside)
+            });
+        }
+        let mut names = rank.into_iter().map(|index| self.name(index).clone());
+        Seats {
+            owner: names.next(),
+            successor: names.next(),
+        }
+    }
+
+    /// Returns the first members in rank, whether or not they are eligible.
+    pub(super) fn first_ranked(&self, key: Key, count: usize) -> Vec<NodeName> {
+        let rank = self.rank(key, &self.view, count);
+        rank.into_iter()
+            .map(|index| self.name(index).clone())
+            .collect()
+    }
+
+    /// Returns the best `count` members by zone, pin and sharder. As with a sharder, the second one is in another zone than
+    /// the first, if possible.
+    fn rank(&self, key: Key, view: &View, count: usize) -> Rank {
+        let zone = self.zone_of(key);
+        let pin = self.overrides.pin(key, view);
+        let mut rank = Rank::new();
+        if zone.is_none() && pin.is_none() {
+            self.sharder.rank(key, view, count, &mut rank);
+            return rank;
+        }
+        let members = view.members();
+        self.sharder.rank(key, view, members.len(), &mut rank);
+        rank.sort_by_key(|index| {
+            let member = &members[*index];
+            let is_outside = zone.is_some_and(|zone| *member.zone != *zone);
+            (
+                is_outside,
+                pin.is_none_or(|(_, name)| *name != member.node.name),
+            )
+        });
+        let elsewhere = rank
+            .iter()
+            .position(|index| is_another_zone(&members[rank[0]].zone, &members[*index].zone));
+        if let Some(place) = elsewhere {
+            rank[1..=place].rotate_right(1);
+        }
+        rank.truncate(count);
+        rank
+    }
+
+    fn name(&self, index: usize) -> &NodeName {
+        &self.view.members()[index].node.name
+    }
+
+    fn owner_without_pin(&self, key: Key) -> Option<&NodeName> {
+        let members = self.view.members();
+        let zone = self.zone_of(key);
+        let count = if zone.is_some() { members.len() } else { 1 };
+        let mut rank = Rank::new();
+        self.sharder.rank(key, &self.view, count, &mut rank);
+        let in_zone = rank
+            .iter()
+            .find(|index| zone == Some(&*members[**index].zone));
+        in_zone.or(rank.first()).map(|index| self.name(*index))
+    }
+
+    /// Returns the zone whose members rank first for the key.
+    fn zone_of(&self, key: Key) -> Option<&str> {
+        let zone = self.overrides.zone(key)?;
+        self.uses_zones.then_some(&**zone)
+    }
+
+    pub(super) fn is_in_zone(&self, name: &NodeName, key: Key) -> bool {
+        self.view
+            .member(name)
+            .is_some_and(|member| self.zone_of(key) == Some(&*member.zone))
+    }
+
+    fn obstacle(&self, name: &NodeName, key: Key) -> Option<Obstacle> {
+        if !self.all_skip {
+            None
+        } else if *name == self.me {
+            Obstacle::of(self.ability)
+        } else {
+            self.key_sets.obstacle(name, key)
+        }
+    }
+
+    pub(super) fn is_eligible(&self, name: &NodeName, key: Key) -> bool {
+        self.obstacle(name, key).is_none()
+    }
+
+    /// Returns true if some member may be skipped for some key.
+    pub(super) fn has_obstacles(&self) -> bool {
+        Obstacle::of(self.ability).is_some() || self.key_sets.has_obstacles()
+    }
+
+    fn is_active(&self, name: &NodeName) -> bool {
+        self.view
+            .member(name)
+            .is_some_and(|member| member.phase == Phase::Active)
+    }
+
+    pub(super) fn may_pin(&self, name: &NodeName) -> bool {
+        self.all_pin && self.is_active(name)
+    }
+
+    /// Returns true if another member works on the keys of this group, or is about to, and would take those of this node.
+    pub(super) fn has_heirs(&self) -> bool {
+        if self.ability == Ability::Retired && !self.all_skip {
+            // Older members do not skip this node. They take its keys when it leaves.
+            return false;
+        }
+        self.view.members().iter().any(|member| {
+            let is_retired = self.key_sets.ability(&member.node.name) == Some(Ability::Retired);
+            member.node.name != self.me && member.phase != Phase::Leaving && !is_retired
+        })
+    }
+
+    pub(super) fn placement(&self, key: Key) -> Placement {
         let ranking = self.first_ranked(key, self.view.members().len());
-        let zone = self.zones.by_key.get(&key).cloned();
+        let zone = self.overrides.zone(key).cloned();
         let moved_from = self
             .owner_without_pin(key)
             .filter(|name| ranking.first() != Some(name))
             .cloned();
         Placement {
-            is_zone_ignored: zone.is_some() && !self.zones.are_used,
+            is_zone_ignored: zone.is_some() && !self.uses_zones,
             ranking,
             zone,
             moved_from,
         }
     }
 
-    /// Returns the first member in rank for each key under any view, as an index in its members, or `u32::MAX` if none is
-    /// active. The result is that of [`Sharder::assign`](crate::Sharder::assign), with the zones and the keys that have moved
-    /// to balance the load.
-    pub fn owners_under(&self, view: &View, keys: &[Key]) -> Vec<u32> {
-        let (mut owners, mut draws) = (vec![u32::MAX; keys.len()], vec![0; keys.len()]);
-        self.sharder.assign(keys, view, &mut owners, &mut draws);
-        let mut rank = Rank::new();
+    pub(super) fn owners_under(&self, view: &View, keys: &[Key]) -> Vec<u32> {
+        let mut owners = vec![u32::MAX; keys.len()];
+        self.sharder
+            .assign(keys, view, &mut owners, &mut vec![0; keys.len()]);
         for (key, owner) in keys.iter().zip(&mut owners) {
-            if self.zone_of(*key).is_some() || self.pins.of_key(*key, view).is_some() {
-                self.rank(*key, view, 1, &mut rank);
-                *owner = rank.first().map_or(u32::MAX, |index| *index as u32);
+            if self.zone_of(*key).is_some() || self.overrides.pin(*key, view).is_some() {
+                *owner = self
+                    .rank(*key, view, 1)
+                    .first()
+                    .map_or(u32::MAX, |index| *index as u32);
             }
         }
         owners
     }
 
-    /// Writes the best `count` members for the key to `rank`. As with a sharder, the second one is in another zone than the
-    /// first, if possible.
-    pub(super) fn rank(&self, key: Key, view: &View, count: usize, rank: &mut Rank) {
-        let (zone, pin) = (self.zone_of(key), self.pins.of_key(key, view));
-        if zone.is_none() && pin.is_none() {
-            return self.sharder.rank(key, view, count, rank);
-        }
-        let members = view.members();
-        self.sharder.rank(key, view, members.len(), rank);
-        rank.sort_by_key(|index| {
-            let member = &members[*index];
-            (
-                zone.is_some_and(|zone| *member.zone != *zone),
-                pin.is_none_or(|(_, name)| *name != member.node.name),
-            )
-        });
-        let is_elsewhere =
-            |index: &usize| is_another_zone(&members[rank[0]].zone, &members[*index].zone);
-        if let Some(place) = rank.iter().position(is_elsewhere) {
-            rank[1..=place].rotate_right(1);
-        }
-        rank.truncate(count);
+    pub(super) fn key_problem(&self, key: Key, table: &Table) -> Option<KeyProblem> {
+        let entry = table.get(key)?;
+        let owner = self.first_ranked(key, 1).pop()?;
+        let is_owned = entry
+            .owner()
+            .is_some_and(|name| self.is_eligible(name, key));
+        let kind = match self.obstacle(&owner, key)? {
+            _ if !is_owned => KeyProblemKind::NoOwner,
+            _ if !entry.acts() => return None,
+            Obstacle::UnknownKey => KeyProblemKind::UnknownToOwner,
+            Obstacle::Unable | Obstacle::Retired => KeyProblemKind::OwnerCannotWork,
+        };
+        Some(KeyProblem { key, owner, kind })
     }
 
-    pub(super) fn owner_without_pin(&self, key: Key) -> Option<&NodeName> {
-        let (members, zone) = (self.view.members(), self.zone_of(key));
-        let mut rank = Rank::new();
-        self.sharder.rank(
-            key,
-            &self.view,
-            if zone.is_some() { members.len() } else { 1 },
-            &mut rank,
-        );
-        let in_zone = rank
-            .iter()
-            .find(|index| zone == Some(&*members[**index].zone));
-        in_zone
-            .or(rank.first())
-            .map(|index| &members[*index].node.name)
+    /// Takes a new view. Without overrides, the result lacks the keys that the sharder moves (`affected.rs`).
+    pub(super) fn follow_view(
+        &mut self,
+        now: Instant,
+        members: &Members,
+        change: Option<&ViewChange>,
+        outbox: &mut Outbox,
+    ) -> Moved {
+        self.view = members.view().clone();
+        let Some(change) = change else {
+            return Moved::default();
+        };
+        let had_obstacles = self.has_obstacles();
+        self.all_skip = self.view.understands(&self.me, SINCE_VERSION)
+            && members.do_all_understand(SINCE_VERSION);
+        self.all_pin = self.view.understands(&self.me, PLACEMENT_VERSION)
+            && members.do_all_understand(PLACEMENT_VERSION);
+        let pinned = self.overrides.keys_with(|row| !row.pins.is_empty());
+        for name in self.overrides.pinning_members() {
+            if change.restarted.contains(&name) || !self.may_pin(&name) {
+                self.overrides.set_pins(&name, Terms::new());
+            }
+        }
+        for name in self.key_sets.follow_members(now, &self.me, &self.view) {
+            self.ask_for_summary(&name, outbox);
+        }
+        self.review_zones();
+        if had_obstacles || self.overrides.rows().any(|(_, row)| row.zone.is_some()) {
+            return Moved::all_if(true);
+        }
+        Moved::keys(pinned)
+    }
+
+    /// Notes a new set of keys of this node.
+    pub(super) fn follow_keys(&mut self, now: Instant, keys: &BTreeSet<Key>, outbox: &mut Outbox) {
+        self.key_sets.follow_keys(now, keys);
+        let had_zones = self.zones_digest != 0;
+        self.zones_digest = 0;
+        for (key, row) in self.overrides.rows() {
+            if let Some(zone) = &row.zone
+                && keys.contains(&key)
+            {
+                self.zones_digest = hash(key ^ Key::of(&**zone)).wrapping_add(self.zones_digest);
+            }
+        }
+        if had_zones != (self.zones_digest != 0) {
+            self.ask_all(outbox);
+        }
+    }
+
+    pub(super) fn set_zones(&mut self, zones: BTreeMap<Key, Arc<str>>) -> Moved {
+        Moved::keys(self.overrides.set_zones(zones))
+    }
+
+    /// Decides whether the zones count. Returns true if that has changed.
+    fn review_zones(&mut self) -> bool {
+        let uses_zones = self.all_pin && !self.key_sets.do_zones_differ();
+        std::mem::replace(&mut self.uses_zones, uses_zones) != uses_zones
+    }
+
+    pub(super) fn set_skew(&mut self, skew: Duration) {
+        self.key_sets.set_skew(skew);
+    }
+
+    pub(super) fn report_failure(&mut self, now: Instant, outbox: &mut Outbox) -> Moved {
+        let is_another_able = self.all_skip && self.key_sets.is_another_able();
+        let ability = self.failures.fail(now, self.ability, is_another_able);
+        self.set_ability(ability, outbox)
+    }
+
+    pub(super) fn report_success(&mut self, now: Instant, outbox: &mut Outbox) -> Moved {
+        let ability = self.failures.succeed(now, self.ability);
+        self.set_ability(ability, outbox)
+    }
+
+    pub(super) fn set_ability(&mut self, ability: Ability, outbox: &mut Outbox) -> Moved {
+        let before = std::mem::replace(&mut self.ability, ability);
+        if before != ability {
+            self.ask_all(outbox);
+        }
+        Moved::all_if(Obstacle::of(before) != Obstacle::of(ability))
+    }
+
+    /// Asks the next members for their summaries, if it is time.
+    pub(super) fn compare_keys(&mut self, now: Instant, outbox: &mut Outbox) {
+        let own_index = self.view.index_of(&self.me).unwrap_or(0);
+        for name in self.key_sets.poll_round(now, own_index) {
+            self.ask_for_summary(&name, outbox);
+        }
+    }
+
+    fn ask_all(&self, outbox: &mut Outbox) {
+        for member in self.view.members() {
+            if member.node.name != self.me {
+                self.ask_for_summary(&member.node.name, outbox);
+            }
+        }
+    }
+
+    /// Sends this node's summary to a member, which answers with its own.
+    fn ask_for_summary(&self, name: &NodeName, outbox: &mut Outbox) {
+        if self.key_sets.digest() != 0 && self.view.understands(name, SINCE_VERSION) {
+            let mut summary = self.summary(name);
+            summary.is_question = true;
+            outbox.first(name, Message::Summary(summary));
+        }
+    }
+
+    fn summary(&self, to: &NodeName) -> Summary {
+        Summary {
+            is_question: false,
+            ability: self.ability,
+            digest: self.key_sets.digest(),
+            zones: self.zones_digest,
+            your_pins: self.overrides.pins_digest(to),
+        }
+    }
+
+    pub(super) fn answer_summary(&self, from: &NodeName, summary: Summary, outbox: &mut Outbox) {
+        if summary.is_question {
+            outbox.first(from, Message::Summary(self.summary(from)));
+        }
+        if self.key_sets.digest() != 0 && summary.your_pins != self.overrides.pins_digest(&self.me)
+        {
+            self.tell_pins(from, outbox);
+        }
+    }
+
+    pub(super) fn compare_zones(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        summary: Summary,
+    ) -> Moved {
+        self.key_sets
+            .compare_zones(now, from, summary, self.zones_digest);
+        if !self.review_zones() {
+            return Moved::default();
+        }
+        Moved::keys(self.overrides.keys_with(|row| row.zone.is_some()))
+    }
+
+    pub(super) fn compare(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        summary: Summary,
+        table: &Table,
+        outbox: &mut Outbox,
+    ) -> Moved {
+        let before = self.key_sets.ability(from);
+        Moved {
+            keys: self.key_sets.compare(now, from, summary, table, outbox),
+            is_all: before
+                .is_some_and(|before| Obstacle::of(before) != Obstacle::of(summary.ability)),
+        }
+    }
+
+    pub(super) fn handle_keys(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        reply: BucketKeys,
+        table: &Table,
+    ) -> Moved {
+        Moved::keys(self.key_sets.handle_keys(now, from, reply, table))
+    }
+
+    /// Notes that a member knows a key, because it claims it.
+    pub(super) fn note_known(&mut self, from: &NodeName, key: Key) -> Moved {
+        Moved::keys(self.key_sets.note_known(from, key))
+    }
+
+    pub(super) fn own_pins(&self) -> &Terms {
+        self.overrides.terms(&self.me)
+    }
+
+    /// Makes this node the owner of these keys.
+    pub(super) fn pin(&mut self, keys: Vec<Key>, outbox: &mut Outbox) -> Moved {
+        let mut terms = self.own_pins().clone();
+        for key in keys {
+            let pin = self.overrides.pin(key, &self.view);
+            terms.insert(key, pin.map_or(0, |(term, _)| term.saturating_add(1)));
+        }
+        self.set_own_pins(terms, outbox)
+    }
+
+    pub(super) fn handle_pins(&mut self, from: &NodeName, terms: Terms) -> Moved {
+        if !self.may_pin(from) {
+            return Moved::default();
+        }
+        Moved::keys(self.overrides.set_pins(from, terms))
+    }
+
+    /// Removes this node's pins of keys that it has forgotten, that another member has taken, or that it owns anyway. A key
+    /// that has just left the set stays pinned. Otherwise a member that has not learned of that yet would start it again.
+    pub(super) fn remove_needless_pins(&mut self, table: &Table, outbox: &mut Outbox) -> Moved {
+        let mut terms = self.own_pins().clone();
+        terms.retain(|key, _| {
+            let counts = self
+                .overrides
+                .pin(*key, &self.view)
+                .is_some_and(|(_, name)| *name == self.me);
+            let is_needed = self.overrides.pins(*key).len() > 1
+                || self.owner_without_pin(*key) != Some(&self.me);
+            counts && is_needed && table.get(*key).is_some()
+        });
+        self.set_own_pins(terms, outbox)
+    }
+
+    /// Sends this node's pins to a member if they include the key, because the member may not know that.
+    pub(super) fn tell_pin(&self, to: &NodeName, key: Key, outbox: &mut Outbox) {
+        if self.own_pins().contains_key(&key) {
+            self.tell_pins(to, outbox);
+        }
+    }
+
+    fn tell_pins(&self, to: &NodeName, outbox: &mut Outbox) {
+        if *to != self.me && self.view.understands(to, PLACEMENT_VERSION) {
+            outbox.pins(to);
+        }
+    }
+
+    fn set_own_pins(&mut self, terms: Terms, outbox: &mut Outbox) -> Moved {
+        let changed = self.overrides.set_pins(&self.me, terms);
+        if !changed.is_empty() {
+            for member in self.view.members() {
+                self.tell_pins(&member.node.name, outbox);
+            }
+        }
+        Moved::keys(changed)
+    }
+
+    /// Replaces the loan of a key. An offer moves nothing until it is accepted.
+    pub(super) fn set_loan(&mut self, key: Key, loan: Option<Loan>) -> Moved {
+        let is_offer = matches!(loan, Some(Loan::Offered(_) | Loan::Asked(_)));
+        self.overrides.set_loan(key, loan);
+        Moved::keys((!is_offer).then_some(key))
+    }
+
+    /// Ends the key's loan if it is no longer valid, and returns the owner and the successor.
+    pub(super) fn review(&mut self, key: Key, is_wanted: bool) -> Seats {
+        let (lender, borrower) = match self.overrides.loan(key) {
+            None => return self.ranked(key),
+            Some(Loan::Offered(to) | Loan::Lent(to)) => (&self.me, to),
+            Some(Loan::Asked(from) | Loan::Borrowed(from)) => (from, &self.me),
+        };
+        let can_borrow = self.is_active(borrower) && self.is_eligible(borrower, key);
+        if !is_wanted || !can_borrow || self.ranked(key).owner.as_ref() != Some(lender) {
+            self.overrides.set_loan(key, None);
+        }
+        self.seats(key)
     }
 }

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::entry::{Held, Source};
-use super::machine::Handover;
+use super::outbox::Outbox;
+use super::placement::Placer;
+use super::table::Entries;
 use super::types::Version;
-use super::wire::{AnswerKind, MESSAGE_BYTES, Message, StateCopy};
+use super::wire::{MESSAGE_BYTES, Message, StateCopy};
 use crate::{Key, NodeName};
 
 /// Time after which a batch without an acknowledgement is sent again.
@@ -22,13 +23,14 @@ const BATCHES_MAX: usize = 256;
 /// The keys whose current states the successors do not have yet.
 #[derive(Default)]
 pub(super) struct Replicas {
+    interval: Duration,
     changed: BTreeSet<Key>,
     sent: BTreeMap<Key, (Version, Instant)>,
     acknowledged: BTreeMap<Key, Version>,
     batches: BTreeMap<u64, Batch>,
     next_batch: u64,
     flushed_at: Option<Instant>,
-    pub(super) flush_at: Option<Instant>,
+    flush_at: Option<Instant>,
 }
 
 struct Batch {
@@ -37,6 +39,17 @@ struct Batch {
 }
 
 impl Replicas {
+    pub(super) fn new(interval: Duration) -> Self {
+        Replicas {
+            interval,
+            ..Replicas::default()
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.flush_at
+    }
+
     /// Returns the newest version of the key's state that its successor has.
     pub(super) fn acknowledged(&self, key: Key) -> Option<Version> {
         self.acknowledged.get(&key).copied()
@@ -47,133 +60,111 @@ impl Replicas {
         self.sent.remove(&key);
         self.acknowledged.remove(&key);
     }
-}
 
-impl Replicas {
-    /// Discards the acknowledged versions of unknown keys.
-    pub(super) fn forget_keys(&mut self, is_gone: impl Fn(&Key) -> bool) {
-        self.acknowledged.retain(|key, _| !is_gone(key));
+    /// Sends the state of a key again, whatever was sent before.
+    pub(super) fn restart(&mut self, now: Instant, key: Key) {
+        self.forget_key(key);
+        self.mark_changed(now, key);
     }
-}
 
-impl Handover {
     /// Marks the state of a key to be sent to its successor.
     pub(super) fn mark_changed(&mut self, now: Instant, key: Key) {
-        let interval = self.options.replicate_interval;
-        let replicas = &mut self.replicas;
-        replicas.changed.insert(key);
-        if replicas.flush_at.is_none() {
-            let earliest = replicas.flushed_at.map_or(now, |at| at + interval);
-            replicas.flush_at = Some(earliest.max(now));
-        }
+        self.changed.insert(key);
+        let earliest = self.flushed_at.map_or(now, |at| at + self.interval);
+        self.flush_at.get_or_insert(earliest.max(now));
     }
 
-    pub(super) fn replicate(&mut self, now: Instant) {
-        if self.replicas.flush_at.is_none_or(|at| at > now) {
+    /// Sends the changed states, if it is time. With a placer, the next member in rank gets second copies.
+    pub(super) fn flush(
+        &mut self,
+        now: Instant,
+        me: &NodeName,
+        entries: &Entries,
+        placer: Option<&Placer>,
+        outbox: &mut Outbox,
+    ) {
+        if self.flush_at.take_if(|at| *at <= now).is_none() {
             return;
         }
-        self.replicas.flush_at = None;
-        self.replicas.flushed_at = Some(now);
+        self.flushed_at = Some(now);
         let mut outgoing: BTreeMap<NodeName, Vec<(Key, StateCopy)>> = BTreeMap::new();
-        let entries = &self.entries;
-        let sent = &mut self.replicas.sent;
-        self.replicas.changed.retain(|key| {
-            let Some(entry) = entries.get(key) else {
+        self.changed.retain(|key| {
+            let Some(entry) = entries.get(key).filter(|entry| entry.acts()) else {
                 return false;
             };
-            let (Some(held), Some(keeper)) = (&entry.copy, entry.keeper(&self.me)) else {
+            let (Some(held), Some(keeper)) = (&entry.copy, entry.seats.keeper(me)) else {
                 return false;
             };
-            if !entry.acts() || held.copy.state.is_none() {
-                return false;
-            }
-            let is_in_flight = sent.get(key).is_some_and(|(version, at)| {
-                *version == held.copy.version && now < *at + RESEND_AFTER
-            });
-            if !is_in_flight {
-                sent.insert(*key, (held.copy.version, now));
+            let copy = &held.copy;
+            let is_in_flight = self
+                .sent
+                .get(key)
+                .is_some_and(|(version, at)| *version == copy.version && now < *at + RESEND_AFTER);
+            if copy.state.is_some() && !is_in_flight {
+                self.sent.insert(*key, (copy.version, now));
                 outgoing
                     .entry(keeper.clone())
                     .or_default()
-                    .push((*key, held.copy.clone()));
+                    .push((*key, copy.clone()));
             }
-            true
+            copy.state.is_some()
         });
-        let changed = &self.replicas.changed;
-        self.replicas.sent.retain(|key, _| changed.contains(key));
-        if self.restart.saves_states() {
-            self.add_second_copies(&mut outgoing);
-        }
-        for (to, copies) in outgoing {
-            self.send_batches(&to, copies);
-        }
-        if !self.replicas.changed.is_empty() {
-            self.replicas.flush_at = Some(now + self.options.replicate_interval);
-        }
-    }
-
-    fn add_second_copies(&self, outgoing: &mut BTreeMap<NodeName, Vec<(Key, StateCopy)>>) {
-        for (keeper, copies) in outgoing.clone() {
-            for (key, copy) in copies {
-                let mut ranked = self.first_ranked(key, 3).into_iter();
-                if let Some(second) = ranked.find(|name| *name != self.me && *name != keeper) {
-                    outgoing.entry(second).or_default().push((key, copy));
+        self.sent.retain(|key, _| self.changed.contains(key));
+        if let Some(placer) = placer {
+            for (keeper, copies) in outgoing.clone() {
+                for (key, copy) in copies {
+                    let mut ranked = placer.first_ranked(key, 3).into_iter();
+                    if let Some(second) = ranked.find(|name| name != me && *name != keeper) {
+                        outgoing.entry(second).or_default().push((key, copy));
+                    }
                 }
             }
         }
-    }
-
-    /// Sends the states again after a change of the view, because their second copies may belong to other members.
-    pub(super) fn renew_second_copies(&mut self, now: Instant) {
-        if self.restart.saves_states() {
-            let acting = self.entries.iter().filter(|(_, entry)| entry.acts());
-            for key in acting.map(|(key, _)| *key).collect::<Vec<Key>>() {
-                self.mark_changed(now, key);
-            }
+        for (to, copies) in outgoing {
+            self.send_batches(&to, copies, outbox);
+        }
+        if !self.changed.is_empty() {
+            self.flush_at = Some(now + self.interval);
         }
     }
 
-    fn send_batches(&mut self, to: &NodeName, copies: Vec<(Key, StateCopy)>) {
-        let mut copies = copies.into_iter().peekable();
-        while copies.peek().is_some() {
+    fn send_batches(&mut self, to: &NodeName, all: Vec<(Key, StateCopy)>, outbox: &mut Outbox) {
+        let mut all = all.into_iter().peekable();
+        while all.peek().is_some() {
             let mut bytes = 0;
-            let mut some = Vec::new();
+            let mut copies = Vec::new();
+            let mut versions = Vec::new();
             while bytes < MESSAGE_BYTES
-                && let Some((key, copy)) = copies.next()
+                && let Some((key, copy)) = all.next()
             {
                 bytes += copy.bytes();
-                some.push((key, copy));
+                versions.push((key, copy.version));
+                copies.push((key, copy));
             }
-            let replicas = &mut self.replicas;
-            let batch = replicas.next_batch;
-            replicas.next_batch += 1;
-            if replicas.batches.len() >= BATCHES_MAX {
-                replicas.batches.pop_first();
+            let batch = self.next_batch;
+            self.next_batch += 1;
+            if self.batches.len() >= BATCHES_MAX {
+                self.batches.pop_first();
             }
-            let versions = some
-                .iter()
-                .map(|(key, copy)| (*key, copy.version))
-                .collect();
-            replicas.batches.insert(
+            self.batches.insert(
                 batch,
                 Batch {
                     to: to.clone(),
                     versions,
                 },
             );
-            self.outbox.message(
-                to,
-                Message::Replicate {
-                    batch,
-                    copies: some,
-                },
-            );
+            outbox.message(to, Message::Replicate { batch, copies });
         }
     }
 
-    pub(super) fn handle_replicated(&mut self, from: &NodeName, batch: u64) {
+    pub(super) fn acknowledge(
+        &mut self,
+        from: &NodeName,
+        batch: u64,
+        me: &NodeName,
+        entries: &Entries,
+    ) {
         let Some(batch) = self
-            .replicas
             .batches
             .remove(&batch)
             .filter(|batch| batch.to == *from)
@@ -181,65 +172,18 @@ impl Handover {
             return;
         };
         for (key, version) in batch.versions {
-            let Some(entry) = self.entries.get(&key) else {
-                continue;
-            };
-            // An acknowledgement from an earlier term of this node says nothing about the current
-            // state.
-            let is_of_this_term = entry
-                .version()
-                .is_some_and(|newest| newest.term == version.term);
-            if entry.keeper(&self.me) != Some(from) || !is_of_this_term {
-                continue;
-            }
-            let newest = self.replicas.acknowledged.entry(key).or_default();
-            *newest = version.max(*newest);
-            if entry.version() == Some(version) {
-                self.replicas.changed.remove(&key);
-            }
-        }
-    }
-
-    pub(super) fn handle_copies(
-        &mut self,
-        now: Instant,
-        from: &NodeName,
-        batch: u64,
-        copies: Vec<(Key, StateCopy)>,
-    ) {
-        let mut are_all_kept = true;
-        for (key, copy) in copies {
-            let term = copy.version.term;
-            let acts = self.entries.get(&key).is_some_and(|entry| entry.acts());
-            // If two members act on one key, this copy is ignored. The reminder to the owner
-            // resolves the conflict after one of them has stopped.
-            if !acts && self.has_room_for(key) {
-                let held = Held {
-                    copy,
-                    source: Source::Replica { heard: Some(now) },
-                };
-                self.keep_if_newer(now, key, held);
-            }
-            let kept = self
-                .entries
-                .get(&key)
-                .and_then(|entry| entry.copy.as_ref())
-                .map(|held| &held.copy);
-            let is_kept = !acts && kept.is_some_and(|kept| kept.version.term == term);
-            are_all_kept &= is_kept;
-            if let Some(newer) = kept
-                .filter(|kept| !acts && kept.version.term > term)
-                .cloned()
+            // An acknowledgement from an earlier term of this node says nothing about the current state.
+            if let Some(entry) = entries.get(&key)
+                && let Some(current) = entry.version()
+                && current.term == version.term
+                && entry.seats.keeper(me) == Some(from)
             {
-                // The sender acts on an old state, and a newer one exists. The answer makes it
-                // continue from the newer one.
-                self.outbox.answer(from, key, AnswerKind::Idle, Some(newer));
+                let newest = self.acknowledged.entry(key).or_default();
+                *newest = version.max(*newest);
+                if current == version {
+                    self.changed.remove(&key);
+                }
             }
-        }
-        // IMPORTANT: the sender relies on this acknowledgement. Without it, the states of the batch
-        // are sent again.
-        if are_all_kept {
-            self.outbox.message(from, Message::Replicated { batch });
         }
     }
 }

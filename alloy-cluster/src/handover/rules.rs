@@ -4,18 +4,11 @@
 //!
 //! Members of version 1 (`versions.rs`) neither send nor receive this hash.
 
-use std::collections::BTreeMap;
-
 use twox_hash::XxHash3_64;
 
-use super::machine::Handover;
 use super::types::{HandoverOptions, Trust};
-use super::wire::Message;
-use crate::members::event::ClusterEvent;
-use crate::{Key, Member, Node, NodeName, PeerProblem, Phase, ProblemKind, Rank, Sharder, View};
+use crate::{Key, Member, Node, Phase, Rank, Sharder, View};
 
-/// The version of the protocol from which on members send their rules.
-const SINCE_VERSION: u8 = 2;
 /// Number of keys and members for which the ranks of a sharder are compared. Two different sharders
 /// agree on all of them with a probability of less than 10^-50.
 const KEYS: Key = 64;
@@ -109,61 +102,6 @@ fn hash_of_options(options: &HandoverOptions) -> u64 {
         }
     }
     XxHash3_64::oneshot(&bytes)
-}
-
-/// The members whose rules differ from those of this node.
-#[derive(Default)]
-pub(super) struct OtherRules {
-    by_name: BTreeMap<NodeName, Rules>,
-}
-
-impl OtherRules {
-    /// Forgets the members that are no longer in the view, and those that restarted.
-    pub(super) fn retain(&mut self, stays: impl Fn(&NodeName) -> bool) {
-        self.by_name.retain(|name, _| stays(name));
-    }
-}
-
-impl Handover {
-    /// Returns the message with this node's rules, if the member understands it.
-    pub(super) fn rules_for(&self, name: &NodeName) -> Option<Message> {
-        self.view
-            .understands(name, SINCE_VERSION)
-            .then_some(Message::Rules(self.rules))
-    }
-
-    pub(super) fn handle_rules(&mut self, from: &NodeName, theirs: Rules) {
-        if theirs == self.rules {
-            self.other_rules.by_name.remove(from);
-        } else if self.other_rules.by_name.insert(from.clone(), theirs) != Some(theirs)
-            && let Some(problem) = self.problem_with(from, theirs)
-        {
-            self.reports.push_back(ClusterEvent::Problem(problem));
-            // The other member may have nothing to claim from this one.
-            self.outbox.message(from, Message::Rules(self.rules));
-        }
-    }
-
-    /// Returns the members that distribute the keys by another sharder or with other options than this node. Then some
-    /// keys have no owner, and others have two.
-    pub fn problems(&self) -> Vec<PeerProblem> {
-        let others = self.other_rules.by_name.iter();
-        others
-            .filter_map(|(name, theirs)| self.problem_with(name, *theirs))
-            .collect()
-    }
-
-    fn problem_with(&self, name: &NodeName, theirs: Rules) -> Option<PeerProblem> {
-        let kind = match theirs.sharder == self.rules.sharder {
-            true => ProblemKind::OtherOptions,
-            false => ProblemKind::OtherSharder,
-        };
-        Some(PeerProblem {
-            name: Some(name.clone()),
-            address: self.view.address(name)?,
-            kind,
-        })
-    }
 }
 
 #[cfg(test)]

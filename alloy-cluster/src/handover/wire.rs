@@ -25,7 +25,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::ability::Ability;
-use super::pins::{PINS_MAX, Terms};
+use super::overrides::{PINS_MAX, Terms};
 use super::rules::Rules;
 use super::types::{STATE_BYTES_MAX, Version};
 use crate::wire::codec::{

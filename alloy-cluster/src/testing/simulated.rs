@@ -13,6 +13,8 @@ use crate::{Balancer, ClusterEvent, Handover, NodeName, Phase, Swim};
 
 /// Longest delay of packets and messages that arrive late.
 const LATE_MAX: Duration = Duration::from_secs(2);
+/// Largest number of keys for which the invariants of a handover are checked after each input.
+const CHECKED_KEYS_MAX: usize = 64;
 
 pub(super) struct Simulated {
     pub(super) swim: Swim,
@@ -228,6 +230,9 @@ impl Network {
             .or_else(|| node.handover.poll_report())
         {
             node.events.push(event);
+        }
+        if node.handover.stats(local).keys <= CHECKED_KEYS_MAX {
+            node.handover.check_invariants();
         }
         let address = node.address;
         while let Some((to, bytes)) = self

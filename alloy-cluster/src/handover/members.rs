@@ -1,0 +1,166 @@
+//! [`Members`]: the membership as a handover sees it: the view, the interruptions of this node, and the members whose
+//! rules differ.
+//!
+//! A node that was stalled or cut off asks before it acts, because the other members may have taken over its keys.
+//! It stops its keys, waits until its view has recovered, and claims them from all members.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::outbox::Outbox;
+use super::rules::Rules;
+use super::wire::Message;
+use crate::members::lease::VIEW_RECOVERY;
+use crate::{ClusterEvent, NodeName, PeerProblem, Phase, ProblemKind, View};
+
+/// The version of the protocol from which on members send their rules.
+const RULES_VERSION: u8 = 2;
+
+pub(super) struct Members {
+    me: NodeName,
+    view: Arc<View>,
+    rules: Rules,
+    other_rules: BTreeMap<NodeName, Rules>,
+    reports: VecDeque<ClusterEvent>,
+    interrupted_at: Option<Instant>,
+    /// The time until which this node claims no keys after an interruption.
+    recovered_at: Option<Instant>,
+}
+
+/// The difference between two views.
+pub(super) struct ViewChange {
+    pub(super) before: Arc<View>,
+    pub(super) restarted: BTreeSet<NodeName>,
+    pub(super) is_interrupted: bool,
+}
+
+impl Members {
+    pub(super) fn new(me: NodeName, rules: Rules) -> Self {
+        Members {
+            me,
+            view: Arc::new(View::new(0, Vec::new())),
+            rules,
+            other_rules: BTreeMap::new(),
+            reports: VecDeque::new(),
+            interrupted_at: None,
+            recovered_at: None,
+        }
+    }
+
+    pub(super) fn me(&self) -> &NodeName {
+        &self.me
+    }
+
+    pub(super) fn view(&self) -> &Arc<View> {
+        &self.view
+    }
+
+    pub(super) fn contains(&self, name: &NodeName) -> bool {
+        self.view.member(name).is_some()
+    }
+
+    pub(super) fn is_other(&self, name: &NodeName) -> bool {
+        *name != self.me && self.contains(name)
+    }
+
+    pub(super) fn others(&self) -> Vec<NodeName> {
+        let names = self.view.members().iter().map(|member| &member.node.name);
+        names.filter(|name| **name != self.me).cloned().collect()
+    }
+
+    /// Returns true if all members that own keys, or have owned some, speak this version of the protocol. The version of
+    /// a joining member may still be unknown.
+    pub(super) fn do_all_understand(&self, version: u8) -> bool {
+        self.view.members().iter().all(|member| {
+            let name = &member.node.name;
+            *name == self.me
+                || member.phase == Phase::Joining
+                || self.view.understands(name, version)
+        })
+    }
+
+    /// Replaces the view. Returns `None` if the new one has no consequences.
+    pub(super) fn set_view(&mut self, now: Instant, view: &Arc<View>) -> Option<ViewChange> {
+        let before = std::mem::replace(&mut self.view, view.clone());
+        let is_interrupted = view.interruptions > before.interruptions;
+        if is_interrupted {
+            self.interrupted_at = Some(now);
+            self.recovered_at = Some(now + VIEW_RECOVERY);
+        } else if view.digest() == before.digest() {
+            return None;
+        }
+        let mut restarted = BTreeSet::new();
+        for old in before.members() {
+            if let Some(new) = view.member(&old.node.name)
+                && new.node.incarnation != old.node.incarnation
+            {
+                restarted.insert(old.node.name.clone());
+            }
+        }
+        self.other_rules
+            .retain(|name, _| view.member(name).is_some() && !restarted.contains(name));
+        Some(ViewChange {
+            before,
+            restarted,
+            is_interrupted,
+        })
+    }
+
+    pub(super) fn was_interrupted_within(&self, now: Instant, time: Duration) -> bool {
+        self.interrupted_at.is_some_and(|at| now < at + time)
+    }
+
+    /// Returns the end of the wait after an interruption, while that wait lasts.
+    pub(super) fn recovered_at(&self) -> Option<Instant> {
+        self.recovered_at
+    }
+
+    /// Returns true once when the view has had time to recover from an interruption.
+    #[must_use]
+    pub(super) fn end_recovery(&mut self, now: Instant) -> bool {
+        self.recovered_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Returns the message with this node's rules, if the member understands it.
+    pub(super) fn rules_for(&self, name: &NodeName) -> Option<Message> {
+        self.view
+            .understands(name, RULES_VERSION)
+            .then_some(Message::Rules(self.rules))
+    }
+
+    pub(super) fn handle_rules(&mut self, from: &NodeName, theirs: Rules, outbox: &mut Outbox) {
+        if theirs == self.rules {
+            self.other_rules.remove(from);
+        } else if self.other_rules.insert(from.clone(), theirs) != Some(theirs)
+            && let Some(problem) = self.problem_with(from, theirs)
+        {
+            self.reports.push_back(ClusterEvent::Problem(problem));
+            // The other member may have nothing to claim from this one.
+            outbox.message(from, Message::Rules(self.rules));
+        }
+    }
+
+    pub(super) fn poll_report(&mut self) -> Option<ClusterEvent> {
+        self.reports.pop_front()
+    }
+
+    pub(super) fn problems(&self) -> Vec<PeerProblem> {
+        self.other_rules
+            .iter()
+            .filter_map(|(name, theirs)| self.problem_with(name, *theirs))
+            .collect()
+    }
+
+    fn problem_with(&self, name: &NodeName, theirs: Rules) -> Option<PeerProblem> {
+        let kind = match theirs.sharder == self.rules.sharder {
+            true => ProblemKind::OtherOptions,
+            false => ProblemKind::OtherSharder,
+        };
+        Some(PeerProblem {
+            name: Some(name.clone()),
+            address: self.view.address(name)?,
+            kind,
+        })
+    }
+}

@@ -1,0 +1,154 @@
+//! [`Overrides`]: the table of the reasons for which a key does not follow the order of the sharder.
+//!
+//! | reason, the strongest first | effect |
+//! | --- | --- |
+//! | [`Loan`] | the borrower is the owner, and the lender its successor |
+//! | [`Obstacle`] | a member that is retired, does not know the key or cannot work ranks last |
+//! | zone | the members in the key's zone rank before the others |
+//! | pin | the member that has taken the key to balance the load ranks first |
+//!
+//! Members that disagree on the zone of a key would leave it to each other, or both work on it. So zones count only while
+//! all members have the same ones. Obstacles concern members, and come from their summaries (`key_sets.rs`).
+//!
+//! Each member decides on its own pins only, and sends all of them whenever they change. They end with its active life.
+//! The pin with the higher term counts if a key has two, and the other member removes its own. A lost message is repeated
+//! with a claim, in answer to one, and when a summary shows that a member has other pins.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::ability::Ability;
+use super::key_sets::hash;
+use super::loans::Loan;
+use crate::{Key, NodeName, View};
+
+/// Largest number of keys that one member pins in one group. They take 197 kB in a message.
+pub(super) const PINS_MAX: usize = 16_384;
+
+/// The pinned keys of one member, with their terms.
+pub(super) type Terms = BTreeMap<Key, u32>;
+
+/// The reason to skip a member, from the weakest to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Obstacle {
+    Unable,
+    UnknownKey,
+    Retired,
+}
+
+impl Obstacle {
+    pub(super) fn of(ability: Ability) -> Option<Obstacle> {
+        match ability {
+            Ability::Able | Ability::Failing => None,
+            Ability::Unable => Some(Obstacle::Unable),
+            Ability::Retired => Some(Obstacle::Retired),
+        }
+    }
+}
+
+/// The overrides of one key.
+#[derive(Default, PartialEq)]
+pub(super) struct Row {
+    pub(super) zone: Option<Arc<str>>,
+    /// The terms of the pins, with their members.
+    pub(super) pins: Vec<(u32, NodeName)>,
+    pub(super) loan: Option<Box<Loan>>,
+}
+
+#[derive(Default)]
+pub(super) struct Overrides {
+    /// Keys without an override have no row.
+    rows: BTreeMap<Key, Row>,
+    /// The pins in the rows, by member.
+    terms: BTreeMap<NodeName, Terms>,
+}
+
+impl Overrides {
+    pub(super) fn rows(&self) -> impl Iterator<Item = (Key, &Row)> {
+        self.rows.iter().map(|(key, row)| (*key, row))
+    }
+
+    pub(super) fn keys_with(&self, test: impl Fn(&Row) -> bool) -> Vec<Key> {
+        self.rows()
+            .filter(|(_, row)| test(row))
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    pub(super) fn zone(&self, key: Key) -> Option<&Arc<str>> {
+        self.rows.get(&key)?.zone.as_ref()
+    }
+
+    pub(super) fn loan(&self, key: Key) -> Option<&Loan> {
+        self.rows.get(&key)?.loan.as_deref()
+    }
+
+    /// Returns the pin that counts for a key in a view.
+    pub(super) fn pin(&self, key: Key, view: &View) -> Option<&(u32, NodeName)> {
+        self.pins(key)
+            .iter()
+            .filter(|(_, name)| view.member(name).is_some())
+            .max()
+    }
+
+    pub(super) fn pins(&self, key: Key) -> &[(u32, NodeName)] {
+        self.rows.get(&key).map_or(&[], |row| &row.pins)
+    }
+
+    pub(super) fn pinning_members(&self) -> Vec<NodeName> {
+        self.terms.keys().cloned().collect()
+    }
+
+    pub(super) fn terms(&self, name: &NodeName) -> &Terms {
+        static NONE: Terms = Terms::new();
+        self.terms.get(name).unwrap_or(&NONE)
+    }
+
+    /// Returns the digest of a member's pins; 0 if it has none.
+    pub(super) fn pins_digest(&self, name: &NodeName) -> u64 {
+        self.terms(name).iter().fold(0, |sum, (key, term)| {
+            hash(hash(*key) ^ u64::from(*term)).wrapping_add(sum)
+        })
+    }
+
+    pub(super) fn set_loan(&mut self, key: Key, loan: Option<Loan>) {
+        self.edit(key, |row| row.loan = loan.map(Box::new));
+    }
+
+    /// Replaces all zones. Returns the keys that had another zone, and then those that have another one.
+    pub(super) fn set_zones(&mut self, zones: BTreeMap<Key, Arc<str>>) -> Vec<Key> {
+        let before = self.keys_with(|row| row.zone.is_some());
+        let mut changed: Vec<Key> = before.into_iter().chain(zones.keys().copied()).collect();
+        changed.retain(|key| self.zone(*key) != zones.get(key));
+        for key in &changed {
+            self.edit(*key, |row| row.zone = zones.get(key).cloned());
+        }
+        changed
+    }
+
+    /// Replaces the pins of a member. Returns the keys whose pins have changed.
+    pub(super) fn set_pins(&mut self, name: &NodeName, terms: Terms) -> Vec<Key> {
+        let before = self.terms.remove(name).unwrap_or_default();
+        let mut changed: BTreeSet<Key> = before.keys().chain(terms.keys()).copied().collect();
+        changed.retain(|key| before.get(key) != terms.get(key));
+        for key in &changed {
+            self.edit(*key, |row| {
+                row.pins.retain(|(_, other)| other != name);
+                row.pins
+                    .extend(terms.get(key).map(|term| (*term, name.clone())));
+            });
+        }
+        if !terms.is_empty() {
+            self.terms.insert(name.clone(), terms);
+        }
+        changed.into_iter().collect()
+    }
+
+    fn edit(&mut self, key: Key, change: impl FnOnce(&mut Row)) {
+        let row = self.rows.entry(key).or_default();
+        change(row);
+        if *row == Row::default() {
+            self.rows.remove(&key);
+        }
+    }
+}

@@ -1,0 +1,536 @@
+//! [`Table`]: one versioned state for each key, with this node's role for it. Other files can read an entry, but only the
+//! table changes one, so its counters, indexes, replicas and events follow every change.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::entry::{Claim, Entry, Held, Role, Source};
+use super::outbox::Outbox;
+use super::placement::{Moved, Placer, Seats};
+use super::replicas::Replicas;
+use super::saved::History;
+use super::types::{Event, HandoverOptions, HandoverStats, Origin, STATE_BYTES_MAX, Version};
+use super::wire::{AnswerKind, StateCopy};
+use crate::{Key, NodeName};
+
+/// The number of events for which the queue keeps memory when it is empty.
+const EVENTS_KEPT: usize = 64;
+/// Interval at which the states of unused keys are checked for removal.
+const FORGET_TICK: Duration = Duration::from_secs(30);
+
+/// The values are boxed: a map is half empty, and there are tens of thousands of large entries.
+pub(super) type Entries = BTreeMap<Key, Box<Entry>>;
+
+/// The answer to the question whether all members that could know a state have answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Knowledge {
+    Certain,
+    Uncertain,
+}
+
+pub(super) struct Table {
+    me: NodeName,
+    entries: Entries,
+    claiming: BTreeSet<Key>,
+    misplaced: BTreeSet<Key>,
+    /// The number of entries whose keys are not in the set.
+    unknown: usize,
+    forget_at: Option<Instant>,
+    /// The keys whose states the caller has not saved yet. `None` if it saves none.
+    unsaved: Option<BTreeSet<Key>>,
+    replicas: Replicas,
+    events: VecDeque<Event>,
+    stats: HandoverStats,
+    prefers_handed_states: bool,
+}
+
+impl Table {
+    pub(super) fn new(me: NodeName, options: &HandoverOptions) -> Self {
+        Table {
+            me,
+            entries: Entries::new(),
+            claiming: BTreeSet::new(),
+            misplaced: BTreeSet::new(),
+            unknown: 0,
+            forget_at: None,
+            unsaved: None,
+            replicas: Replicas::new(options.replicate_interval),
+            events: VecDeque::new(),
+            stats: HandoverStats::default(),
+            prefers_handed_states: false,
+        }
+    }
+
+    pub(super) fn get(&self, key: Key) -> Option<&Entry> {
+        self.entries.get(&key).map(|entry| &**entry)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Key, &Entry)> {
+        self.entries.iter().map(|(key, entry)| (*key, &**entry))
+    }
+
+    pub(super) fn keys_with(&self, test: impl Fn(&Entry) -> bool) -> Vec<Key> {
+        self.iter()
+            .filter(|(_, entry)| test(entry))
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    pub(super) fn wanted(&self) -> impl Iterator<Item = Key> {
+        self.iter()
+            .filter(|(_, entry)| entry.wanted)
+            .map(|(key, _)| key)
+    }
+
+    /// Returns true between the start of the key and the confirmation of its stop.
+    pub(super) fn acts(&self, key: Key) -> bool {
+        self.get(key).is_some_and(Entry::acts)
+    }
+
+    pub(super) fn copy(&self, key: Key) -> Option<&StateCopy> {
+        Some(&self.get(key)?.copy.as_ref()?.copy)
+    }
+
+    /// Returns true if this node acts on the key and was not asked to stop.
+    pub(super) fn is_running(&self, key: Key) -> bool {
+        self.get(key)
+            .is_some_and(|entry| matches!(entry.role, Role::Acting))
+    }
+
+    pub(super) fn is_idle(&self, key: Key) -> bool {
+        self.get(key).is_some_and(Entry::is_idle)
+    }
+
+    /// Returns true if the key belongs to the member, and this node does nothing for it.
+    pub(super) fn is_idle_for(&self, owner: &NodeName, key: Key) -> bool {
+        self.get(key)
+            .is_some_and(|entry| entry.is_idle() && entry.belongs_to(owner))
+    }
+
+    pub(super) fn owner(&self, key: Key) -> Option<&NodeName> {
+        self.get(key)?.owner()
+    }
+
+    pub(super) fn claiming(&self) -> &BTreeSet<Key> {
+        &self.claiming
+    }
+
+    pub(super) fn misplaced(&self) -> &BTreeSet<Key> {
+        &self.misplaced
+    }
+
+    pub(super) fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    pub(super) fn has_room_for(&self, key: Key, unknown_max: usize) -> bool {
+        self.entries.contains_key(&key) || self.unknown < unknown_max
+    }
+
+    pub(super) fn stats(&self) -> HandoverStats {
+        HandoverStats {
+            keys: self.entries.len(),
+            claiming: self.claiming.len(),
+            misplaced: self.misplaced.len(),
+            ..self.stats
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.forget_at
+            .into_iter()
+            .chain(self.replicas.deadline())
+            .min()
+    }
+
+    pub(super) fn poll_event(&mut self) -> Option<Event> {
+        let event = self.events.pop_front();
+        if self.events.is_empty() {
+            // All keys start at once, and then hardly any for a long time.
+            self.events.shrink_to(EVENTS_KEPT);
+        }
+        event
+    }
+
+    pub(super) fn poll_unsaved(&mut self) -> Option<Key> {
+        self.unsaved.as_mut()?.pop_first()
+    }
+
+    pub(super) fn collect_unsaved(&mut self) {
+        self.unsaved = Some(BTreeSet::new());
+    }
+
+    pub(super) fn prefer_handed_states(&mut self) {
+        self.prefers_handed_states = true;
+    }
+
+    /// Replaces the set of keys. Returns the removed keys, and then the added ones.
+    pub(super) fn set_keys(&mut self, now: Instant, keys: &BTreeSet<Key>) -> Moved {
+        let mut changed = Vec::new();
+        for (key, entry) in &mut self.entries {
+            if entry.wanted && !keys.contains(key) {
+                entry.wanted = false;
+                self.unknown += 1;
+                changed.push(*key);
+            }
+        }
+        for key in keys {
+            let entry = self.insert(now, *key);
+            if !entry.wanted {
+                entry.wanted = true;
+                entry.wanted_at = now;
+                self.unknown -= 1;
+                changed.push(*key);
+            }
+        }
+        self.schedule_forgetting(now);
+        Moved::keys(changed)
+    }
+
+    /// Stores the owner and the successor, and returns the previous ones. A new keeper gets the state of an acting key.
+    pub(super) fn set_seats(&mut self, now: Instant, key: Key, seats: Seats) -> Seats {
+        let entry = known(&mut self.entries, key);
+        let before = std::mem::replace(&mut entry.seats, seats);
+        if matches!(entry.role, Role::Acting)
+            && entry.seats.keeper(&self.me) != before.keeper(&self.me)
+        {
+            self.replicas.restart(now, key);
+        }
+        before
+    }
+
+    pub(super) fn set_misplaced(&mut self, key: Key, since: Option<Instant>) {
+        let entry = known(&mut self.entries, key);
+        if since.is_some() {
+            entry.misplaced_since = entry.misplaced_since.or(since);
+            self.misplaced.insert(key);
+        } else {
+            entry.misplaced_since = None;
+            self.misplaced.remove(&key);
+        }
+    }
+
+    /// Notes a claim that has to wait: for the stop if the key is the claimant's, and otherwise for a new view.
+    pub(super) fn note_claim(&mut self, key: Key, from: &NodeName) {
+        let entry = known(&mut self.entries, key);
+        let is_theirs = entry.is_due_to(from);
+        match &mut entry.role {
+            Role::Stopping { claimants } if is_theirs => {
+                if !claimants.contains(from) {
+                    claimants.push(from.clone());
+                }
+            }
+            _ => entry.wanted_by = Some(Box::new(from.clone())),
+        }
+    }
+
+    pub(super) fn take_early_claim(&mut self, key: Key) -> Option<NodeName> {
+        Some(*self.entries.get_mut(&key)?.wanted_by.take()?)
+    }
+
+    pub(super) fn claim_mut(&mut self, key: Key) -> Option<&mut Claim> {
+        match &mut self.entries.get_mut(&key)?.role {
+            Role::Claiming(claim) => Some(claim),
+            _ => None,
+        }
+    }
+
+    /// Notes that a member is gone that may have a state of the key.
+    pub(super) fn note_lost_state(&mut self, key: Key) {
+        known(&mut self.entries, key).may_lack_state = true;
+    }
+
+    /// Notes an interruption. The answers to a claim are outdated, and another member may act on a started key.
+    pub(super) fn doubt(&mut self, now: Instant, key: Key) {
+        let entry = known(&mut self.entries, key);
+        if entry.acts() {
+            entry.is_in_doubt = true;
+        } else {
+            self.give_up(now, key);
+        }
+    }
+
+    /// Begins or replaces the claim of a key. An attachment that has arrived stays.
+    pub(super) fn claim(&mut self, now: Instant, key: Key, mut claim: Claim) {
+        claim.attachment = self.claim_mut(key).and_then(|old| old.attachment.take());
+        self.set_role(now, key, Role::Claiming(Box::new(claim)));
+    }
+
+    /// Ends a claim without starting the key.
+    pub(super) fn give_up(&mut self, now: Instant, key: Key) {
+        self.set_role(now, key, Role::Idle);
+    }
+
+    /// Starts a key with the newest known state, in a new term.
+    pub(super) fn start(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
+        let attachment = self
+            .claim_mut(key)
+            .and_then(|claim| claim.attachment.take());
+        let entry = known(&mut self.entries, key);
+        let may_lack_state = std::mem::take(&mut entry.may_lack_state);
+        let mut term = u64::from(knowledge == Knowledge::Certain && !may_lack_state);
+        let mut origin = Origin::Fresh;
+        let mut state = None;
+        if let Some(held) = entry.copy.take() {
+            term = held.copy.version.term + 1;
+            origin = held.origin(&self.me);
+            state = held.copy.state;
+        }
+        entry.copy = Some(Held::own(
+            &self.me,
+            Version { term, sequence: 0 },
+            state.clone(),
+        ));
+        match &origin {
+            Origin::Fresh => self.stats.started_fresh += 1,
+            Origin::Replica { .. } => self.stats.started_replica += 1,
+            Origin::Restored => self.stats.started_restored += 1,
+            Origin::Handed { from } => {
+                self.stats.started_handed += 1;
+                if let Some((sender, rest)) = attachment
+                    && sender == *from
+                {
+                    state = state.map(|state| [state, rest].concat().into());
+                }
+            }
+        }
+        self.set_role(now, key, Role::Acting);
+        self.note_unsaved(key);
+        self.events.push_back(Event::Start { key, state, origin });
+        self.replicas.restart(now, key);
+    }
+
+    pub(super) fn stop(&mut self, now: Instant, key: Key, claimant: Option<NodeName>) {
+        let claimants = claimant.into_iter().collect();
+        self.set_role(now, key, Role::Stopping { claimants });
+        self.events.push_back(Event::Stop { key });
+    }
+
+    /// Completes the stop of a key with its last state, or with a newer one from another member.
+    pub(super) fn end_stop(
+        &mut self,
+        now: Instant,
+        key: Key,
+        state: Option<Bytes>,
+        history: History,
+    ) {
+        let entry = known(&mut self.entries, key);
+        if let Some(state) = state {
+            entry.write(&self.me, state);
+        }
+        if let Some(incoming) = entry.incoming.take()
+            && entry.is_outranked_by(&incoming, history)
+        {
+            entry.copy = Some(*incoming);
+        }
+        entry.is_in_doubt = false;
+        self.note_unsaved(key);
+        self.set_role(now, key, Role::Idle);
+    }
+
+    /// Returns false, and counts that, if the state is too long.
+    pub(super) fn admits(&mut self, state: &Bytes) -> bool {
+        let fits = state.len() <= STATE_BYTES_MAX;
+        self.stats.states_refused += u64::from(!fits);
+        fits
+    }
+
+    pub(super) fn update(&mut self, now: Instant, key: Key, state: Bytes) {
+        if self.admits(&state)
+            && let Some(entry) = self.entries.get_mut(&key)
+            && entry.acts()
+        {
+            entry.write(&self.me, state);
+            self.note_unsaved(key);
+            self.replicas.mark_changed(now, key);
+        }
+    }
+
+    pub(super) fn forget_state(&mut self, key: Key) {
+        if let Some(entry) = self.entries.get_mut(&key)
+            && !entry.acts()
+        {
+            entry.copy = None;
+        }
+    }
+
+    /// Stores a state from another source if it is newer than the known one.
+    pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held, history: History) {
+        let entry = self.insert(now, key);
+        if entry.is_outranked_by(&held, history) {
+            entry.copy = Some(held);
+            self.note_unsaved(key);
+        }
+        self.schedule_forgetting(now);
+    }
+
+    /// Takes the state in a member's answer. If it is newer than the one with which this node acts, the key stops and
+    /// continues from it.
+    pub(super) fn accept(
+        &mut self,
+        now: Instant,
+        from: &NodeName,
+        key: Key,
+        kind: AnswerKind,
+        mut copy: StateCopy,
+        history: History,
+    ) {
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        let ends_claim = kind == AnswerKind::Stopped && matches!(entry.role, Role::Claiming(_));
+        if ends_claim
+            && self.prefers_handed_states
+            && copy.state.is_some()
+            && let Some(known) = entry.copy.take()
+        {
+            // The next term has to be higher than that of every known copy.
+            copy.version = copy.version.max(known.copy.version);
+        }
+        let source = match kind {
+            AnswerKind::Saved => Source::Saved,
+            AnswerKind::Idle | AnswerKind::Stopped if copy.writer == *from => Source::Writer,
+            _ => Source::Replica { heard: None },
+        };
+        if source == Source::Writer
+            && let Some(known) = &mut entry.copy
+            && known.copy == copy
+            && matches!(known.source, Source::Replica { .. })
+        {
+            // The copy that this node already has turns out to be the final state of its writer.
+            known.source = source;
+        }
+        let version = copy.version;
+        let held = Held { copy, source };
+        if !entry.acts() {
+            return self.keep_if_newer(now, key, held, history);
+        }
+        if !entry.is_outranked_by(&held, history) {
+            return;
+        }
+        if self.prefers_handed_states {
+            // This node's state stays, and only has to outrank the other one.
+            if let Some(own) = &mut entry.copy {
+                own.copy.version = Version {
+                    term: version.term + 1,
+                    sequence: 0,
+                };
+            }
+            self.stats.conflicts += 1;
+            self.replicas.restart(now, key);
+        } else if matches!(entry.role, Role::Acting) {
+            entry.incoming = Some(Box::new(held));
+            self.stats.conflicts += 1;
+            self.stop(now, key, None);
+        } else if entry
+            .incoming
+            .as_ref()
+            .is_none_or(|known| version > known.copy.version)
+        {
+            entry.incoming = Some(Box::new(held));
+        }
+    }
+
+    /// Sends states again after a change of the view. Second copies may belong to other members now, and a keeper that
+    /// restarted has lost its copies.
+    pub(super) fn renew_copies(&mut self, now: Instant, restarted: &BTreeSet<NodeName>) {
+        if self.unsaved.is_none() && restarted.is_empty() {
+            return;
+        }
+        for (key, entry) in &self.entries {
+            if entry
+                .seats
+                .keeper(&self.me)
+                .is_some_and(|name| restarted.contains(name))
+            {
+                self.replicas.restart(now, *key);
+            } else if self.unsaved.is_some() && entry.acts() {
+                self.replicas.mark_changed(now, *key);
+            }
+        }
+    }
+
+    pub(super) fn replicate(&mut self, now: Instant, placer: &Placer, outbox: &mut Outbox) {
+        let second_copies = self.unsaved.is_some().then_some(placer);
+        self.replicas
+            .flush(now, &self.me, &self.entries, second_copies, outbox);
+    }
+
+    pub(super) fn handle_replicated(&mut self, from: &NodeName, batch: u64) {
+        self.replicas
+            .acknowledge(from, batch, &self.me, &self.entries);
+    }
+
+    /// Removes the entries that left the set long ago, if it is time. Returns false if it is not.
+    pub(super) fn forget(&mut self, now: Instant, after: Duration) -> bool {
+        if self.forget_at.take_if(|at| *at <= now).is_none() {
+            return false;
+        }
+        self.entries.retain(|key, entry| {
+            let stays = entry.wanted || !entry.is_idle() || now < entry.since + after;
+            if !stays {
+                self.replicas.forget_key(*key);
+                self.unknown -= 1;
+            }
+            stays
+        });
+        self.schedule_forgetting(now);
+        true
+    }
+
+    fn schedule_forgetting(&mut self, now: Instant) {
+        if self.unknown > 0 {
+            self.forget_at.get_or_insert(now + FORGET_TICK);
+        }
+    }
+
+    fn insert(&mut self, now: Instant, key: Key) -> &mut Entry {
+        self.entries.entry(key).or_insert_with(|| {
+            self.unknown += 1;
+            Box::new(Entry::new(now))
+        })
+    }
+
+    fn note_unsaved(&mut self, key: Key) {
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.insert(key);
+        }
+    }
+
+    /// Changes the role of a key. All changes go through this function, which also updates the counters and
+    /// indexes.
+    fn set_role(&mut self, now: Instant, key: Key, role: Role) {
+        let entry = known(&mut self.entries, key);
+        match entry.role {
+            Role::Idle => {}
+            Role::Claiming(_) => {
+                self.claiming.remove(&key);
+            }
+            Role::Acting => self.stats.acting -= 1,
+            Role::Stopping { .. } => self.stats.stopping -= 1,
+        }
+        match role {
+            Role::Idle => {}
+            Role::Claiming(_) => {
+                self.claiming.insert(key);
+            }
+            Role::Acting => self.stats.acting += 1,
+            Role::Stopping { .. } => self.stats.stopping += 1,
+        }
+        entry.role = role;
+        entry.since = now;
+        self.set_misplaced(key, None);
+    }
+
+    /// Returns the number of keys outside the set as counted, and whether their removal has a deadline.
+    #[cfg(feature = "testing")]
+    pub(super) fn unknown(&self) -> (usize, bool) {
+        (self.unknown, self.forget_at.is_some())
+    }
+}
+
+fn known(entries: &mut Entries, key: Key) -> &mut Entry {
+    entries.get_mut(&key).expect("only a known key changes")
+}
