@@ -8,7 +8,8 @@
 //! | `history.rs` | the sources and the receiver |
 //! | `budgets.rs`, `checker.rs` | the items that each fault may cost, and the comparison with a run |
 //!
-//! `PROMISE_SEEDS=100..200` chooses other seeds. With `PROMISE_TRACE=1` each member prints its state every second.
+//! `PROMISE_SEEDS=7,100..200` chooses other seeds. With `PROMISE_TRACE=1`, a failure also prints each member's state for
+//! every second of the shrunk schedule.
 #![allow(clippy::unwrap_used)]
 
 mod budgets;
@@ -26,19 +27,29 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use checker::{Totals, check};
-use history::{Item, SLOT_MS};
+use history::{Item, Ms, SLOT_MS};
 use schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
 use world::{Run, World};
 
 /// The seeds of an ordinary test run.
 const SEEDS: Range<u64> = 0..40;
 
-fn seeds() -> Range<u64> {
+/// The number of failures whose schedules are shrunk. Each takes about twenty runs.
+const SHRUNK_MAX: usize = 8;
+
+fn seeds() -> Vec<u64> {
     let Ok(text) = std::env::var("PROMISE_SEEDS") else {
-        return SEEDS;
+        return SEEDS.collect();
     };
-    let (first, end) = text.split_once("..").expect("PROMISE_SEEDS is FIRST..END");
-    first.parse().unwrap()..end.parse().unwrap()
+    let number = |text: &str| -> u64 { text.parse().expect("PROMISE_SEEDS is like 7,100..200") };
+    let mut seeds = Vec::new();
+    for part in text.split(',') {
+        match part.split_once("..") {
+            Some((first, end)) => seeds.extend(number(first)..number(end)),
+            None => seeds.push(number(part)),
+        }
+    }
+    seeds
 }
 
 fn violations(schedule: &Schedule) -> Vec<String> {
@@ -57,8 +68,11 @@ fn no_fault_costs_more_than_its_budget() {
             continue;
         }
         failed.push(seed);
-        if failed.len() <= 6 {
+        if failed.len() <= SHRUNK_MAX {
             let shrunk = schedule.shrunk(|smaller| !violations(smaller).is_empty());
+            if std::env::var_os("PROMISE_TRACE").is_some() {
+                World::trace(&shrunk);
+            }
             let violations = violations(&shrunk);
             let first = &violations[..violations.len().min(3)];
             println!(
@@ -68,25 +82,37 @@ fn no_fault_costs_more_than_its_budget() {
             );
         }
     }
-    println!("seeds {:?}: {totals}", seeds());
+    println!("{} seeds: {totals}", seeds().len());
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+}
+
+/// Returns a schedule with copies. Each fault has its beginning, its end and its choice of a member.
+fn schedule(seed: u64, members: usize, faults: &[(Kind, Ms, Ms, u64)]) -> Schedule {
+    let fault = |&(kind, at, end, choice): &(Kind, Ms, Ms, u64)| Fault {
+        at,
+        lasts: end - at,
+        kind,
+        choice,
+    };
+    Schedule {
+        seed,
+        members,
+        has_copies: true,
+        faults: faults.iter().map(fault).collect(),
+    }
+}
+
+#[track_caller]
+fn assert_within_budgets(schedule: &Schedule) {
+    assert_eq!(violations(schedule), Vec::<String>::new());
 }
 
 #[test]
 fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
-    let fault = Fault {
-        at: 30_000,
-        lasts: 150_000,
-        kind: Kind::NoEndpoint,
-        choice: 0,
-    };
-    let schedule = Schedule {
-        seed: 0,
-        members: 3,
+    assert_within_budgets(&Schedule {
         has_copies: false,
-        faults: vec![fault],
-    };
-    assert_eq!(violations(&schedule), Vec::<String>::new());
+        ..schedule(0, 3, &[(Kind::NoEndpoint, 30_000, 180_000, 0)])
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@ use alloy_cluster::{
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::history::{History, Item, KEYS, Ms, Process, ROW_MS, Step};
+use crate::history::{History, Item, KEYS, Ms, Process, ROW_MS, Step, TARGETS};
 use crate::world::Machine;
 
 /// The time of day at the beginning of a simulation.
@@ -137,6 +137,18 @@ impl Member {
         self.jobs.keys().copied().collect()
     }
 
+    /// Returns the progress that the handover has of each feed, with its version.
+    pub(crate) fn feeds(&self) -> String {
+        let feed = |key| {
+            let (version, state) = self.handover.state(key)?;
+            Some(format!(
+                "{key}: {} {version:?}",
+                Item::decode(key, &state).number
+            ))
+        };
+        Vec::from_iter((TARGETS..KEYS).filter_map(feed)).join(", ")
+    }
+
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaving_since.is_some()
     }
@@ -181,7 +193,10 @@ impl Member {
         self.follow_view(time);
         match channel {
             Channel::Swim => self.swim.handle_message(now, from, &bytes),
-            Channel::Handover => self.handover.handle_message(now, from, &bytes),
+            Channel::Handover => {
+                self.handover.handle_message(now, from, &bytes);
+                self.handover.check_invariants();
+            }
             Channel::Delivery => self
                 .outbox
                 .dispatcher_mut()
@@ -231,7 +246,10 @@ impl Member {
         let dispatcher = self.outbox.dispatcher_mut();
         dispatcher.set_contact(now, &self.swim.lease(), true);
         dispatcher.set_wall_clock(now, wall_ms);
-        self.handover.handle_timeout(now);
+        if self.handover.poll_deadline().is_some_and(|at| at <= now) {
+            self.handover.handle_timeout(now);
+            self.handover.check_invariants();
+        }
         self.follow_handover(time);
         self.read_sources(time, sources_end, history);
         if time.ms
@@ -260,6 +278,7 @@ impl Member {
         let view = self.swim.view();
         if self.view_epoch.replace(view.epoch()) != Some(view.epoch()) {
             self.handover.set_view(time.now(), view.clone());
+            self.handover.check_invariants();
             self.outbox
                 .dispatcher_mut()
                 .set_view(time.now(), view.clone());
@@ -288,6 +307,7 @@ impl Member {
                 KeyEvent::Progress(key, progress) => self.handover.update_state(now, key, progress),
                 KeyEvent::Stopped(key) => self.handover.handle_stopped(now, key, None),
             }
+            self.handover.check_invariants();
         }
         if time.ms >= self.next_probe {
             self.next_probe = time.ms + 1000;
@@ -295,6 +315,7 @@ impl Member {
                 true => self.handover.report_failure(now),
                 false => self.handover.report_success(now),
             }
+            self.handover.check_invariants();
         }
     }
 

@@ -99,11 +99,25 @@ pub(crate) struct World {
     sequence: u64,
     processes: usize,
     options: DeliveryOptions,
-    is_traced: bool,
 }
 
 impl World {
     pub(crate) fn simulate(schedule: &Schedule) -> Run {
+        let mut world = World::new(schedule);
+        world.run_until(END);
+        world.finish()
+    }
+
+    /// Simulates a schedule, and prints the state of each member every second.
+    pub(crate) fn trace(schedule: &Schedule) {
+        let mut world = World::new(schedule);
+        for end in (0..END).step_by(1000) {
+            world.run_until(end);
+            world.print_members(end);
+        }
+    }
+
+    fn new(schedule: &Schedule) -> World {
         let mut options = DeliveryOptions::default();
         options.copies = schedule.has_copies;
         let mut world = World {
@@ -120,7 +134,6 @@ impl World {
             sequence: 0,
             processes: 0,
             options,
-            is_traced: std::env::var_os("PROMISE_TRACE").is_some(),
         };
         for _ in 0..schedule.members {
             let host = world.add_machine(None);
@@ -130,16 +143,17 @@ impl World {
         for fault in &schedule.faults {
             world.after(fault.at, Event::Begin(*fault));
         }
-        while let Some(((at, _), event)) = world.events.pop_first()
-            && at < END
+        world
+    }
+
+    fn run_until(&mut self, end: Ms) {
+        while let Some(next) = self.events.first_entry()
+            && next.key().0 < end
         {
-            if world.is_traced && at / 1000 > world.time.ms / 1000 {
-                world.trace();
-            }
-            world.time.ms = at;
-            world.handle(event);
+            let ((at, _), event) = next.remove_entry();
+            self.time.ms = at;
+            self.handle(event);
         }
-        world.finish()
     }
 
     /// Adds a machine with a new name and an empty disk. It can take the address of another one.
@@ -375,7 +389,7 @@ impl World {
         self.after(if is_slow { SLOW_ANSWER_MS } else { 5 }, answer);
     }
 
-    fn trace(&self) {
+    fn print_members(&self, at: Ms) {
         for member in self
             .machines
             .iter()
@@ -383,12 +397,12 @@ impl World {
         {
             let dispatcher = member.outbox.dispatcher();
             println!(
-                "{} {} (process {}): sees {}, keys {:?}, {dispatcher:?}, {:?}",
-                self.time.ms,
+                "{at} {} (process {}): sees {}, keys {:?}, feeds [{}], {dispatcher:?}, {:?}",
                 member.node.name,
                 member.process,
                 member.swim.view().members().len(),
                 member.keys(),
+                member.feeds(),
                 dispatcher.status()
             );
         }
