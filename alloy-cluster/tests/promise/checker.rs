@@ -85,14 +85,17 @@ impl Checker {
         }
         // A row that two members have read is stored twice, unless one of them is lost.
         let readings = life.accepted.len().min(life.stored.len());
-        for _ in 1..readings {
-            self.charge(Harm::Reread, item, life, &life.accepted);
+        for reading in 1..readings {
+            // The fault that has hit this reader pays first.
+            if !self.take(Harm::Reread, item, &life.accepted[reading..=reading]) {
+                self.charge(Harm::Reread, item, life, &life.accepted);
+            }
         }
         for _ in readings..life.stored.len() {
             match self.unanswered.get_mut(&item).filter(|count| **count > 0) {
                 Some(count) => {
                     *count -= 1;
-                    *self.verdict.totals.harmed.entry(Harm::Doubled).or_default() += 1;
+                    self.count(Harm::Doubled);
                 }
                 None => self.charge(Harm::Doubled, item, life, &life.stored),
             }
@@ -124,9 +127,21 @@ impl Checker {
         }
     }
 
-    /// Takes an item from a budget that covers one of its steps.
+    /// Takes an item from a budget, or notes a violation.
     fn charge(&mut self, harm: Harm, item: Item, life: &Life, steps: &[Step]) {
+        if !self.take(harm, item, steps) {
+            self.count(harm);
+            let violation = format!("{harm:?}: {item:?}, due at {}, {life:?}", item.due());
+            self.verdict.violations.push(violation);
+        }
+    }
+
+    fn count(&mut self, harm: Harm) {
         *self.verdict.totals.harmed.entry(harm).or_default() += 1;
+    }
+
+    /// Takes an item from a budget that covers one of its steps. Returns false if there is none.
+    fn take(&mut self, harm: Harm, item: Item, steps: &[Step]) -> bool {
         let covers = |budget: &&mut Budget| {
             let covers_step = |step: &Step| {
                 let processes = budget.processes.as_ref();
@@ -145,13 +160,12 @@ impl Checker {
         let may_cover = |budget: &&mut Budget| {
             !(item.is_of_feed() && harm == Harm::Lost) || budget.processes.is_none()
         };
-        match self.budgets.iter_mut().filter(may_cover).find(covers) {
-            Some(budget) => budget.items -= 1,
-            None => self.verdict.violations.push(format!(
-                "{harm:?}: {item:?}, due at {}, {life:?}",
-                item.due()
-            )),
-        }
+        let Some(budget) = self.budgets.iter_mut().filter(may_cover).find(covers) else {
+            return false;
+        };
+        budget.items -= 1;
+        self.count(harm);
+        true
     }
 
     /// Checks the age of each target's newest stored item, at the moment before the next one is stored.
