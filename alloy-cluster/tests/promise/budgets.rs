@@ -23,6 +23,9 @@ const BACKOFF_MS: Ms = 3000;
 /// The time in which others deliver for a member that cannot.
 const RELIEF_MS: Ms = 45_000;
 
+/// The most records in a request of an outbox.
+const REQUEST_RECORDS: u64 = 256;
+
 /// The ways in which an item can go wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Harm {
@@ -169,7 +172,7 @@ pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
     };
     let longest = match hit.fault.kind {
         // The endpoint still takes data. A key that moves waits for a request of each owner.
-        Kind::SlowEndpoint => 2 * SLOW_ANSWER_MS,
+        Kind::SlowEndpoint => (2 + requests_after_meeting(hit, all)) * SLOW_ANSWER_MS,
         Kind::LostAnswers => BACKOFF_MS,
         _ => until - at,
     };
@@ -178,4 +181,20 @@ pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
         times: at..=until,
         longest,
     })
+}
+
+/// Returns the requests for the records that the far side of a split brings, if the sides meet while the endpoint is
+/// slow. Newer records wait for them.
+fn requests_after_meeting(slow: &Hit, all: &[Hit]) -> u64 {
+    let meets_meanwhile = |Hit { fault, .. }: &&Hit| {
+        matches!(fault.kind, Kind::CutOff | Kind::Split | Kind::LoneStart)
+            && (slow.fault.at.saturating_sub(DETECTION_MS)..=slow.fault.end())
+                .contains(&fault.end())
+    };
+    let requests = |Hit { fault, .. }: &Hit| {
+        let records = TARGETS * fault.lasts / SLOT_MS + (KEYS - TARGETS) * fault.end() / ROW_MS;
+        // One more request is in flight when the sides meet.
+        records.div_ceil(REQUEST_RECORDS) + 1
+    };
+    all.iter().filter(meets_meanwhile).map(requests).sum()
 }
