@@ -11,6 +11,8 @@ const WAIT_FACTOR: u32 = 2;
 const WAIT_BASE: Duration = Duration::from_secs(2);
 /// The longest time for which two sides of a split wait for each other, unless their backlogs are long.
 pub(crate) const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
+/// The smallest step of a member's clock that is reported at once.
+const CLOCK_STEP_MS: u64 = 1000;
 /// The time for which the outcome of a copy is known. A member that returns later repeats the records.
 const OUTCOME_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 /// The most outcomes that are kept. They take 34 kB in a report.
@@ -89,6 +91,7 @@ impl Standing {
         self.is_able == other.is_able
             && self.has_given_up == other.has_given_up
             && self.copies().eq(other.copies())
+            && self.stamp_at(other.read_at).abs_diff(other.stamp_ms) < CLOCK_STEP_MS
     }
 
     /// Returns the standing that is kept of a process after the next one of the same name has reported, if a copy of

@@ -572,8 +572,12 @@ impl Dispatcher {
         let now = self.context.now;
         let behind = self.logs.values().filter(|log| log.is_behind());
         let newest_ms = behind.map(SentLog::newest_ms).max();
-        self.stamps
-            .follow(now, self.context.backlogs.latest_stamp(now).max(newest_ms));
+        let latest_ms = match self.doubt.is_holding() {
+            // The members on the other side of a split cannot report their backlogs.
+            true => self.context.backlogs.latest_stamp_of_all(now),
+            false => self.context.backlogs.latest_stamp(now),
+        };
+        self.stamps.follow(now, latest_ms.max(newest_ms));
         let Some(own) = self.logs.get_mut(&LogName::Own) else {
             return;
         };

@@ -56,6 +56,14 @@ impl Backlogs {
             .max()
     }
 
+    /// Returns the latest stamp that any known member would give now.
+    pub(crate) fn latest_stamp_of_all(&self, now: Instant) -> Option<u64> {
+        let awaited = self.others.values().filter(|other| other.is_awaited);
+        awaited
+            .filter_map(|other| Some(other.standing.as_ref()?.stamp_at(now)))
+            .max()
+    }
+
     /// Returns true if a member that is awaited has a backlog.
     pub(crate) fn is_another_behind(&self) -> bool {
         let mut others = self.others.values();
