@@ -280,8 +280,12 @@ impl Handover {
         let mut claimants = claimants.clone();
         claimants.retain(|name| entry.is_due_to(name));
         let was_in_doubt = entry.is_in_doubt;
+        let was_outranked = entry.incoming.is_some();
         self.table.end_stop(now, key, state, self.restart.history());
         if !self.is_mine(key) {
+            if claimants.is_empty() {
+                self.send_saved(now, key);
+            }
             for claimant in claimants {
                 self.hand_to(now, &claimant, key, AnswerKind::Stopped);
             }
@@ -289,6 +293,9 @@ impl Handover {
         } else if was_in_doubt || self.is_on_hold() {
             // A key that has to wait for other members is claimed when the wait ends.
             self.place(now, key);
+        } else if was_outranked {
+            // The first state that outranks this node's may be an old copy, and another member may have the newest.
+            self.ask_everybody(now, key);
         } else {
             self.start(now, key, Knowledge::Certain);
         }
@@ -521,7 +528,7 @@ impl Handover {
         self.send_saved(now, key);
     }
 
-    /// Sends the state of an idle key to its owner, if it is from a disk.
+    /// Sends the state of an idle key to its owner, if the owner may not know it.
     fn send_saved(&mut self, now: Instant, key: Key) {
         if let Some(owner) = self.table.owner(key)
             && owner != self.members.me()

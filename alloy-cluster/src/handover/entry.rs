@@ -73,7 +73,7 @@ pub(super) struct Held {
 pub(super) enum Source {
     /// The state was written by this node.
     Own,
-    /// The state is from its writer's disk.
+    /// The state is from its writer's disk, or from before its writer was interrupted. The key's owner may not know it.
     Saved,
     /// The state came from its writer, which no longer acts on the key.
     Writer,

@@ -324,6 +324,12 @@ impl Table {
             && entry.is_outranked_by(&incoming, history)
         {
             entry.copy = Some(*incoming);
+        } else if entry.is_in_doubt
+            && let Some(held) = entry.copy.as_mut().filter(|held| held.copy.state.is_some())
+        {
+            // IMPORTANT: No other member may know of this term. Unless the owner hears of it now, this state outranks
+            // all that the owner writes later, and the next claim goes back to it.
+            held.source = Source::Saved;
         }
         entry.is_in_doubt = false;
         self.note_unsaved(key);

@@ -116,6 +116,38 @@ fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
 }
 
 #[test]
+fn a_member_that_is_cut_off_with_a_slow_clock_overtakes_no_backlog() {
+    let faults = [
+        (Kind::PowerFailure, 56_640, 91_158, 438_930),
+        (Kind::WrongClock, 144_933, 144_933, 469_812),
+        (Kind::CutOff, 170_638, 190_386, 878_313),
+        (Kind::Outage, 178_293, 201_911, 0),
+    ];
+    assert_within_budgets(&schedule(352, 8, &faults));
+}
+
+#[test]
+fn the_progress_of_a_member_that_was_cut_off_does_not_come_back_later() {
+    let faults = [
+        (Kind::Kill, 83_872, 109_511, 368_329),
+        (Kind::CutOff, 103_172, 149_470, 852_459),
+        (Kind::Damage, 215_686, 219_019, 229_948),
+    ];
+    assert_within_budgets(&schedule(637, 4, &faults));
+}
+
+#[test]
+fn a_member_that_started_alone_continues_from_the_newest_progress_of_the_others() {
+    let faults = [
+        (Kind::Replacement, 19_800, 29_699, 318_116),
+        (Kind::KillAll, 145_201, 147_620, 663_188),
+        (Kind::LoneStart, 169_024, 209_948, 390_084),
+        (Kind::Outage, 204_519, 219_811, 0),
+    ];
+    assert_within_budgets(&schedule(539, 5, &faults));
+}
+
+#[test]
 fn a_seed_gives_the_same_run_each_time() {
     for seed in 0..3 {
         let schedule = Schedule::random(seed);
