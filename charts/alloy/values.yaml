@@ -54,7 +54,7 @@ alloy:
   clustering:
     # -- Distribute targets and log files among the pods.
     enabled: false
-    # -- The cluster's name. Members with another name are refused.
+    # -- The cluster's name. Members with another name are refused, and so are the pods of other releases.
     name: ""
     # -- The name of the TCP port of the headless Service.
     portName: http
@@ -135,8 +135,12 @@ alloy:
       memory: 128Mi
   # -- The container's lifecycle.
   lifecycle: {}
-  # -- The container's liveness probe. It needs none, because the agent restarts failed components itself.
+  # -- The container's liveness probe. It needs none, because the agent restarts failed components, or exits.
   livenessProbe: {}
+  # -- Fields of the readiness probe that replace the chart's, such as `periodSeconds` or `httpGet.httpHeaders`.
+  readinessProbe: {}
+  # -- Fields of the startup probe that replace the chart's.
+  startupProbe: {}
   # -- The longest start, in periods of 5 s. Reading a long WAL takes time. 0: no startup probe.
   startupFailureThreshold: 120
 
@@ -207,7 +211,8 @@ controller:
   hostPID: false
   # -- The DNS policy; with `hostNetwork` it is ClusterFirstWithHostNet.
   dnsPolicy: ClusterFirst
-  # -- The time for a pod to stop. A member of a cluster uses all but 15 seconds of it to send its data or hand it to other pods.
+  # -- The time for a pod to stop. In a cluster, or on a volume that is deleted with it, the pod has all but 15 seconds to send
+  # its data or hand it to other pods.
   terminationGracePeriodSeconds: 90
   # -- The number of old revisions to keep.
   revisionHistoryLimit: 10

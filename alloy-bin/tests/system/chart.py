@@ -76,6 +76,10 @@ REFUSED = [
         settings=['alloy.controller={"type":"statefulset","volumeClaimTemplates":[' + CLAIM + "]}"],
         message="Write it beside `alloy:` and not below it",
     ),
+    *(
+        Refused(settings=[f"{key}=[{CLAIM}]"], message="use controller.volumeClaimTemplates")
+        for key in ("volumeClaimTemplates", "alloy.volumeClaimTemplates")
+    ),
     Refused(
         settings=[
             DEPLOYMENT,

@@ -62,7 +62,7 @@ def faults(case: Json, objects: list[Json]) -> Iterator[str]:
 def facts(release: Release) -> dict[str, Any]:
     """Returns the properties of a release that a case can name in `is`."""
     capabilities = release.alloy["securityContext"].get("capabilities", {})
-    variables = {variable["name"] for variable in release.alloy["env"]}
+    variables = {variable["name"]: variable.get("value") for variable in release.alloy["env"]}
     users = [
         release.security_of(container).get("runAsUser") for container in release.all_containers
     ]
@@ -82,6 +82,17 @@ def facts(release: Release) -> dict[str, Any]:
         "data": place_of_data(release),
         "path": release.flags["storage.path"],
         "budget": release.flags["storage.max-size"],
+        "volumeSize": variables.get("ALLOY_STORAGE_VOLUME_SIZE"),
+        "ephemeral": "ALLOY_STORAGE_EPHEMERAL" in variables,
+        "leaveTimeout": variables.get("ALLOY_CLUSTER_LEAVE_TIMEOUT"),
+        "installation": variables.get("ALLOY_CLUSTER_INSTALLATION"),
+        "readiness": release.alloy.get("readinessProbe"),
+        "startup": release.alloy.get("startupProbe"),
+        "headlessPorts": [
+            port["name"]
+            for service in release.headless.values()
+            for port in service.get("ports", [])
+        ],
         "listen": release.flags["server.http.listen-addr"],
         "prefix": release.flags.get("server.http.ui-path-prefix"),
         "members": release.flags.get("cluster.listen-addr"),

@@ -63,6 +63,24 @@
     controller: { <<: *claimed, volumes: *disk }
   is: { data: claim wal, uid: 0, added: [DAC_OVERRIDE] }
 
+- name: a pod with an emptyDir uses its grace period
+  values: { controller: { type: deployment, terminationGracePeriodSeconds: 300 } }
+  is: { ephemeral: true, leaveTimeout: 285s, volumeSize: null, installation: null }
+- name: an ephemeral claim is deleted with the pod, and has a size
+  values:
+    alloy: { mounts: { extra: [{ name: wal, mountPath: /var/lib/alloy }] } }
+    controller: { type: deployment, volumes: { extra: [{ name: wal, ephemeral: { volumeClaimTemplate: { spec: *spec } } }] } }
+  is: { ephemeral: true, leaveTimeout: 75s, budget: 80%, volumeSize: 1GiB }
+- name: a claim that the StatefulSet deletes is ephemeral
+  values: { controller: { <<: *claimed, enableStatefulSetAutoDeletePVC: true } }
+  is: { ephemeral: true }
+- name: the budget is a share of the claim, which lasts
+  values: { controller: *claimed }
+  is: { ephemeral: false, leaveTimeout: null, budget: 80%, volumeSize: 1GiB }
+- name: the agent starts on a tiny claim
+  content: 'otelcol.exporter.otlp "a" { }'
+  values: { controller: { type: statefulset, volumeClaimTemplates: [{ metadata: { name: wal }, spec: { <<: *spec, resources: { requests: { storage: 100M } } } }] } }
+  is: { volumeSize: 301MiB }
 - name: the budget follows the limit of the emptyDir
   values: { alloy: { storage: { emptyDirSizeLimit: 1Gi } } }
   is: { budget: 819MiB }
@@ -212,6 +230,25 @@
   values: { agent: { listenPort: "80", listenAddr: "[::]", uiPathPrefix: /alloy } }
   is: { listen: "[::]:80", prefix: /alloy }
 
+- name: a fixed name of the cluster does not unite releases
+  values: { alloy: { clustering: { enabled: true, name: ours } }, namespaceOverride: other }
+  is: { installation: other/r-alloy }
+- name: a release that names its own Service stays apart
+  values: { alloy: { clustering: { enabled: true }, extraArgs: [--cluster.join-addresses=r-alloy-cluster] } }
+  is: { installation: monitoring/r-alloy }
+- name: the chart's ports give way to the user's names
+  values:
+    alloy: { clustering: { enabled: true }, extraPorts: [{ name: http, port: 4318, targetPort: 4318 }, { name: gossip, port: 7946, targetPort: 7946 }] }
+  is: { headlessPorts: [chart-http, chart-gossip, http, gossip] }
+- name: every field of a probe can be set
+  values:
+    alloy:
+      initialDelaySeconds: 7
+      readinessProbe: { enabled: true, periodSeconds: 2, httpGet: { path: /-/healthy } }
+      startupProbe: { tcpSocket: { port: 12345 }, failureThreshold: 9 }
+  is:
+    readiness: { httpGet: { path: /-/healthy, port: 12345, scheme: HTTP }, initialDelaySeconds: 7, periodSeconds: 2, timeoutSeconds: 1 }
+    startup: { tcpSocket: { port: 12345 }, failureThreshold: 9, periodSeconds: 5, timeoutSeconds: 1 }
 - name: only members reach the port of members
   values:
     alloy: { clustering: { enabled: true }, extraPorts: [{ name: a, port: 12346, targetPort: 12346 }] }

@@ -1,5 +1,7 @@
-# A gateway: OTLP from anywhere, nothing shared, a single volume of its own kind or none.
+# A gateway for OTLP. With clustering, a pod that stops during an outage hands its data to another one.
 alloy:
+  clustering:
+    enabled: true
   extraPorts:
     - { name: otlp-grpc, port: 4317, targetPort: 4317, appProtocol: grpc }
     - { name: otlp-http, port: 4318, targetPort: 4318 }

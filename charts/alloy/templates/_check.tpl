@@ -7,8 +7,11 @@
 {{- $horizontal := include "alloy.autoscaling" . | fromYaml -}}
 {{- $budget := $controller.podDisruptionBudget -}}
 {{- /* A warning is not enough here: the user believes that claims keep the data, and would get a DaemonSet without them. */}}
-{{- if and (kindIs "map" $alloy.controller) $alloy.controller.volumeClaimTemplates (not $controller.volumeClaimTemplates) (not $alloy.alloy) -}}
-  {{- fail "alloy.controller has no effect, so no claim would hold the write-ahead logs: use controller. Write it beside `alloy:` and not below it:\n\nalloy:\n  clustering:\n    enabled: true\ncontroller:\n  type: statefulset\n  volumeClaimTemplates: ..." -}}
+{{- range $key, $section := dict "alloy.controller" $alloy.controller "alloy.volumeClaimTemplates" $alloy "volumeClaimTemplates" .Values.AsMap -}}
+  {{- if and (kindIs "map" $section) $section.volumeClaimTemplates (not $controller.volumeClaimTemplates) (not $alloy.alloy) -}}
+    {{- $remedy := eq $key "alloy.controller" | ternary "controller. Write it beside `alloy:` and not below it" "controller.volumeClaimTemplates" -}}
+    {{- fail (printf "%s has no effect, so no claim would hold the write-ahead logs: use %s:\n\nalloy:\n  clustering:\n    enabled: true\ncontroller:\n  type: statefulset\n  volumeClaimTemplates: ..." $key $remedy) -}}
+  {{- end -}}
 {{- end -}}
 {{- if and $alloy.stagedRollout (not .Values.configReloader.enabled) -}}
   {{- fail "alloy.stagedRollout needs configReloader.enabled: the running pods try a new configuration, and without it they never read one" -}}

@@ -104,7 +104,20 @@
 - name: ALLOY_CLUSTER_KUBERNETES_ZONES
   value: "true"
 {{- end }}
-{{- if .Values.alloy.clustering.enabled }}
+{{- with include "alloy.installation" . }}
+- name: ALLOY_CLUSTER_INSTALLATION
+  value: {{ . }}
+{{- end }}
+{{- with (include "alloy.budget" . | fromYaml).volumeSize }}
+- name: ALLOY_STORAGE_VOLUME_SIZE
+  value: {{ . }}
+{{- end }}
+{{- $isEphemeral := include "alloy.isStorageEphemeral" . }}
+{{- if $isEphemeral }}
+- name: ALLOY_STORAGE_EPHEMERAL
+  value: "true"
+{{- end }}
+{{- if or .Values.alloy.clustering.enabled $isEphemeral }}
 {{- /* The rest of the grace period is for a preStop hook, the last sync, and leaving the cluster. */}}
 {{- $grace := .Values.controller.terminationGracePeriodSeconds | default 90 | int }}
 - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -134,12 +147,12 @@
   protocol: TCP
 {{- end }}
 {{- if $alloy.clustering.enabled }}
-- name: gossip
+- name: {{ include "alloy.portName" (list . "gossip") }}
   containerPort: {{ $alloy.listenPort }}
   protocol: UDP
 {{- /* Only TCP is declared, for the reason in service-cluster.yaml. */}}
 {{- if ne $memberPort (int $alloy.listenPort) }}
-- name: members
+- name: {{ include "alloy.portName" (list . "members") }}
   containerPort: {{ $memberPort }}
   protocol: TCP
 {{- end }}
@@ -154,12 +167,17 @@
 {{- end }}
 {{- end }}
 
+{{- /* A probe of /-/ready, with the user's fields over the chart's: (list $ CHARTS_FIELDS USERS_FIELDS). */}}
 {{- define "alloy.readyProbe" -}}
-httpGet:
-  path: /-/ready
-  port: {{ .Values.alloy.listenPort }}
-  scheme: {{ .Values.alloy.listenScheme }}
-timeoutSeconds: {{ .Values.alloy.timeoutSeconds }}
+{{- $alloy := (index . 0).Values.alloy -}}
+{{- $probe := merge (dict "timeoutSeconds" $alloy.timeoutSeconds) (index . 1) -}}
+{{- $given := pick (index . 2 | default dict) "exec" "grpc" "httpGet" "tcpSocket" "failureThreshold" "initialDelaySeconds" "periodSeconds"
+  "successThreshold" "terminationGracePeriodSeconds" "timeoutSeconds" -}}
+{{- /* A probe has exactly one action. */}}
+{{- if not (or $given.exec $given.grpc $given.tcpSocket) -}}
+  {{- $_ := set $probe "httpGet" (dict "path" "/-/ready" "port" (int $alloy.listenPort) "scheme" $alloy.listenScheme) -}}
+{{- end -}}
+{{- mergeOverwrite $probe $given | toYaml -}}
 {{- end }}
 
 {{- define "alloy.container" -}}
@@ -180,17 +198,12 @@ ports: {{- . | nindent 2 }}
 {{- end }}
 {{- /* The kubelet cannot reach a server on loopback, and would restart the agent when this probe fails. */}}
 {{- if and $alloy.enableHttpServerPort $alloy.startupFailureThreshold (not (regexMatch `^(127\.|localhost$|\[?::1\]?$)` $alloy.listenAddr)) }}
-startupProbe:
-  {{- include "alloy.readyProbe" . | nindent 2 }}
-  periodSeconds: 5
-  failureThreshold: {{ $alloy.startupFailureThreshold }}
+{{- $fields := dict "periodSeconds" 5 "failureThreshold" $alloy.startupFailureThreshold }}
+startupProbe: {{- include "alloy.readyProbe" (list . $fields $alloy.startupProbe) | nindent 2 }}
 {{- end }}
 {{- if $alloy.enableHttpServerPort }}
-readinessProbe:
-  {{- include "alloy.readyProbe" . | nindent 2 }}
-  {{- with $alloy.initialDelaySeconds }}
-  initialDelaySeconds: {{ . }}
-  {{- end }}
+{{- $fields := empty $alloy.initialDelaySeconds | ternary dict (pick $alloy "initialDelaySeconds") }}
+readinessProbe: {{- include "alloy.readyProbe" (list . $fields $alloy.readinessProbe) | nindent 2 }}
 {{- end }}
 {{- with $alloy.livenessProbe }}
 livenessProbe: {{- toYaml . | nindent 2 }}

@@ -7,8 +7,8 @@
   networkPolicy podMonitor rbac service serviceAccount serviceMonitor
 alloy: >-
   clustering command configMap discoveryScope enableHttpServerPort enableReporting envFrom extraArgs extraEnv extraPorts hostAliases
-  initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts resources securityContext stabilityLevel
-  stagedRollout startupFailureThreshold storage storagePath timeoutSeconds uiPathPrefix
+  initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts readinessProbe resources securityContext
+  stabilityLevel stagedRollout startupFailureThreshold startupProbe storage storagePath timeoutSeconds uiPathPrefix
 alloy.clustering: enabled keysSecret name portName zoneAware zoneLabel
 alloy.clustering.keysSecret: key name
 alloy.configMap: check content create files folder key name tpl
@@ -62,7 +62,6 @@ imagePullSecrets: image.pullSecrets
 persistence: controller.volumeClaimTemplates
 podSecurityContext: global.podSecurityContext
 ports: alloy.extraPorts
-readinessProbe: alloy.initialDelaySeconds and alloy.timeoutSeconds
 replicaCount: controller.replicas
 serviceMonitor.labels: serviceMonitor.additionalLabels
 statefulset: controller.type

@@ -23,6 +23,23 @@
 {{- include "alloy.fullname" . }}-cluster
 {{- end }}
 
+{{- /* The name that keeps other releases out of the cluster, whatever `clustering.name` is. A release that joins other addresses
+       than its own Service has none, because it means to meet others. */}}
+{{- define "alloy.installation" -}}
+{{- $service := include "alloy.clusterService" . -}}
+{{- $namespace := include "alloy.namespace" . -}}
+{{- $join := include "alloy.extraFlag" (list . "cluster.join-addresses") | default $service -}}
+{{- $own := printf `^(dns\w*\+)?(_[\w-]+\._\w+\.)?%s(\.%s(\.svc[\w.-]*)?)?(:\d+)?$` $service $namespace -}}
+{{- if and .Values.alloy.clustering.enabled (regexMatch $own $join) }}{{ $namespace }}/{{ include "alloy.fullname" . }}{{ end -}}
+{{- end }}
+
+{{- /* The name of one of the chart's ports, with a prefix if `alloy.extraPorts` has one of that name: (list $ "NAME"). */}}
+{{- define "alloy.portName" -}}
+{{- $name := index . 1 -}}
+{{- range (index . 0).Values.alloy.extraPorts }}{{ if eq .name $name }}chart-{{ end }}{{ end -}}
+{{- $name -}}
+{{- end }}
+
 {{- define "alloy.serviceAccount" -}}
 {{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "alloy.fullname" .) "default") -}}
 {{- end }}

@@ -129,9 +129,41 @@
 {{- toYaml (merge $found (dict "path" $path "warnings" $warnings)) -}}
 {{- end }}
 
-{{- /* As YAML: `size` for --storage.max-size, and `warnings`. A share of the file system is right only for a claim: an emptyDir is on the
-       node's disk, and the kubelet evicts the pod when it exceeds a limit. */}}
-{{- define "alloy.budget" -}}
+{{- /* As YAML: the `spec` of the claim that the pod gets for its storage, and `isEphemeral` if it can be deleted with the pod. It is
+       nothing for other volumes. */}}
+{{- define "alloy.storageClaim" -}}
+{{- $name := (include "alloy.storage" . | fromYaml).name -}}
+{{- $found := dict -}}
+{{- range .Values.controller.volumes.extra -}}
+  {{- if and (eq .name $name) .ephemeral }}{{ $found = dict "spec" (.ephemeral.volumeClaimTemplate).spec "isEphemeral" true }}{{ end -}}
+{{- end -}}
+{{- range include "alloy.claims" . | fromYamlArray -}}
+  {{- if eq .metadata.name $name }}{{ $found = dict "spec" .spec "isEphemeral" $.Values.controller.enableStatefulSetAutoDeletePVC }}{{ end -}}
+{{- end -}}
+{{- toYaml $found -}}
+{{- end }}
+
+{{- /* "true" if the storage can be deleted with the pod. */}}
+{{- define "alloy.isStorageEphemeral" -}}
+{{- if or (not (include "alloy.storage" . | fromYaml).lasts) (include "alloy.storageClaim" . | fromYaml).isEphemeral }}true{{ end -}}
+{{- end }}
+
+{{- /* The MiB without which the agent does not start: 80 for each log. An exporter of OTLP has a log for each of the three signals. */}}
+{{- define "alloy.budgetMiBMin" -}}
+{{- $text := include "alloy.configText" . -}}
+{{- $logs := add (regexFindAll `\bendpoint\s*\{` $text -1 | len) (regexFindAll `otelcol\.exporter\.(otlp|otlphttp|loadbalancing)\s*"` $text -1 | len | mul 3) -}}
+{{- if include "alloy.hasUnseenConfig" . }}{{ $logs = add $logs 5 }}{{ end -}}
+{{- max 1 (mul $logs 80) -}}
+{{- end }}
+
+{{- define "alloy.mebibytes" -}}
+{{- mod . 1024 | empty | ternary (printf "%dGiB" (div . 1024)) (printf "%dMiB" .) -}}
+{{- end }}
+
+{{- /* As YAML: `size` for --storage.max-size, `volumeSize` for --storage.volume-size, and `warnings`. A share of the file system is right
+       only for a claim, and within its size: an emptyDir is on the node's disk, and the kubelet evicts the pod when it exceeds a limit. */}}
+{{- define "alloy.budget" }}{{ include "alloy.cached" (list . "alloy.chooseBudget") }}{{ end }}
+{{- define "alloy.chooseBudget" -}}
 {{- $storage := include "alloy.storage" . | fromYaml -}}
 {{- $given := .Values.alloy.storage.maxSize | default "" -}}
 {{- $size := $given | default (empty $storage.isClaim | ternary "4GiB" "80%") -}}
@@ -148,18 +180,21 @@
 {{- if $room -}}
   {{- $roomMiB := divf $room 1048576 -}}
   {{- if or (not $given) (hasSuffix "%" $given) -}}
-    {{- /* The agent does not start with less than 80 MiB for each log. An exporter of OTLP has one for each of the three signals. */}}
-    {{- $text := include "alloy.configText" . -}}
-    {{- $logs := add (regexFindAll `\bendpoint\s*\{` $text -1 | len) (regexFindAll `otelcol\.exporter\.(otlp|otlphttp|loadbalancing)\s*"` $text -1 | len | mul 3) -}}
-    {{- if include "alloy.hasUnseenConfig" . }}{{ $logs = add $logs 5 }}{{ end -}}
-    {{- $mib := max 1 (mul $logs 80) (divf (mulf $roomMiB ($given | default "80%" | trimSuffix "%")) 100 | int64) -}}
-    {{- $size = mod $mib 1024 | empty | ternary (printf "%dGiB" (div $mib 1024)) (printf "%dMiB" $mib) -}}
+    {{- $mib := divf (mulf $roomMiB ($given | default "80%" | trimSuffix "%")) 100 | int64 -}}
+    {{- $size = include "alloy.mebibytes" (max (include "alloy.budgetMiBMin" .) $mib) -}}
   {{- end -}}
   {{- if gt (include "alloy.quantity" $size | float64) $room -}}
     {{- $warnings = list (printf "The write-ahead logs may take %s, but the volume %s has room for %dMiB, so the pod can be evicted while an endpoint is down. Raise the size limit of the emptyDir or alloy.resources.limits, or lower alloy.storage.maxSize." $size $storage.name (int64 $roomMiB)) -}}
   {{- end -}}
 {{- end -}}
-{{- toYaml (dict "size" $size "warnings" $warnings) -}}
+{{- $volumeSize := "" -}}
+{{- $claimed := ((((include "alloy.storageClaim" . | fromYaml).spec).resources).requests).storage -}}
+{{- $share := include "alloy.extraFlag" (list . "storage.max-size") | default $size -}}
+{{- if and $claimed (hasSuffix "%" $share) -}}
+  {{- $needed := div (mul (include "alloy.budgetMiBMin" .) 100) (trimSuffix "%" $share | max 1) | add1 -}}
+  {{- $volumeSize = include "alloy.mebibytes" (max $needed (divf (include "alloy.quantity" $claimed) 1048576 | int64)) -}}
+{{- end -}}
+{{- toYaml (dict "size" $size "volumeSize" $volumeSize "warnings" $warnings) -}}
 {{- end }}
 
 {{- /* "true" if the chart adds a volume for /tmp, because the root file system is read-only. */}}

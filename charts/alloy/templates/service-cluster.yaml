@@ -12,20 +12,20 @@ spec:
   {{- if or .Values.alloy.enableHttpServerPort .Values.alloy.clustering.enabled .Values.alloy.extraPorts }}
   ports:
     {{- if or .Values.alloy.enableHttpServerPort .Values.alloy.clustering.enabled }}
-    - name: {{ .Values.alloy.clustering.portName }}
+    - name: {{ include "alloy.portName" (list . .Values.alloy.clustering.portName) }}
       port: {{ .Values.alloy.listenPort }}
       targetPort: {{ .Values.alloy.listenPort }}
       protocol: TCP
     {{- end }}
     {{- if .Values.alloy.clustering.enabled }}
-    - name: gossip
+    - name: {{ include "alloy.portName" (list . "gossip") }}
       port: {{ .Values.alloy.listenPort }}
       targetPort: {{ .Values.alloy.listenPort }}
       protocol: UDP
     {{- /* Helm 3 merges ports by number, so an upgrade that moved the UDP port would also remove the TCP port. */}}
     {{- $memberPort := include "alloy.memberPort" . | int }}
     {{- if ne $memberPort (int .Values.alloy.listenPort) }}
-    - name: members
+    - name: {{ include "alloy.portName" (list . "members") }}
       port: {{ $memberPort }}
       targetPort: {{ $memberPort }}
       protocol: TCP

@@ -231,6 +231,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: ALLOY_STORAGE_EPHEMERAL
+              value: "true"
+            - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
+              value: 75s
           resources:
             requests:
               cpu: 100m
@@ -310,18 +314,22 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: ALLOY_STORAGE_EPHEMERAL
+              value: "true"
+            - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
+              value: 75s
           ports:
             - name: http-metrics
               containerPort: 12345
               protocol: TCP
           startupProbe:
+            failureThreshold: 120
             httpGet:
               path: /-/ready
               port: 12345
               scheme: HTTP
-            timeoutSeconds: 1
             periodSeconds: 5
-            failureThreshold: 120
+            timeoutSeconds: 1
           readinessProbe:
             httpGet:
               path: /-/ready

@@ -279,6 +279,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: ALLOY_CLUSTER_INSTALLATION
+              value: monitoring/r-alloy
+            - name: ALLOY_STORAGE_VOLUME_SIZE
+              value: 10GiB
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
               value: 75s
           resources:
@@ -368,6 +372,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: ALLOY_CLUSTER_INSTALLATION
+              value: monitoring/r-alloy
+            - name: ALLOY_STORAGE_VOLUME_SIZE
+              value: 10GiB
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
               value: 75s
           ports:
@@ -378,13 +386,13 @@ spec:
               containerPort: 12345
               protocol: UDP
           startupProbe:
+            failureThreshold: 120
             httpGet:
               path: /-/ready
               port: 12345
               scheme: HTTP
-            timeoutSeconds: 1
             periodSeconds: 5
-            failureThreshold: 120
+            timeoutSeconds: 1
           readinessProbe:
             httpGet:
               path: /-/ready
