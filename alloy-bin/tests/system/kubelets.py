@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs the chart with its images on a real Kubernetes cluster, and judges at the receivers what arrives.
 
-A StatefulSet with claims, a DaemonSet on the kubelet's logs and a Deployment with OTLP run side by side. Each is rolled out during an outage of its
+A StatefulSet with claims, a DaemonSet on the kubelet's logs and two Deployments with OTLP run side by side. Each is rolled out during an outage of its
 receiver. No scrape, line or acknowledged span may be lost or doubled. This takes about five minutes, and needs root, cgroup v1 and a free core.
 
 --situation runs one of these with the StatefulSet instead, and prints what was lost, doubled and stale:
@@ -25,13 +25,16 @@ from cluster.pods import follow_pods
 from lib import OPTIONS, fail, find, main, need, say
 from lib.programs import Failure
 from workloads.daemonset import test_daemonset
-from workloads.deployment import test_deployment
+from workloads.deployment import test_default_deployment, test_gateway
 from workloads.situations import test_bad_change, test_dead_node, test_upgrade
 from workloads.statefulset import test_statefulset
 
 SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
     "rollouts": lambda nodes: side_by_side(
-        test_statefulset, functools.partial(test_daemonset, nodes), test_deployment
+        test_statefulset,
+        functools.partial(test_daemonset, nodes),
+        test_gateway,
+        test_default_deployment,
     ),
     "dead-node": test_dead_node,
     "upgrade": lambda _: test_upgrade(machine.scratch() / "released/charts/alloy"),

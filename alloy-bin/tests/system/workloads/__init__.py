@@ -4,8 +4,8 @@
 | --- | --- |
 | `statefulset.py` | three members with claims, which share targets and log files |
 | `daemonset.py` | an agent on each node, which reads the kubelet's logs |
-| `deployment.py` | a gateway for OTLP |
+| `deployment.py` | gateways for OTLP, with and without clustering |
 | `situations.py` | what else happens to the StatefulSet: a dead node, an upgrade from the last release, bad changes |
 | `scrapes.py` | targets that number their answers, and the Prometheus that must have each |
-| `store.py` | a receiver of lines and spans that counts each arrival |
+| `store.py` | a receiver of lines and spans that notes each arrival |
 """

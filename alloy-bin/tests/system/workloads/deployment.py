@@ -1,4 +1,4 @@
-"""The gateway of the chart's example: a Deployment on emptyDirs that takes spans through its Service."""
+"""Deployments on emptyDirs that take spans through their Service: the chart's example of a gateway, and its default."""
 
 import itertools
 import json
@@ -6,7 +6,7 @@ import threading
 import time
 import urllib.request
 
-from cluster.pods import PODS
+from cluster.pods import PODS, Pod
 from cluster.release import PATIENCE_S, Release
 from lib import otlp, wait_until
 from lib.kubernetes import request
@@ -15,9 +15,9 @@ from .store import Store, spans
 
 CONFIG = """
 otelcol.receiver.otlp "all" { http { endpoint = "0.0.0.0:4318" }; output { traces = [otelcol.exporter.otlphttp.store.input] } }
-otelcol.exporter.otlphttp "store" { client { endpoint = "http://store:4319" } }
+otelcol.exporter.otlphttp "store" { client { endpoint = "http://store:PORT" } }
 """
-# The outage goes on for so long after the first pod was told to stop. With the longest pause between retries (30 s), that is within its
+# The outage goes on for so long after the pod was told to stop. With the longest pause between retries (30 s), that is within its
 # grace period of 90 s.
 OUTAGE_AFTER_STOP_S = 20
 
@@ -59,29 +59,52 @@ class Client(threading.Thread):
         return self.acknowledged
 
 
-def test_deployment() -> None:
-    release, store = Release("deployment", "deployment-otlp", 2, "restricted"), Store(4319, spans)
-    release.add_service("store", 4319)
-    release.values = {
-        "alloy": {"configMap": {"content": CONFIG.replace("; ", "\n")}},
-        # The client is on no node, so no pod is local to it.
-        "service": {"internalTrafficPolicy": "Cluster"},
-    }
-    release.install()
-    service = request("GET", f"/api/v1/namespaces/{release.namespace}/services/alloy")
-    client = Client(service["spec"]["clusterIP"])
-    wait_until("a span arrives", lambda: store.arrivals)
-    release.say("spans arrive through the Service")
-    store.go_away()
-    client.wait_acknowledged(50)
-    old = release.begin_rollout()
-    wait_until("a pod stops", lambda: any(PODS[pod.uid].is_stopping for pod in old), PATIENCE_S)
-    time.sleep(OUTAGE_AFTER_STOP_S)
-    store.come_back()
+class Deployment(Release):
+    def __init__(self, namespace: str, example: str, size: int, store_port: int) -> None:
+        super().__init__(namespace, example, size, "restricted")
+        self.store = Store(store_port, spans)
+        self.add_service("store", store_port)
+        config = CONFIG.replace("PORT", str(store_port)).replace("; ", "\n")
+        self.values = {"alloy": {"configMap": {"content": config}}}
+
+    def begin_rollout_in_outage(self) -> list[Pod]:
+        """Installs the release, gives it a backlog, and returns the pods that are to be replaced."""
+        self.install()
+        service = request("GET", f"/api/v1/namespaces/{self.namespace}/services/alloy")
+        self.client = Client(service["spec"]["clusterIP"])
+        wait_until("a span arrives", lambda: self.store.arrivals)
+        self.say("spans arrive through the Service")
+        self.store.go_away()
+        self.client.wait_acknowledged(50)
+        return self.begin_rollout()
+
+    def judge(self, old: list[Pod]) -> None:
+        self.client.wait_acknowledged(50)
+        acknowledged = self.client.end()
+        self.say(f"all pods were replaced, and {self.client.failures} requests have failed")
+        self.store.expect(f"{self.namespace}: acknowledged spans", acknowledged)
+        self.helm("test")
+        self.expect_orderly_ends(old)
+
+
+def test_gateway() -> None:
+    """The chart's example has clustering, so its pods hand their data over. The outage outlasts the rollout."""
+    release = Deployment("gateway", "deployment-otlp", 2, 4319)
+    # The client is on no node, so no pod is local to it.
+    release.values["service"] = {"internalTrafficPolicy": "Cluster"}
+    old = release.begin_rollout_in_outage()
     release.wait_replaced(old)
-    client.wait_acknowledged(50)
-    acknowledged = client.end()
-    release.say(f"a rollout began during an outage; {client.failures} requests have failed")
-    store.expect("deployment: acknowledged spans", acknowledged)
-    release.helm("test")
-    release.expect_orderly_ends(old)
+    release.store.come_back()
+    release.judge(old)
+
+
+def test_default_deployment() -> None:
+    """Without clustering, the pod must send its data within its grace period."""
+    release = Deployment("deployment", "deployment", 1, 4320)
+    release.values["alloy"]["extraPorts"] = [{"name": "otlp", "port": 4318, "targetPort": 4318}]
+    old = release.begin_rollout_in_outage()
+    wait_until("the old pod stops", lambda: PODS[old[0].uid].is_stopping, PATIENCE_S)
+    time.sleep(OUTAGE_AFTER_STOP_S)
+    release.store.come_back()
+    release.wait_replaced(old)
+    release.judge(old)
