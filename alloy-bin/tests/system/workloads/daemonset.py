@@ -33,7 +33,7 @@ def test_daemonset(nodes: list[Node]) -> None:
     release.say("all pods were replaced during an outage")
     wait_rotated(nodes)
     written = [line(node, number) for node in nodes for number in range(last_number(node) + 1)]
-    store.expect("daemonset: lines of containers", written)
+    store.expect_sent_once("daemonset: lines of containers", written)
     release.helm("test")
     release.expect_orderly_ends(old)
 

@@ -82,7 +82,7 @@ class Deployment(Release):
         self.client.wait_acknowledged(50)
         acknowledged = self.client.end()
         self.say(f"all pods were replaced, and {self.client.failures} requests have failed")
-        self.store.expect(f"{self.namespace}: acknowledged spans", acknowledged)
+        self.store.expect_sent_once(f"{self.namespace}: acknowledged spans", acknowledged)
         self.helm("test")
         self.expect_orderly_ends(old)
 

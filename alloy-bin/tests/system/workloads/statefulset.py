@@ -37,8 +37,6 @@ loki.source.file "logs" {{ targets = local.file_match.logs.targets; forward_to =
 loki.write "store" {{ endpoint {{ url = "http://loki:3101/loki/api/v1/push" }} }}
 """
 MISSPELT = "scrape_timeuot"
-# The next owner of a file may send the batches again that were on their way. The writer has 300 lines in 3 s.
-REPEATS_MAX = 300
 
 
 class StatefulSet(Release):
@@ -87,7 +85,8 @@ class StatefulSet(Release):
         written = self.writer.written[self.first_line :]
         outcome = self.scrapes.outcome()
         self.say(f"{what}: {outcome}")
-        self.store.expect(f"{self.namespace}: {what}: lines of shared files", written, REPEATS_MAX)
+        # The next owner of a file sends undelivered batches again (decision 0011), so repeats are only counted.
+        self.store.expect_stored_once(f"{self.namespace}: {what}: lines of shared files", written)
         return outcome
 
     def begin_outage(self) -> None:

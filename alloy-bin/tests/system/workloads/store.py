@@ -51,8 +51,13 @@ class Store:
         with self.lock:
             return [name for name in sent if name not in self.arrivals]
 
-    def expect(self, what: str, sent: Collection[str], repeats_max: int = 0) -> None:
-        """Waits until all of these are here, and fails unless each has come once.
+    def expect_sent_once(self, what: str, sent: Collection[str]) -> None:
+        """Waits until all of these are here, and fails unless each has come once."""
+        if repeated := self.expect_stored_once(what, sent):
+            fail(f"{what}: {len(repeated)} are repeated, such as {repeated[:5]}")
+
+    def expect_stored_once(self, what: str, sent: Collection[str]) -> list[str]:
+        """Waits until all of these are here, and fails if one is doubled. Returns those that are repeated.
 
         A repeat has the labels and the time of its original, so Loki shows it once. Any other second arrival is a double.
         """
@@ -69,8 +74,9 @@ class Store:
         repeats = len(again) - len(doubled)
         outcome = f"{len(sent)} sent, {len(lost)} lost, {len(doubled)} doubled, {repeats} repeated"
         say(f"{what}: {outcome}")
-        if lost or doubled or repeats > repeats_max or not sent:
-            fail(f"{what}: {outcome}, such as {(lost or doubled or again)[:5]}")
+        if lost or doubled or not sent:
+            fail(f"{what}: {outcome}, such as {(lost or doubled)[:5]}")
+        return again
 
 
 def lines(body: bytes) -> Iterator[Item]:
