@@ -16,6 +16,8 @@ use tokio::time::timeout;
 
 #[path = "loopback/balance.rs"]
 mod balance;
+#[path = "loopback/installations.rs"]
+mod installations;
 #[path = "loopback/jobs.rs"]
 mod jobs;
 #[path = "loopback/members.rs"]

@@ -22,10 +22,11 @@ use self::leaving::Leaving;
 use crate::members::event::ClusterEvent;
 use crate::net::cluster::{ClusterConfig, Command};
 use crate::net::counters::Counters;
-use crate::net::link::{Incoming, LinkEvent, Outgoing, Receiver, receive_all};
+use crate::net::link::{Incoming, Introduction, LinkEvent, Outgoing, Receiver, receive_all};
 use crate::net::link_seal::LinkKeys;
 use crate::net::place::{Lookup, Place};
 use crate::wire::frame::{Frame, Hello};
+use crate::wire::installation::Installation;
 use crate::wire::packet::{PACKET_BYTES_MAX, cluster_hash};
 use crate::{Node, NodeName, Phase, Swim, Transport, View};
 
@@ -128,6 +129,7 @@ impl Driver {
         let receiver = Receiver {
             me: name,
             cluster,
+            installation: None,
             keys: keys.clone(),
             driver: link_sender,
             caller: incoming,
@@ -175,6 +177,14 @@ impl Driver {
             checks: Checks::new(Instant::now()),
             has_checks,
         }
+    }
+
+    /// Refuses the nodes of other installations, although their cluster has the same name. Nodes that name no installation
+    /// are accepted, so a rolling update can add or remove it.
+    #[doc(hidden)]
+    pub fn set_installation(&mut self, name: &str) {
+        self.swim.set_installation(name);
+        self.receiver.installation = Some(Installation::new(name));
     }
 
     /// Runs the node until it has left or all handles are dropped. If the future is dropped, the
@@ -342,9 +352,13 @@ impl Driver {
                     .get(to)
                     .is_some_and(|(queue, _)| queue.address == address);
                 if !is_open {
+                    let introduction = Introduction {
+                        hello: self.hello.clone(),
+                        installation: self.receiver.installation,
+                    };
                     let (queue, task) = Outgoing::new(
                         address,
-                        self.hello.clone(),
+                        introduction,
                         self.keys.clone(),
                         self.counters.clone(),
                     );

@@ -18,8 +18,11 @@ use crate::net::counters::{Counters, OpenStream};
 use crate::net::link_seal::{LinkKeys, LinkSeal, random_salt};
 use crate::wire::check::Check;
 use crate::wire::frame::{FRAME_BYTES_MAX, FRAME_TAG_BYTES, Frame, HELLO_HEAD_BYTES, Hello};
+use crate::wire::installation::Installation;
 use crate::wire::seal::SALT_BYTES;
 
+/// The channel of the message that begins a link with the mark of the sender's installation.
+const INSTALLATION: &str = "#installation";
 /// Largest number of frames that wait for one peer.
 const QUEUE_FRAMES_MAX: usize = 1024;
 /// Largest number of bytes that wait for one peer. At 10 MB/s, the queue of a healthy peer empties
@@ -44,6 +47,12 @@ pub struct Incoming {
     pub payload: Bytes,
 }
 
+/// What a node says about itself at the start of a link.
+pub(crate) struct Introduction {
+    pub(crate) hello: Hello,
+    pub(crate) installation: Option<Installation>,
+}
+
 /// The queue of frames to one peer. Dropping the queue ends its task and closes the connection.
 pub(crate) struct Outgoing {
     pub(crate) address: SocketAddr,
@@ -55,13 +64,20 @@ impl Outgoing {
     /// Creates the queue, and the future that sends its frames.
     pub(crate) fn new(
         address: SocketAddr,
-        hello: Hello,
+        introduction: Introduction,
         keys: LinkKeys,
         counters: Arc<Counters>,
     ) -> (Self, impl Future<Output = ()> + use<>) {
         let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
-        let task = send_all(address, hello, keys, frames, queued_bytes.clone(), counters);
+        let task = send_all(
+            address,
+            introduction,
+            keys,
+            frames,
+            queued_bytes.clone(),
+            counters,
+        );
         (
             Outgoing {
                 address,
@@ -96,7 +112,7 @@ impl Outgoing {
 /// When the queue is closed and empty, this waits until the peer has read everything.
 async fn send_all(
     address: SocketAddr,
-    hello: Hello,
+    introduction: Introduction,
     keys: LinkKeys,
     mut frames: mpsc::Receiver<Frame>,
     queued_bytes: Arc<AtomicUsize>,
@@ -111,7 +127,7 @@ async fn send_all(
                 .as_ref()
                 .is_none_or(|(open, _)| is_closed(&open.stream) || !open.seal.is_current())
             {
-                let opened = connect(address, &hello, &keys).await.ok();
+                let opened = open_link(address, &introduction, &keys).await.ok();
                 stream = opened.map(|open| (open, OpenStream::new(counters.clone())));
             }
             if let Some((open, _)) = &mut stream
@@ -151,6 +167,23 @@ fn is_closed(stream: &TcpStream) -> bool {
 struct Opened {
     stream: TcpStream,
     seal: LinkSeal,
+}
+
+/// Connects, and tells the peer the installation of this node.
+async fn open_link(
+    address: SocketAddr,
+    introduction: &Introduction,
+    keys: &LinkKeys,
+) -> io::Result<Opened> {
+    let mut open = connect(address, &introduction.hello, keys).await?;
+    if let Some(installation) = introduction.installation {
+        let frame = Frame::Message {
+            channel: INSTALLATION.to_owned(),
+            payload: Bytes::copy_from_slice(&installation.mark().to_le_bytes()),
+        };
+        write_frame(&mut open.stream, &mut open.seal, &frame).await?;
+    }
+    Ok(open)
 }
 
 async fn connect(address: SocketAddr, hello: &Hello, keys: &LinkKeys) -> io::Result<Opened> {
@@ -233,6 +266,7 @@ pub(crate) enum LinkEvent {
 pub(crate) struct Receiver {
     pub(crate) me: NodeName,
     pub(crate) cluster: u64,
+    pub(crate) installation: Option<Installation>,
     pub(crate) keys: LinkKeys,
     pub(crate) driver: mpsc::Sender<LinkEvent>,
     pub(crate) caller: mpsc::Sender<Incoming>,
@@ -244,6 +278,7 @@ pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver
     let Receiver {
         me,
         cluster,
+        installation,
         keys,
         driver,
         caller,
@@ -277,6 +312,19 @@ pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver
             )
             .await;
             return;
+        }
+        if let Frame::Message { channel, payload } = &frame
+            && channel == INSTALLATION
+        {
+            let theirs = payload.first_chunk().copied().map(u64::from_le_bytes);
+            if installation
+                .zip(theirs)
+                .is_some_and(|(mine, theirs)| mine.refuses(theirs))
+            {
+                counters.links_refused.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+            continue;
         }
         if let Some(hello) = hello.take()
             && driver

@@ -12,7 +12,7 @@ use super::watch::Silence;
 use crate::members::node::Identity;
 use crate::wire::codec;
 use crate::wire::packet::{self, Head, NOTICE, PacketKind};
-use crate::{NodeName, Phase};
+use crate::{NodeName, Phase, ProblemKind};
 
 /// Number of waiting news items from which on newcomers are no longer passed on. These items fill
 /// two packets. When 1,000 nodes start together, the full state announces newcomers sooner, and
@@ -28,29 +28,36 @@ impl Swim {
     /// Puts a payload into its envelope and queues the packet.
     pub(super) fn send(&mut self, kind: PacketKind, to: &Identity, payload: &[u8]) {
         let version = self.version_for(to);
-        self.seal_and_push(version, kind, self.view.digest(), to.address, payload);
+        let digest = match self.installation {
+            Some(mine) if kind == PacketKind::Swim && codec::is_announcement(payload) => {
+                mine.mark()
+            }
+            _ => self.view.digest(),
+        };
+        self.seal_and_push(self.head(version, kind, digest), to.address, payload);
     }
 
-    /// Sends a packet that only shows its envelope.
-    pub(super) fn send_notice(&mut self, version: u8, to: SocketAddr) {
-        self.seal_and_push(version, PacketKind::Beat, NOTICE, to, &[0; 16]);
+    /// Sends a packet that only shows its envelope, from which the receiver learns this problem.
+    pub(super) fn send_notice(&mut self, version: u8, to: SocketAddr, problem: &ProblemKind) {
+        let mut head = self.head(version, PacketKind::Beat, NOTICE);
+        if let (Some(mine), ProblemKind::OtherCluster) = (self.installation, problem) {
+            // The receiver's cluster may have the same name.
+            head.cluster = mine.mark();
+        }
+        self.seal_and_push(head, to, &[0; 16]);
     }
 
-    fn seal_and_push(
-        &mut self,
-        version: u8,
-        kind: PacketKind,
-        digest: u64,
-        to: SocketAddr,
-        payload: &[u8],
-    ) {
-        let head = Head {
+    fn head(&self, version: u8, kind: PacketKind, digest: u64) -> Head {
+        Head {
             version,
             speaks: self.speaks,
             cluster: self.cluster,
             kind,
             digest,
-        };
+        }
+    }
+
+    fn seal_and_push(&mut self, head: Head, to: SocketAddr, payload: &[u8]) {
         let packet = packet::seal(&mut self.sealer, head, payload);
         self.push_packet(to, packet);
     }

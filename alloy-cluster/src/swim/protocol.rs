@@ -25,6 +25,7 @@ use crate::members::event::ClusterEvent;
 use crate::members::node::Identity;
 use crate::timers::Timers;
 use crate::wire::codec::{self, Attributes, Codec};
+use crate::wire::installation::Installation;
 use crate::wire::packet;
 use crate::wire::seal::{KeyRing, Sealer};
 use crate::wire::versions::{REVISION_COUNTER, Versions};
@@ -74,6 +75,7 @@ pub struct Swim {
     pub(super) attributes: AttributeStore,
     pub(super) mine: Attributes,
     pub(super) cluster: u64,
+    pub(super) installation: Option<Installation>,
     pub(super) speaks: Versions,
     pub(super) timing: Timing,
     pub(super) participation: Participation,
@@ -171,6 +173,7 @@ impl Swim {
             attributes,
             mine,
             cluster: packet::cluster_hash(&cluster),
+            installation: None,
             speaks,
             timing,
             participation: Participation::Member,
@@ -211,6 +214,12 @@ impl Swim {
         swim.alarms.push(now + first, Alarm::Watch);
         swim.publish_mine(now);
         Ok(swim)
+    }
+
+    /// Refuses the nodes of other installations. Nodes that name none are accepted. Call it before the first packet.
+    #[doc(hidden)]
+    pub fn set_installation(&mut self, name: &str) {
+        self.installation = Some(Installation::new(name));
     }
 
     /// Returns the current members.

@@ -29,6 +29,13 @@ impl Swim {
         self.renew_lease(now);
         match packet::open(&mut self.sealer, self.speaks, self.cluster, bytes) {
             Ok(packet) if packet.digest == NOTICE => self.strangers.note(now, from, packet.speaks),
+            Ok(packet)
+                if self
+                    .installation
+                    .is_some_and(|mine| mine.refuses(packet.digest)) =>
+            {
+                self.handle_foreign(now, from, false);
+            }
             Ok(packet) => self.handle_opened(now, from, &packet),
             Err(PacketError::Malformed) => self.stats.malformed += 1,
             Err(PacketError::Foreign) => self.handle_foreign(now, from, packet::is_notice(bytes)),
@@ -124,6 +131,13 @@ impl Swim {
             Err(error) => return self.count(error),
         };
         let source = screened.header.src.clone();
+        if self.may_be_of_other_installation(&screened.header) {
+            if screened.header.dst.name == me.name && source.name != me.name {
+                self.greet(now, &source);
+                self.settle(now);
+            }
+            return;
+        }
         if source.name == me.name {
             // This is our own packet, because one of the addresses to join is our own.
             if source != me {
@@ -187,6 +201,15 @@ impl Swim {
         }
         self.settle(now);
         self.compare(now, digest, &source);
+    }
+
+    /// Returns true if an unknown node writes to an earlier holder of this address. Such a packet has no mark, so nothing in
+    /// it is believed.
+    fn may_be_of_other_installation(&self, header: &foca::Header<Identity>) -> bool {
+        self.installation.is_some()
+            && header.message != Message::Announce
+            && header.dst != *self.foca.identity()
+            && self.known.of(&header.src).is_none()
     }
 
     fn apply_news<'a>(

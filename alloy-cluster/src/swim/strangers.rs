@@ -195,11 +195,11 @@ impl Swim {
             ProblemKind::OtherKey => true,
             _ => false,
         };
-        stranger.refused = Some((kind, now));
+        stranger.refused = Some((kind.clone(), now));
         let is_lasting = !may_end || now >= stranger.since + NOTICE_PATIENCE;
         let is_reported = is_lasting && is_due(now, &mut stranger.reported, REPORT_INTERVAL);
         if !is_notice && is_due(now, &mut stranger.noticed, NOTICE_INTERVAL) {
-            self.send_notice(version, from);
+            self.send_notice(version, from, &kind);
         }
         is_reported
     }

@@ -23,6 +23,8 @@ pub(crate) const ZONE_BYTES_MAX: usize = 64;
 pub(crate) const VERSION_BYTES_MAX: usize = 32;
 pub(crate) const METADATA_BYTES_MAX: usize = 512;
 
+/// The tag of the message by which a node introduces itself.
+const ANNOUNCE: u8 = 6;
 /// The tag of the message that tells a node that it is down.
 const TURN_UNDEAD: u8 = 10;
 
@@ -157,14 +159,24 @@ impl foca::Codec<Identity> for Codec {
     }
 }
 
-/// Returns true if the packet tells its receiver that it is down. Nearly no packet does, so the
-/// identities before the tag are skipped without decoding them.
-pub(crate) fn is_turn_undead(mut packet: &[u8]) -> bool {
+/// Returns true if the packet tells its receiver that it is down.
+pub(crate) fn is_turn_undead(packet: &[u8]) -> bool {
+    message_tag(packet) == Ok(TURN_UNDEAD)
+}
+
+/// Returns true if the packet introduces its sender.
+pub(crate) fn is_announcement(packet: &[u8]) -> bool {
+    message_tag(packet) == Ok(ANNOUNCE)
+}
+
+/// Returns the tag of a packet's message. This runs for every packet, so the identities before the tag are skipped
+/// without decoding them.
+fn message_tag(mut packet: &[u8]) -> Result<u8, CodecError> {
     let bytes = &mut packet;
-    let tag = skip_identity(bytes)
-        .and_then(|()| take_u16(bytes))
-        .and_then(|_| skip_identity(bytes));
-    tag.and_then(|()| take_u8(bytes)) == Ok(TURN_UNDEAD)
+    skip_identity(bytes)?;
+    take_u16(bytes)?;
+    skip_identity(bytes)?;
+    take_u8(bytes)
 }
 
 fn skip_identity(bytes: &mut &[u8]) -> Result<(), CodecError> {
@@ -270,7 +282,7 @@ fn put_message(out: &mut impl BufMut, message: &Message<Identity>) {
             origin,
             probe_number,
         } => (5, Some(*probe_number), Some(origin)),
-        Message::Announce => (6, None, None),
+        Message::Announce => (ANNOUNCE, None, None),
         Message::Feed => (7, None, None),
         Message::Gossip => (8, None, None),
         Message::Broadcast => (9, None, None),
@@ -307,7 +319,7 @@ fn take_message(bytes: &mut impl Buf) -> Result<Message<Identity>, CodecError> {
             origin: take_identity(bytes)?,
             probe_number,
         },
-        6 => Message::Announce,
+        ANNOUNCE => Message::Announce,
         7 => Message::Feed,
         8 => Message::Gossip,
         9 => Message::Broadcast,

@@ -6,6 +6,7 @@
 //! | `codec.rs` | the messages of the membership protocol |
 //! | `frame.rs` | the hello and the frames of a link |
 //! | `check.rs` | the message by which two nodes find faults between them |
+//! | `installation.rs` | the mark that separates clusters of the same name |
 //! | `seal.rs` | encryption, and detection of repeated packets |
 //! | `versions.rs` | the versions of the messages, and how two members choose one |
 //! | `recorded.rs` | messages of released versions, for tests |
@@ -15,6 +16,7 @@ pub(crate) mod check;
 pub(crate) mod codec;
 #[cfg(feature = "tokio")]
 pub(crate) mod frame;
+pub(crate) mod installation;
 pub(crate) mod packet;
 #[cfg(test)]
 pub(crate) mod recorded;

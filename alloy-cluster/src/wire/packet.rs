@@ -12,7 +12,7 @@
 //! - `key id` is 0 if the payload is not encrypted. Otherwise the payload consists of the nonce (24 bytes) and the
 //!   encrypted data with its tag (16 bytes), which also authenticates the first 24 bytes of the packet (`seal.rs`).
 //! - `cluster` is the XXH3 hash of the cluster's name. It separates clusters that share a network, but is not a secret.
-//! - `digest` is the digest of the sender's view.
+//! - `digest` is the digest of the sender's view, or the mark of its installation (`installation.rs`).
 //! - `checksum` is the low half of the XXH3 hash of the payload, seeded with the hash of the 24 bytes before it. It
 //!   detects flipped bits before the packet is decrypted or reaches the protocol.
 

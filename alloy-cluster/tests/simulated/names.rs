@@ -93,6 +93,77 @@ fn packets_of_another_cluster_are_refused_and_told_once() {
     );
 }
 
+/// Returns a node of the cluster `c`, in an installation or in none.
+fn installed(now: Instant, installation: &str, name: &str, incarnation: u64, port: u16) -> Swim {
+    let mut swim = swim(now, "c", name, incarnation, port);
+    if !installation.is_empty() {
+        swim.set_installation(installation);
+    }
+    swim
+}
+
+fn ports(swim: &Swim) -> Vec<u16> {
+    let members = swim.view().members().iter();
+    let mut ports: Vec<u16> = members.map(|member| member.node.address.port()).collect();
+    ports.sort_unstable();
+    ports
+}
+
+#[test]
+fn installations_stay_apart_whoever_gets_the_address_of_a_dead_member() {
+    for heir in ["n0", "n1", "n2"] {
+        let mut now = Instant::now();
+        let mut swims = [
+            installed(now, "ours", "n0", 10, 0),
+            installed(now, "ours", "n1", 11, 1),
+            installed(now, "ours", "n2", 12, 2),
+            installed(now, "theirs", "n3", 13, 3),
+        ];
+        swims[1].handle_join(now, &[address(0)]);
+        swims[2].handle_join(now, &[address(0)]);
+        run(&mut now, &mut swims, Duration::from_secs(3));
+        assert_eq!(ports(&swims[0]), [0, 1, 2]);
+
+        // With the lowest incarnation, the heir would give way to any namesake that it hears of.
+        swims[2] = installed(now, "theirs", heir, 1, 2);
+        swims[2].handle_join(now, &[address(0), address(3)]);
+        swims[0].handle_join(now, &[address(3)]);
+        run(&mut now, &mut swims, Duration::from_secs(30));
+        let views: Vec<_> = swims.iter().map(ports).collect();
+        assert_eq!(views, [[0, 1], [0, 1], [2, 3], [2, 3]], "{heir}");
+        // Without the reason, the silence of that address would be reported as a blocked port.
+        let problems = swims[1].problems(now);
+        let reasons: Vec<_> = problems
+            .iter()
+            .map(|problem| (problem.address, problem.kind.as_str()))
+            .collect();
+        assert_eq!(reasons, [(address(2), "other_cluster")]);
+    }
+}
+
+#[test]
+fn a_rolling_update_adds_and_removes_the_installation() {
+    let mut now = Instant::now();
+    let names = ["n0", "n1", "n2"];
+    let mut swims = [0, 1, 2].map(|port| installed(now, "", names[usize::from(port)], 1, port));
+    swims[1].handle_join(now, &[address(0)]);
+    swims[2].handle_join(now, &[address(0)]);
+    run(&mut now, &mut swims, Duration::from_secs(3));
+    for (installation, incarnation) in [("ours", 2), ("", 3)] {
+        for (port, name) in (0..).zip(names) {
+            let index = usize::from(port);
+            swims[index] = installed(now, installation, name, incarnation, port);
+            swims[index].handle_join(now, &[address((port + 1) % 3)]);
+            run(&mut now, &mut swims, Duration::from_secs(3));
+            for swim in &swims {
+                assert_eq!(ports(swim), [0, 1, 2]);
+                assert_eq!(swim.view().digest(), swims[0].view().digest());
+                assert_eq!(swim.stats().foreign, 0);
+            }
+        }
+    }
+}
+
 #[test]
 fn a_newer_process_takes_the_name_and_the_older_withdraws() {
     let mut now = Instant::now();
