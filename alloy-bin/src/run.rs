@@ -37,6 +37,10 @@ const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 /// discovery, a rolling restart replaces one member in this time, and the remaining ones collect its share.
 const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
+/// The time from a withdrawal to the exit. A restart takes the name back, so the agent first leaves time for a rolling update
+/// to stop it in favour of the newer one.
+const WITHDRAWN_PATIENCE: Duration = Duration::from_secs(30);
+
 /// The longest time that a stopping agent waits until its list of losses is saved.
 const SAVE_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -113,7 +117,7 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
     }
     let _locked = storage::open(&flags.storage)?;
-    flags.limit_logs()?;
+    flags.limit_logs(&more)?;
     set_fault(
         &IN_MEMORY,
         is_in_memory(&flags.storage).then(|| flags.storage.display()),
@@ -122,9 +126,12 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
     let Joined {
         ownership,
-        member,
+        mut member,
         links,
     } = ownership::start(&cluster, &hostname, shared_port).await?;
+    if let Some(name) = more.installation.as_deref().filter(|name| !name.is_empty()) {
+        member.set_installation(name);
+    }
     ownership.set_backlog_wait(more.backlog_wait);
     if !more.backlog_copies {
         ownership.turn_off_copies();
@@ -260,16 +267,21 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     });
 
     // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
+    let mut withdrawn = std::pin::pin!(async {
+        ownership.withdrawal().await;
+        tokio::time::sleep(WITHDRAWN_PATIENCE).await;
+    });
     let signal = loop {
         let asked = tokio::select! {
             asked = signals.next() => asked,
+            () = &mut withdrawn => break None,
             // These tasks own the ports and the components, so only a new process can restart them.
             () = panicked(&mut serving) => anyhow::bail!("the HTTP server has failed; start the agent again"),
             () = panicked(&mut member) => anyhow::bail!("the cluster's task has failed; start the agent again"),
             () = panicked(&mut running) => anyhow::bail!("the graph has failed; start the agent again"),
         };
         match asked {
-            Asked::Stop(signal) => break signal,
+            Asked::Stop(signal) => break Some(signal),
             Asked::Reload => manager.reloading(graph.reload()).await,
         }
     };
@@ -282,6 +294,11 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     tracing::info!(signal, "stopping");
     manager.tell("STOPPING=1");
     state.ready.store(false, Ordering::Relaxed);
+    // After an exit of its own, the agent is started again on the same volume.
+    let is_ephemeral = more.is_storage_ephemeral && signal.is_some();
+    if is_ephemeral {
+        ownership.set_storage_ephemeral();
+    }
     ownership.begin_leaving(tokio::time::Instant::now() + more.leave_timeout);
     let mut undelivered_records = None;
     let handing_over = async {
@@ -306,15 +323,26 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     ended(serving).await;
     telling.abort();
     logs.tell_repeats();
+    let storage = flags.storage.display();
     match undelivered_records {
+        Some(undelivered_records @ 1..) if is_ephemeral => tracing::error!(
+            undelivered_records,
+            %storage,
+            "stopped; undelivered data is lost when the volume is deleted"
+        ),
         Some(undelivered_records @ 1..) => tracing::warn!(
             undelivered_records,
-            storage = %flags.storage.display(),
+            %storage,
             "stopped; undelivered data stays on the volume until the next start"
         ),
         _ => tracing::info!("stopped"),
     }
-    Ok(ExitCode::SUCCESS)
+    match ownership.withdrawn().filter(|_| signal.is_none()) {
+        Some(reason) => {
+            anyhow::bail!("{reason}: give each agent its own name, or stop the other one")
+        }
+        None => Ok(ExitCode::SUCCESS),
+    }
 }
 
 fn is_in_memory(folder: &std::path::Path) -> bool {
@@ -328,7 +356,7 @@ async fn tell_repeats(logs: Arc<Logs>) {
     }
 }
 
-/// Returns when the task has panicked. A task that ends in order, as that of a withdrawn member does, is removed.
+/// Returns when the task has panicked. A task that ends in order is removed.
 async fn panicked(task: &mut Option<JoinHandle<()>>) {
     if let Some(running) = task
         && running.await.is_err()

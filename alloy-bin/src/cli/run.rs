@@ -6,8 +6,9 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::config::{ByteSize, parse_duration};
-use crate::outbox::{self, MaxSize};
+use crate::outbox::MaxSize;
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
+use alloy_delivery::internal::limit_logs_on_volume;
 use alloy_server::PathPrefix;
 
 use super::convert::FormatFlags;
@@ -28,7 +29,7 @@ Environment:
 
 Exit codes:
   0  stopped as asked
-  1  the first configuration is invalid, or the storage or the port is not available
+  1  the first configuration is invalid, the storage or the port is not available, or a newer agent has taken the node's name
   2  the command line is invalid";
 
 /// Flags of `alloy run`.
@@ -97,6 +98,16 @@ pub(crate) struct MoreFlags {
     /// A folder that is used instead of --storage.path if an agent has stored data in it.
     #[arg(long = "storage.previous-path", value_name = "DIR")]
     pub(crate) previous_storage: Option<PathBuf>,
+    /// The size of the volume, if it is a part of a larger file system. A share in --storage.max-size refers to the smaller one.
+    #[arg(long = "storage.volume-size", value_name = "SIZE", value_parser = size)]
+    pub(crate) volume_bytes: Option<u64>,
+    /// The volume is deleted with the agent, so a stopping agent sends until --cluster.leave-timeout, also without a cluster.
+    #[arg(long = "storage.ephemeral")]
+    pub(crate) is_storage_ephemeral: bool,
+    /// Agents of another installation are refused, even with the same --cluster.name. Agents that name none are accepted, so a
+    /// rolling update can add this flag.
+    #[arg(long = "cluster.installation", value_name = "NAME")]
+    pub(crate) installation: Option<String>,
     /// The network interfaces whose address other members use, separated by commas, or `all`. --cluster.advertise-address
     /// has priority.
     #[arg(
@@ -143,6 +154,9 @@ impl Default for MoreFlags {
             trial_time: None,
             ui_path_prefix: PathPrefix::default(),
             previous_storage: None,
+            volume_bytes: None,
+            is_storage_ephemeral: false,
+            installation: None,
             advertise_interfaces: Vec::new(),
             balance: true,
             zone_labels: Vec::new(),
@@ -166,6 +180,13 @@ pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration such as 30s or 5m, at most 720h")
 }
 
+fn size(text: &str) -> Result<u64, &'static str> {
+    let bytes = ByteSize::parse(text).map(|size| size.0);
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or("expected a size such as 10GiB")
+}
+
 fn budget(text: &str) -> Result<usize, &'static str> {
     let bytes = ByteSize::parse(text).and_then(|size| usize::try_from(size.0).ok());
     bytes
@@ -175,8 +196,10 @@ fn budget(text: &str) -> Result<usize, &'static str> {
 
 impl RunFlags {
     /// Makes all logs that are opened from now on share the space of `--storage.max-size`. The storage must exist already.
-    pub(crate) fn limit_logs(&self) -> anyhow::Result<()> {
-        self.max_size
-            .map_or(Ok(()), |size| outbox::limit_logs(size, &self.storage))
+    pub(crate) fn limit_logs(&self, more: &MoreFlags) -> anyhow::Result<()> {
+        let volume_bytes = more.volume_bytes.unwrap_or(u64::MAX);
+        self.max_size.map_or(Ok(()), |size| {
+            limit_logs_on_volume(size, &self.storage, volume_bytes)
+        })
     }
 }

@@ -26,6 +26,7 @@ mod operating;
 mod otlp;
 mod own_metrics;
 mod own_traces;
+mod pods;
 mod progress;
 mod pushed_logs;
 mod refusals;

@@ -8,14 +8,14 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
-use crate::wal::backlog::Backlog;
+use crate::wal::backlog::{Backlog, Hindrance};
 use crate::wal::unowned::Unowned;
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
 use alloy_system::internal::BoxFuture;
 use alloy_system::{Condition, Fault, essential};
 
-/// The longest time that sending continues when the agent stops. Remaining records stay in the log.
+/// The longest time that sending continues when the agent stops, if its volume lasts. Remaining records stay in the log.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// The longest time of a flush, because a handover waits for it.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
@@ -168,8 +168,14 @@ impl<X> Group<X> {
     /// all have the same time, and delay no other component.
     pub async fn run(&self, stop: CancellationToken) {
         let mut reporting = self.report();
-        let mut running =
-            self.spawn(|outbox| run_outbox(outbox, stop.clone(), self.removal.clone()));
+        let mut running = self.spawn(|outbox| {
+            run_outbox(
+                outbox,
+                self.ownership.clone(),
+                stop.clone(),
+                self.removal.clone(),
+            )
+        });
         stop.run_until_cancelled(wait_for_all(&mut running)).await;
         let agent = self
             .ownership
@@ -285,6 +291,7 @@ async fn watch_log(outbox: Outbox) {
         let account = &outbox.endpoint_log.account;
         match backlog.check(
             &state,
+            hindrance(&outbox),
             outbox.sender.options.batching.deadline,
             tokio::time::Instant::now(),
         ) {
@@ -308,8 +315,23 @@ async fn watch_log(outbox: Outbox) {
     }
 }
 
+fn hindrance(outbox: &Outbox) -> Hindrance {
+    let status = outbox.logs.link.get().map(|link| link.lock().status());
+    let is_held = status.is_some_and(|status| status.held_records > 0 || status.is_in_doubt);
+    if is_held && !outbox.sender.endpoint_status().is_away() {
+        Hindrance::OtherMembers
+    } else {
+        Hindrance::Endpoint
+    }
+}
+
 /// Runs an outbox of a component until `stop` is cancelled.
-fn run_outbox(outbox: Outbox, stop: CancellationToken, removal: Removal) -> BoxFuture<'static, ()> {
+fn run_outbox(
+    outbox: Outbox,
+    agent: Option<Ownership>,
+    stop: CancellationToken,
+    removal: Removal,
+) -> BoxFuture<'static, ()> {
     // A component that replaces this one continues with its logs.
     let patience = move || {
         if removal.has_successor() {
@@ -318,7 +340,7 @@ fn run_outbox(outbox: Outbox, stop: CancellationToken, removal: Removal) -> BoxF
             STOP_PATIENCE
         }
     };
-    Box::pin(async move { outbox.run(stop, patience).await })
+    Box::pin(async move { outbox.run_in(agent, stop, patience).await })
 }
 
 async fn wait_for_all(tasks: &mut JoinSet<()>) {

@@ -7,6 +7,7 @@
 //! | `sending/` | the way from the WAL to the endpoint |
 //! | `refusals/` | the handling of failed requests |
 //! | `cluster/` | runs the library's dispatcher: order across members, copies, and the WALs of members that are gone |
+//! | `ephemeral.rs` | the end of WALs whose volume is deleted with the agent |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
 //! | `sink.rs` | the shell of the components that deliver data |
@@ -20,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod ephemeral;
 mod group;
 mod metrics;
 mod refusals;
@@ -64,6 +66,7 @@ pub use wal::unowned::{Unowned, UnownedLogs};
 pub mod internal {
     pub use crate::refusals::store::{Entry, RefusedFolder, Selection};
     pub use crate::settings::policy::Protocol;
+    pub use crate::wal::budget::limit_logs_on_volume;
     pub use crate::wal::stored::PieceReader;
 }
 
@@ -288,9 +291,26 @@ impl Outbox {
     /// that moment. Records that are left stay in the log for the next start. A member that leaves its cluster hands
     /// them to another member.
     pub async fn run(&self, stop: CancellationToken, flush: impl FlushLimit) {
+        self.run_in(None, stop, flush).await;
+    }
+
+    /// Does the same as [`Outbox::run`]. If the agent stops and its volume is ephemeral, this uses the time that the agent has.
+    async fn run_in(
+        &self,
+        agent: Option<Ownership>,
+        stop: CancellationToken,
+        flush: impl FlushLimit,
+    ) {
         let mut dispatching = Dispatching::start(self.logs.clone());
         dispatching.run_until(Box::pin(stop.cancelled())).await;
-        Box::pin(self.stop(dispatching, flush.limit())).await;
+        let mut patience = flush.limit();
+        // A component that has a successor has no patience, because its logs are continued.
+        let deadline = agent.and_then(|agent| agent.loss_deadline());
+        if let Some(deadline) = deadline.filter(|_| !patience.is_zero()) {
+            dispatching = Box::pin(ephemeral::send_until(deadline, &self.logs, dispatching)).await;
+            patience = patience.min(deadline.saturating_duration_since(Instant::now()));
+        }
+        Box::pin(self.stop(dispatching, patience)).await;
     }
 
     /// Sends for at most `patience`, and closes all logs.

@@ -173,6 +173,14 @@ async fn bind_node(
 }
 
 impl MemberTask {
+    /// Makes the node refuse the members of other installations (`--cluster.installation`).
+    #[doc(hidden)]
+    pub fn set_installation(&mut self, name: &str) {
+        if let Some(network) = &mut self.network {
+            network.driver.set_installation(name);
+        }
+    }
+
     /// Runs until `stop` is cancelled, or until the node has left the cluster.
     pub async fn run(self, stop: CancellationToken) {
         let MemberTask { ownership, network } = self;

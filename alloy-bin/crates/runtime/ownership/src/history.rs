@@ -176,7 +176,7 @@ fn change(event: &ClusterEvent) -> Change {
         ),
         ClusterEvent::ForeignCluster(address) => of_this(
             "warn",
-            "packets of another cluster are refused (--cluster.name)",
+            "packets of another cluster are refused (--cluster.name, --cluster.installation)",
             address.to_string(),
         ),
         ClusterEvent::Problem(problem) => {

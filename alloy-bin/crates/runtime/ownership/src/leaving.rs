@@ -1,7 +1,7 @@
 //! The deadline of a member that leaves, the work that has to end by then, and the data that stays on its volume.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -12,6 +12,7 @@ use super::service::Ownership;
 #[derive(Default)]
 pub(super) struct Leaving {
     deadline: OnceLock<Instant>,
+    is_storage_ephemeral: AtomicBool,
     tasks: TaskTracker,
     undelivered_records: AtomicU64,
 }
@@ -25,6 +26,21 @@ impl Ownership {
     /// Returns the deadline of [`Ownership::begin_leaving`], or `None` if the agent does not stop.
     pub fn leave_deadline(&self) -> Option<Instant> {
         self.leaving().deadline.get().copied()
+    }
+
+    /// Notes that the volume may be deleted when the agent has stopped.
+    #[doc(hidden)]
+    pub fn set_storage_ephemeral(&self) {
+        self.leaving()
+            .is_storage_ephemeral
+            .store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the time after which undelivered data is lost. It is `None` if the agent does not stop, or if its volume lasts.
+    #[doc(hidden)]
+    pub fn loss_deadline(&self) -> Option<Instant> {
+        let is_ephemeral = self.leaving().is_storage_ephemeral.load(Ordering::Relaxed);
+        self.leave_deadline().filter(|_| is_ephemeral)
     }
 
     /// Lets a component that has stopped finish its logs, while the other components stop. `work` returns the number

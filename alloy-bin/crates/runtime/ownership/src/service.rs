@@ -82,6 +82,8 @@ struct Inner {
     relayed: Semaphore,
     /// The reason why this node has stopped working on keys, if it has.
     withdrawn: OnceLock<String>,
+    /// Cancelled when that reason is set.
+    withdrawal: CancellationToken,
     /// The discovery components that have not answered yet. `None` before the first report.
     discovering: Mutex<Option<Vec<Arc<str>>>>,
     /// Tells whether the logs take data.
@@ -136,6 +138,7 @@ impl Ownership {
             relays: Mutex::default(),
             relayed: Semaphore::new(relay::SENT_KIB_MAX),
             withdrawn: OnceLock::new(),
+            withdrawal: CancellationToken::new(),
             discovering: Mutex::default(),
             storage_probe: OnceLock::new(),
         };
@@ -347,6 +350,12 @@ impl Ownership {
         self.inner.withdrawn.get().map(String::as_str)
     }
 
+    /// Waits until this node has [withdrawn](Ownership::withdrawn).
+    #[doc(hidden)]
+    pub async fn withdrawal(&self) {
+        self.inner.withdrawal.cancelled().await;
+    }
+
     /// Withdraws this node, because a newer node runs under the same name.
     pub(super) fn withdraw(&self, other: SocketAddr) {
         let reason = format!(
@@ -354,6 +363,7 @@ impl Ownership {
             self.me()
         );
         let _ = self.inner.withdrawn.set(reason);
+        self.inner.withdrawal.cancel();
     }
 
     /// Returns this node's name.

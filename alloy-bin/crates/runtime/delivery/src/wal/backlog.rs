@@ -25,6 +25,19 @@ const STAYS: Fault = Fault::warning(
     "Wait while the backlog shrinks. Otherwise check the endpoint, and the members for whose data it waits.",
 )
 .symptom();
+const WAITS: Fault = Fault::warning(
+    "Backlog",
+    "the endpoint is not at fault: the data waits until other members have delivered older data of the same series",
+    "Start the members that are gone with their volumes, or run `alloy cluster stop-waiting MEMBER`. Check the backlogs of the others.",
+)
+.symptom();
+
+/// What keeps the records of a log from being delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hindrance {
+    Endpoint,
+    OtherMembers,
+}
 
 /// The recent sizes of a log's backlog, in bytes.
 #[derive(Default)]
@@ -36,6 +49,7 @@ impl Backlog {
     pub(crate) fn check(
         &mut self,
         log: &LogState,
+        hindrance: Hindrance,
         deadline: Duration,
         now: Instant,
     ) -> Option<(Fault, String)> {
@@ -48,6 +62,9 @@ impl Backlog {
             roughly(log.lag.as_secs()),
             log.lag_bytes
         );
+        if hindrance == Hindrance::OtherMembers {
+            return Some((WAITS, behind));
+        }
         if log.lag_bytes <= bytes_then {
             return Some((STAYS, behind));
         }
@@ -90,6 +107,7 @@ mod tests {
             };
             backlog.check(
                 &log,
+                Hindrance::Endpoint,
                 Duration::from_secs(5),
                 start + Duration::from_secs(second),
             )
@@ -104,5 +122,21 @@ mod tests {
         assert_eq!(check(30, 30, 3000), Some((GROWS, text.to_owned())));
         assert_eq!(check(95, 25, 2000).unwrap().0, STAYS);
         assert_eq!(check(100, 3, 100), None);
+    }
+
+    #[test]
+    fn a_backlog_that_waits_for_other_members_does_not_blame_the_endpoint() {
+        let (mut backlog, start) = (Backlog::default(), Instant::now());
+        let faults = [30, 60].map(|second| {
+            let lag = Duration::from_secs(second);
+            let log = LogState {
+                lag,
+                lag_bytes: 100 * second,
+                ..LogState::default()
+            };
+            let found = backlog.check(&log, Hindrance::OtherMembers, Duration::ZERO, start + lag);
+            found.map(|(fault, _)| fault)
+        });
+        assert_eq!(faults, [None, Some(WAITS)]);
     }
 }

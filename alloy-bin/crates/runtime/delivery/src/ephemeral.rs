@@ -1,0 +1,49 @@
+//! The end of logs whose volume is deleted with the agent (`--storage.ephemeral`): they are sent for as long as there is
+//! time, unless another member can take them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::cluster::dispatching::Dispatching;
+use crate::cluster::link::Link;
+use crate::cluster::logs::Logs;
+
+/// The time without progress after which sending begins anew. That ends the back-off, which may be longer than the
+/// time that is left.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Sends until the logs are empty, another member can take them, or the deadline has come.
+pub(crate) async fn send_until(
+    deadline: Instant,
+    logs: &Arc<Logs>,
+    mut dispatching: Dispatching,
+) -> Dispatching {
+    loop {
+        let records = logs.state().lag_records;
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        if records == 0 || time_left.is_zero() || can_hand_over(logs) {
+            return dispatching;
+        }
+        let flush = logs.flush(RETRY_INTERVAL.min(time_left));
+        dispatching.run_until(Box::pin(flush)).await;
+        if logs.state().lag_records >= records {
+            dispatching.finish(deadline).await;
+            dispatching = Dispatching::start(logs.clone());
+        }
+    }
+}
+
+/// Returns true if a member stays, and has not refused the records. A hand-over ends the sending for good.
+fn can_hand_over(logs: &Logs) -> bool {
+    let Some(link @ Link::Cluster(destination)) = logs.link.get() else {
+        return false;
+    };
+    if destination.staying_members().is_empty() {
+        return false;
+    }
+    let dispatcher = link.lock();
+    // Older members are no heirs, and take records without holding a copy.
+    !dispatcher.has_heirs() || dispatcher.status().lack_of_copy.is_none()
+}
