@@ -50,6 +50,7 @@ pub fn limit_logs(size: MaxSize, storage: &Path) -> anyhow::Result<()> {
 }
 
 /// Does the same as [`limit_logs`]. A percentage refers to the file system or to `volume_bytes`, whichever is smaller.
+#[doc(hidden)]
 pub fn limit_logs_on_volume(
     size: MaxSize,
     storage: &Path,
