@@ -78,6 +78,9 @@ impl Pod {
         let body =
             r#"{"streams":[{"stream":{"a":"b"},"values":[["1700000000000000000","precious"]]}]}"#;
         let head = "POST /loki/api/v1/push HTTP/1.0\r\nContent-Type: application/json";
+        until("it listens", [&self.agent], || {
+            TcpStream::connect(self.input).is_ok()
+        });
         let mut stream = TcpStream::connect(self.input).expect("it listens");
         write!(
             stream,
