@@ -4,15 +4,18 @@
 Values of a Secret and a ConfigMap are arguments of other components. Logs over OTLP get the attributes of the pod that they come from, by
 otelcol.processor.k8sattributes and the detector kubernetes_node. otelcol.exporter.loadbalancing has the endpoints of a service, with what a pod has of
 its account. `.ci/build` makes the API server.
+
+A second server refuses all components that ask the API. None of them keeps a member of a cluster unready.
 """
 
 import base64
 import http.client
 import json
 import pathlib
+import re
 import shutil
 
-from lib import FOLDER, Agent, fail, main, run, say, start, wait_until
+from lib import FOLDER, Agent, cluster, fail, main, run, say, start, wait_until
 from lib.kubernetes import (
     BY_FILE,
     BY_HAND,
@@ -30,6 +33,7 @@ from lib.kubernetes import (
     start_api,
 )
 from lib.otlp import items, message, plain
+from lib.servers import Quiet, serve
 
 VALUES = Agent(
     "values",
@@ -102,6 +106,59 @@ otelcol.exporter.loadbalancing "all" {{
         "KUBERNETES_SERVICE_PORT": "6443",
     },
 )
+SHARED = "forward_to = []; clustering { enabled = true }"
+# The arguments of the components that run although the API refuses them.
+REFUSED = {
+    "discovery.kubernetes": 'role = "pod"',
+    "loki.source.kubernetes": f"targets = discovery.kubernetes.refused.targets; {SHARED}",
+    "loki.source.kubernetes_events": SHARED,
+    "loki.source.podlogs": SHARED,
+    "otelcol.exporter.loadbalancing": 'resolver { kubernetes { service = "web" } }; protocol { otlp { client { } } }',
+    "otelcol.processor.k8sattributes": "output { }",
+    "otelcol.processor.resourcedetection": 'detectors = ["kubernetes_node"]; output { }',
+    "prometheus.operator.podmonitors": SHARED,
+    "prometheus.operator.probes": SHARED,
+    "prometheus.operator.scrapeconfigs": SHARED,
+    "prometheus.operator.servicemonitors": SHARED,
+}
+# The source has no targets, so it asks nothing. The exporter tells of a refusal in the log.
+HEALTHY = {"loki.source.kubernetes", "otelcol.exporter.loadbalancing"}
+# These components have no value without an answer, so a refusal ends the start.
+REMOTE = ("remote.kubernetes.configmap", "remote.kubernetes.secret")
+# The server grants pods and their monitors in the namespace `open`.
+PARTLY_REFUSED = f"""
+discovery.kubernetes "partly" {{ role = "pod"; namespaces {{ names = ["closed", "open"] }} }}
+prometheus.operator.podmonitors "partly" {{ namespaces = ["closed", "open"]; {SHARED} }}
+"""
+GRANTED = {
+    "/api/v1/namespaces/open/pods": {
+        "metadata": {"namespace": "open", "name": "web"},
+        "spec": {"containers": [{"name": "web", "ports": [{"name": "web", "containerPort": 1}]}]},
+        "status": {"phase": "Running", "podIP": "127.0.0.1"},
+    },
+    "/apis/monitoring.coreos.com/v1/namespaces/open/podmonitors": {
+        "metadata": {"namespace": "open", "name": "web"},
+        "spec": {
+            "selector": {},
+            "namespaceSelector": {"matchNames": ["closed", "open"]},
+            "podMetricsEndpoints": [{"port": "web"}],
+        },
+    },
+}
+
+
+class Refusing(Quiet):
+    """An API server that refuses all but `GRANTED`."""
+
+    status = 403
+
+    def do_GET(self) -> None:
+        path, _, query = self.path.partition("?")
+        if path not in GRANTED:
+            self.answer(self.status, b'{"message": "the test refuses"}')
+        else:
+            listed = json.dumps({"items": [GRANTED[path]]}).encode()
+            self.answer(200, b"" if "watch=true" in query else listed)
 
 
 def test() -> None:
@@ -115,6 +172,48 @@ def test() -> None:
         (account / name).write_text(text)
     shutil.copy(CERTIFICATE, account / "ca.crt")
     check_attributes()
+    pages = (pathlib.Path(__file__).parents[3] / "docs/components").glob("*.md")
+    named = {page.stem for page in pages if re.search("kubernetes|k8s|operator|podlogs", page.stem)}
+    if missing := named - {*REFUSED, *REMOTE}:
+        fail(f"no refusal is tried on {missing}")
+    serve(Refusing, 6444, certificate=CERTIFICATE)
+    for status in (403, 404):
+        check_refusal(status)
+
+
+def check_refusal(status: int) -> None:
+    Refusing.status = status
+    environment = {
+        "K8S_NODE_NAME": "n1",
+        "KUBERNETES_SERVICE_HOST": "127.0.0.1",
+        "KUBERNETES_SERVICE_PORT": "6444",
+    }
+    config = "".join(f'{name} "refused" {{ {body} }}\n' for name, body in REFUSED.items())
+    (member,) = cluster([f"refused-{status}"], config + PARTLY_REFUSED)
+    member.environment = environment
+    start(member)
+    # A member that waits in vain says so, and is ready only then.
+    if "discovery has not answered" in member.said():
+        fail(f"a member has waited after the answer {status}")
+    wait_until(
+        "the health names each component that is refused",
+        lambda: all(f"{name}.refused" in member.trouble() for name in set(REFUSED) - HEALTHY),
+    )
+    wait_until(
+        "the namespace that is granted has its targets",
+        lambda: (
+            member.total("prometheus_sd_discovered_targets", "partly") == 1
+            and member.total("prometheus_scrape_targets_gauge", "partly") == 1
+        ),
+    )
+    member.stop()
+    for name in REMOTE:
+        config = f'{name} "refused" {{ namespace = "closed"; name = "store" }}'
+        agent = Agent(f"{name}-{status}", config, environment=environment)
+        agent.launch()
+        if agent.process().wait(60) == 0 or "the test refuses" not in agent.said():
+            fail(f"{name} does not tell of the answer {status}")
+    say(f"the answer {status} keeps no member unready")
 
 
 def check_values() -> None:

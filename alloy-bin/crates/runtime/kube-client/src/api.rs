@@ -168,6 +168,7 @@ impl Api {
             buffer: BytesMut::new(),
             searched: 0,
             is_over: false,
+            peeked: None,
         })
     }
 
@@ -233,6 +234,14 @@ impl Problem {
         }
     }
 
+    /// Returns true if the server has refused the request, for example because the agent has no right or a CRD is missing.
+    /// Unlike an outage, a refusal does not end by itself.
+    pub(super) fn is_refusal(&self) -> bool {
+        // 408 and 429 mean that the server is busy, and 410 asks for a new list.
+        self.code()
+            .is_some_and(|code| matches!(code, 400..500) && !matches!(code, 408 | 410 | 429))
+    }
+
     fn too_late() -> Self {
         Problem::NoAnswer(anyhow::anyhow!(
             "the API server has not answered within {PATIENCE:?}"
@@ -263,6 +272,8 @@ pub struct Lines {
     /// The number of bytes at the start of the buffer that contain no line break.
     searched: usize,
     is_over: bool,
+    /// The next line, if it has already left the buffer.
+    peeked: Option<Bytes>,
 }
 
 impl Lines {
@@ -293,8 +304,18 @@ impl Lines {
         }
     }
 
+    /// Works like [`Lines::next`], but the next call returns the line again.
+    #[doc(hidden)]
+    pub async fn peek(&mut self) -> Result<Option<Bytes>, Problem> {
+        self.peeked = self.next().await?;
+        Ok(self.peeked.clone())
+    }
+
     /// Returns the next line if it was already received.
     pub fn ready(&mut self) -> Option<Bytes> {
+        if self.peeked.is_some() {
+            return self.peeked.take();
+        }
         let Some(end) = memchr::memchr(b'\n', &self.buffer[self.searched..]) else {
             self.searched = self.buffer.len();
             return None;

@@ -30,6 +30,8 @@ struct Contents<T> {
     /// The objects from the pages of a list that is not complete yet.
     listed: Objects<T>,
     is_complete: bool,
+    /// True if the server has listed the objects or refused to, at least once.
+    has_answered: bool,
     trouble: Option<String>,
     /// A number that increases with each change of an object.
     generation: u64,
@@ -52,6 +54,7 @@ impl<T: Object> Store<T> {
             objects: BTreeMap::new(),
             listed: BTreeMap::new(),
             is_complete: false,
+            has_answered: false,
             trouble: None,
             generation: 0,
         };
@@ -69,7 +72,10 @@ impl<T: Object> Store<T> {
             loop {
                 tokio::select! {
                     () = stopped.cancelled() => return,
-                    change = watcher.next() => kept.handle(change),
+                    change = watcher.next() => {
+                        kept.lock().has_answered |= watcher.is_refused();
+                        kept.handle(change);
+                    }
                 }
             }
         }));
@@ -87,6 +93,13 @@ impl<T: Object> Store<T> {
     /// Returns true if all objects are known.
     pub fn is_complete(&self) -> bool {
         self.inner.lock().is_complete
+    }
+
+    /// Returns true if all objects are known, or the server has refused to list them. Readiness waits for this, and not
+    /// for [`Store::is_complete`], because a refusal lasts until a person acts.
+    #[doc(hidden)]
+    pub fn has_answered(&self) -> bool {
+        self.inner.lock().has_answered
     }
 
     /// Returns the reason why the store may be out of date, if there is one.
@@ -184,6 +197,7 @@ impl<T: Object> Inner<T> {
             }
         }
         contents.is_complete = true;
+        contents.has_answered = true;
     }
 
     fn count(&self, contents: &mut Contents<T>, old: Option<&Arc<T>>, new: Option<&Arc<T>>) {

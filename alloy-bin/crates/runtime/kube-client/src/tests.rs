@@ -79,6 +79,19 @@ async fn wait_for(api: &Api, store: &Store<Thing>, expected: &[(&str, u32)]) {
 }
 
 #[tokio::test]
+async fn a_refusal_is_an_answer_and_an_outage_is_none() {
+    let refusals = [400, 401, 403, 404].map(|code| (code, true));
+    let outages = [408, 410, 429, 500, 503].map(|code| (code, false));
+    for (code, is_answer) in refusals.into_iter().chain(outages) {
+        let (api, _server) = api([("/api/v1/things?", code, String::new())]).await;
+        let store = api.store::<Thing>(Selection::default());
+        alloy_testing::wait::until_async("the list fails", [], || store.trouble().is_some()).await;
+        assert_eq!(store.has_answered(), is_answer, "{code}");
+        assert!(!store.is_complete(), "{code}");
+    }
+}
+
+#[tokio::test]
 async fn a_watch_goes_on_where_it_was_and_lists_anew_when_that_is_forgotten() {
     let bookmark =
         r#"{"kind": "Thing", "metadata": {"resourceVersion": "9", "creationTimestamp": null}}"#;

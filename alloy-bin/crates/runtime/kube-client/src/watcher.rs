@@ -57,6 +57,8 @@ pub struct Watcher<T> {
     backoff: Backoff,
     /// True if a list was completed. Later lists must be newer than that one.
     has_listed: bool,
+    /// True if the last request was refused.
+    is_refused: bool,
     kind: PhantomData<fn() -> T>,
 }
 
@@ -115,6 +117,7 @@ impl<T: Object> Watcher<T> {
             state,
             backoff: Backoff::default(),
             has_listed,
+            is_refused: false,
             kind: PhantomData,
         }
     }
@@ -129,6 +132,7 @@ impl<T: Object> Watcher<T> {
                 None
             };
             let step = self.step().await;
+            self.is_refused = step.as_ref().is_err_and(Problem::is_refusal);
             // A list or the start of a watch is no success: a server may grant both, and end each watch at once.
             if watched_since.is_some_and(|since| since.elapsed() >= STABLE_WATCH) {
                 self.backoff.reset();
@@ -143,6 +147,11 @@ impl<T: Object> Watcher<T> {
                 }
             }
         }
+    }
+
+    /// Returns true if the last change was a refusal by the server.
+    pub(super) fn is_refused(&self) -> bool {
+        self.is_refused
     }
 
     /// Selects the state in which the watcher continues after a problem.

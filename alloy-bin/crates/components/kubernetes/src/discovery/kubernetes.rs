@@ -18,11 +18,14 @@ use alloy_config::Value;
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{Api, Object, Role, Sources, Tally, Wanted};
 
-/// The time during which changes are collected before they are processed together.
-const COLLECT: Duration = Duration::from_millis(500);
-/// The minimum time between two exports, as in Prometheus. It limits how often the rest of the
-/// agent has to handle new targets while pods constantly come and go.
-const EXPORT_EVERY: Duration = Duration::from_secs(5);
+/// The pause between two exports of 5,000 targets or more, as in Prometheus. It limits how often the rest of the agent has
+/// to handle new targets while pods constantly come and go.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Fewer targets are less work, so their pause is shorter: the log of a short job must be opened before its pod is deleted.
+const PAUSE_PER_TARGET: Duration = Duration::from_millis(1);
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// Changes are collected for a tenth of the pause, and then processed together.
+const COLLECT_DIVISOR: u32 = 10;
 
 /// The component `discovery.kubernetes`.
 pub struct Kubernetes {
@@ -88,7 +91,7 @@ impl Component for Kubernetes {
                     tokio::select! {
                         () = stop.cancelled() => return,
                         _ = arguments.changed() => continue,
-                        () = tokio::time::sleep(EXPORT_EVERY) => continue,
+                        () = tokio::time::sleep(PAUSE_MAX) => continue,
                     }
                 }
             };
@@ -102,11 +105,12 @@ impl Component for Kubernetes {
                     _ = arguments.changed() => break,
                     _ = changes.changed() => {}
                 }
-                let at = exported.map_or(Instant::now(), |last| last + EXPORT_EVERY);
+                let pause = pause(self.targets.load(Relaxed).max(self.lock().groups.len()));
+                let at = exported.map_or(Instant::now(), |last| last + pause);
                 tokio::select! {
                     () = stop.cancelled() => return,
                     _ = arguments.changed() => break,
-                    () = tokio::time::sleep_until(at.max(Instant::now() + COLLECT)) => {}
+                    () = tokio::time::sleep_until(at.max(Instant::now() + pause / COLLECT_DIVISOR)) => {}
                 }
                 changes.mark_unchanged();
                 if self.look(&sources) {
@@ -166,10 +170,16 @@ impl Kubernetes {
                 troubles.join("; ")
             ));
         }
+        let have_answered = sources.have_answered();
         // The previous targets stay until all objects are known.
-        if !sources.are_complete() {
-            return false;
+        let has_changed = sources.are_complete() && self.export(sources);
+        if have_answered {
+            self.health.discovered(PAUSE_MAX);
         }
+        has_changed
+    }
+
+    fn export(&self, sources: &Sources) -> bool {
         let mut known = self.lock();
         let others = sources.others();
         if known.others != Some(others) {
@@ -204,7 +214,6 @@ impl Kubernetes {
             self.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
         }
-        self.health.discovered(EXPORT_EVERY);
         has_changed
     }
 
@@ -212,6 +221,12 @@ impl Kubernetes {
         // The data is consistent after every step, so a poisoned lock can be used.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the minimum time between two exports of so many targets.
+fn pause(targets: usize) -> Duration {
+    let targets = u32::try_from(targets).unwrap_or(u32::MAX);
+    (PAUSE_PER_TARGET * targets).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 impl LastEvaluation {

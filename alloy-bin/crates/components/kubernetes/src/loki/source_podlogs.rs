@@ -202,6 +202,10 @@ impl Watched {
         self.podlogs.is_complete() && self.namespaces.is_complete() && self.pods.are_complete()
     }
 
+    fn have_answered(&self) -> bool {
+        self.podlogs.has_answered() && self.namespaces.has_answered() && self.pods.have_answered()
+    }
+
     /// Returns the number of resources in these namespaces, and the containers that they select.
     fn select(&self, namespaces: &LabelSelector) -> (usize, Selected) {
         let is_wanted = |podlogs: &PodLogs| {
@@ -260,7 +264,7 @@ impl SourcePodlogs {
                     _ = arguments.changed() => break,
                     () = tokio::time::sleep_until(look_at) => look_at = Instant::now() + COLLECT,
                 }
-                let generation = watched.generation();
+                let (have_answered, generation) = (watched.have_answered(), watched.generation());
                 if watched.are_complete() && seen != Some(generation) {
                     seen = Some(generation);
                     let (count, found) = watched.select(&now.namespaces);
@@ -269,7 +273,6 @@ impl SourcePodlogs {
                         targets = found.targets;
                         self.hand_over(&now, &targets);
                     }
-                    self.health.discovered(COLLECT);
                     problems = found.problems;
                     for problem in problems.iter().filter(|problem| !shown.contains(*problem)) {
                         tracing::warn!(
@@ -281,6 +284,9 @@ impl SourcePodlogs {
                     shown = problems.iter().cloned().collect();
                 }
                 self.tell_health(watched.troubles(), &problems);
+                if have_answered {
+                    self.health.discovered(COLLECT);
+                }
             }
         }
     }

@@ -42,6 +42,14 @@ pub struct Sources {
 /// The stores of one kind of object: one for each namespace, or one for all namespaces.
 pub struct Stores<T>(Vec<Arc<Store<T>>>);
 
+/// The answer of the server to the list of a store.
+#[derive(Clone, Copy, PartialEq)]
+enum Answer {
+    Awaited,
+    Refused,
+    Listed,
+}
+
 impl Sources {
     /// Starts to watch the objects that are not watched yet. `id` is the ID of the component.
     pub fn new(wanted: &Arc<Wanted>, id: &str) -> anyhow::Result<Self> {
@@ -80,17 +88,66 @@ impl Sources {
         })
     }
 
-    /// Returns true if all objects are known.
+    /// Returns true if all objects are known. A namespace whose objects the server refuses counts as empty, unless it
+    /// refuses all namespaces.
     pub fn are_complete(&self) -> bool {
-        self.pods.are_complete()
-            && self.nodes.are_complete()
-            // Targets without zones are better than none.
-            && self.zones.0.iter().all(|store| store.is_complete() || store.trouble().is_some())
-            && self.namespaces.are_complete()
-            && self.services.are_complete()
-            && self.endpoints.are_complete()
-            && self.slices.are_complete()
-            && self.ingresses.are_complete()
+        let [
+            pods,
+            services,
+            endpoints,
+            slices,
+            ingresses,
+            nodes,
+            namespaces,
+        ] = self.answers();
+        let own = match self.wanted.role {
+            Role::Pod => &pods,
+            Role::Node => &nodes,
+            Role::Service => &services,
+            Role::Endpoints => &endpoints,
+            Role::EndpointSlice => &slices,
+            Role::Ingress => &ingresses,
+        };
+        // The stores of all kinds are in the same order of namespaces.
+        let is_known = |answers: &Vec<Answer>| {
+            answers
+                .iter()
+                .zip(own)
+                .all(|(answer, own)| *answer == Answer::Listed || *own == Answer::Refused)
+        };
+        own.contains(&Answer::Listed)
+            && [&pods, &services, &endpoints, &slices, &ingresses]
+                .into_iter()
+                .all(is_known)
+            && nodes
+                .iter()
+                .chain(&namespaces)
+                .all(|answer| *answer == Answer::Listed)
+            && self.have_tried_zones()
+    }
+
+    /// Returns true if the server has listed or refused all objects, as in [`Store::has_answered`].
+    #[doc(hidden)]
+    pub fn have_answered(&self) -> bool {
+        !self.answers().concat().contains(&Answer::Awaited) && self.have_tried_zones()
+    }
+
+    fn answers(&self) -> [Vec<Answer>; 7] {
+        [
+            self.pods.answers(),
+            self.services.answers(),
+            self.endpoints.answers(),
+            self.slices.answers(),
+            self.ingresses.answers(),
+            self.nodes.answers(),
+            self.namespaces.answers(),
+        ]
+    }
+
+    /// Returns true if the zones are known or have failed. Targets without zones are better than none.
+    fn have_tried_zones(&self) -> bool {
+        let mut stores = self.zones.0.iter();
+        stores.all(|store| store.is_complete() || store.trouble().is_some())
     }
 
     /// Returns the reasons why objects may be out of date.
@@ -295,8 +352,14 @@ impl<T: Object> Stores<T> {
         self.0.iter().find_map(|store| store.get(&key))
     }
 
-    fn are_complete(&self) -> bool {
-        self.0.iter().all(|store| store.is_complete())
+    fn answers(&self) -> Vec<Answer> {
+        // NOTE: In the other order, a list that arrives between the two calls would look like a refusal.
+        let answer = |store: &Arc<Store<T>>| match (store.has_answered(), store.is_complete()) {
+            (_, true) => Answer::Listed,
+            (true, false) => Answer::Refused,
+            (false, false) => Answer::Awaited,
+        };
+        self.0.iter().map(answer).collect()
     }
 
     fn troubles(&self, troubles: &mut Vec<String>) {

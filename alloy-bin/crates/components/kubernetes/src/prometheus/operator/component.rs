@@ -134,9 +134,11 @@ impl<M: Monitors> Operator<M> {
 
     /// Evaluates the current state. Returns true if there is a new plan.
     async fn look(&self, state: &mut State<M>) -> bool {
+        // Monitors that are listed after this line may have no jobs yet.
+        let has_monitors = state.has_answer_on_monitors();
         state.make().await;
         state.watch(&self.id);
-        let is_known = state.is_known();
+        let is_known = has_monitors && state.has_answer_on_targets();
         let is_late = state.since.elapsed() >= state.arguments.sync_timeout;
         // A first plan with only a part of the targets would leave the other targets without an
         // owner.

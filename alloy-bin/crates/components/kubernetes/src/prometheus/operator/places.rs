@@ -124,12 +124,12 @@ impl Places {
         }
     }
 
-    /// Returns true if all origins are known.
-    pub(super) fn are_complete(&self) -> bool {
+    /// Returns true if all origins are known or refused.
+    pub(super) fn have_answered(&self) -> bool {
         self.selected
             .values()
             .chain(&self.discovered)
-            .all(|sources| sources.are_complete())
+            .all(|sources| sources.have_answered())
             && self
                 .polled
                 .iter()
@@ -175,16 +175,18 @@ impl Places {
     }
 
     fn select<'a>(&'a self, selection: &'a Selection) -> Option<VersionedTargets<'a>> {
-        let places = self.places(selection);
-        let sources: Option<Vec<&Arc<Sources>>> = places
-            .iter()
-            .map(|place| {
-                self.selected
-                    .get(place)
-                    .filter(|sources| sources.are_complete())
-            })
-            .collect();
-        let sources = sources?;
+        let mut sources: Vec<&Arc<Sources>> = Vec::new();
+        for place in self.places(selection) {
+            let one = self
+                .selected
+                .get(&place)
+                .filter(|one| one.have_answered())?;
+            // A namespace that is refused does not hide the targets of the others.
+            sources.extend(one.are_complete().then_some(one));
+        }
+        if sources.is_empty() {
+            return None;
+        }
         let number = sources.iter().map(|sources| sources.number()).sum();
         let Selection {
             namespaces,

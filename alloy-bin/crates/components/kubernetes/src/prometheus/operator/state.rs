@@ -176,9 +176,14 @@ impl<M: Monitors> State<M> {
         places.watch(&jobs, &arguments.access, api, stores.contains_key(""), id);
     }
 
-    /// Returns true if all monitors and all objects that they select from are known.
-    pub(super) fn is_known(&self) -> bool {
-        self.places.are_complete() && self.stores.values().all(|store| store.is_complete())
+    /// Returns true if all monitors are known or refused.
+    pub(super) fn has_answer_on_monitors(&self) -> bool {
+        self.stores.values().all(|store| store.has_answered())
+    }
+
+    /// Returns true if all objects that the jobs select from are known or refused.
+    pub(super) fn has_answer_on_targets(&self) -> bool {
+        self.places.have_answered()
     }
 
     /// Updates the targets of jobs if anything has changed. Returns true if it has.
