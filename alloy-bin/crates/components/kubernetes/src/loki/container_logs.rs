@@ -29,6 +29,7 @@ use alloy_tailing::alloy_times;
 mod follow;
 mod position;
 mod silence;
+mod status;
 mod targets;
 
 /// The number of containers whose logs may be opened at the same time.
@@ -121,14 +122,21 @@ struct Driver {
     shard: LogShard,
     fanout: Fanout<LogBatch>,
     containers: BTreeMap<u64, Container>,
-    /// The labels for the lines that are read from now on, by the containers whose logs are being read.
-    labels: HashMap<u64, watch::Sender<Labels>>,
+    followed: HashMap<u64, Followed>,
     readers: Readers<Position>,
     begins: Arc<Semaphore>,
     /// Tests whether this member can read a log: one that its owner cannot read, or one that another member reads for
     /// this one.
     tries: JoinSet<(u64, bool)>,
     trying: HashSet<u64>,
+}
+
+/// A container whose log is being read.
+struct Followed {
+    container: Container,
+    /// The labels for the lines that are read from now on.
+    labels: watch::Sender<Labels>,
+    stop: CancellationToken,
 }
 
 impl Driver {
@@ -153,7 +161,7 @@ impl Driver {
             component: context.id.clone(),
             arguments,
             api,
-            labels: HashMap::new(),
+            followed: HashMap::new(),
             begins: Arc::new(Semaphore::new(BEGINS)),
             tries: JoinSet::new(),
             trying: HashSet::new(),
@@ -198,7 +206,7 @@ impl Driver {
                 (key, event) = self.readers.next() => {
                     note_progress(self.shard.shard(), key, &event);
                     if let Event::Ended(position) = event {
-                        self.labels.remove(&key);
+                        self.followed.remove(&key);
                         self.shard.shard().end_period(key, position.map(|position| position.encode(0)));
                     }
                 }
@@ -219,7 +227,7 @@ impl Driver {
 
     fn set_containers(&mut self, arguments: &Arguments) {
         self.containers = containers(arguments, &self.component);
-        for (key, labels) in &self.labels {
+        for (key, Followed { labels, .. }) in &self.followed {
             if let Some(container) = self.containers.get(key) {
                 labels.send_replace(container.labels.clone());
             }
@@ -238,13 +246,26 @@ impl Driver {
     fn handle_turn(&mut self, turn: Turn) {
         match turn {
             Turn::Start { key, state, .. } => self.start(key, state.as_ref()),
-            Turn::Stop { key } => {
-                if !self.readers.stop(key) {
-                    self.shard.shard().end_period(key, None);
-                }
-            }
+            Turn::Stop { key } => self.stop(key),
             Turn::Try { key } => self.try_container(key),
         }
+    }
+
+    fn stop(&self, key: u64) {
+        let Some(followed) = self.followed.get(&key) else {
+            self.shard.shard().end_period(key, None);
+            return;
+        };
+        if self.containers.contains_key(&key) {
+            followed.stop.cancel();
+            return;
+        }
+        let (container, stop) = (followed.container.clone(), followed.stop.clone());
+        let (api, begins) = (self.api.clone(), self.begins.clone());
+        alloy_system::spawn(async move {
+            follow::linger(&container, &api, &begins).await;
+            stop.cancel();
+        });
     }
 
     fn try_container(&mut self, key: u64) {
@@ -258,8 +279,7 @@ impl Driver {
         };
         let (api, begins) = (self.api.clone(), self.begins.clone());
         self.tries.spawn(alloy_system::inherit(async move {
-            let _turn = begins.acquire().await;
-            (key, follow::can_read(&api, &container).await)
+            (key, follow::can_read(&container, &api, &begins).await)
         }));
     }
 
@@ -300,8 +320,13 @@ impl Driver {
             note_progress(self.shard.shard(), key, &Event::Progress(position));
         }
         let (labels, mine) = watch::channel(container.labels.clone());
-        self.labels.insert(key, labels);
         self.readers.start(key, names, |reader| {
+            let followed = Followed {
+                container: container.clone(),
+                labels,
+                stop: reader.stop.clone(),
+            };
+            self.followed.insert(key, followed);
             let follower = Follower {
                 reader,
                 api: self.api.clone(),

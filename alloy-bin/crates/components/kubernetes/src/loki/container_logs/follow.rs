@@ -2,22 +2,23 @@
 //! container, the API server or the kubelet.
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::position::{Position, Skip};
 use super::silence::Silence;
+use super::status::{Stage, Status};
 use super::targets::Container;
 use alloy_component::log_source::{LineQueue, Release, is_set_back};
 use alloy_component::readers::Reader;
 use alloy_formats::telemetry::{Labels, Origin};
 use alloy_http::escape;
-use alloy_kube_client::{Api, Backoff, Lines, Meta, Problem, null_is_empty};
+use alloy_kube_client::{Api, Backoff, Lines, Problem};
 use alloy_system::now_ns;
 
 /// The time to wait for the last lines of a batch that must be identical to the batch of another
@@ -25,6 +26,9 @@ use alloy_system::now_ns;
 const REPEAT_PATIENCE: Duration = Duration::from_secs(2);
 /// A stream that has lasted longer than this counts as a success.
 const LONG_STREAM: Duration = Duration::from_secs(10);
+/// The time for which the log of a deleted pod is still read. Its last lines may be on their way, and cannot be requested
+/// again.
+const DELETED_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The state of following one container.
 pub(super) struct Follower {
@@ -44,41 +48,6 @@ pub(super) struct Follower {
     pub(super) silence: Silence,
 }
 
-/// The data of a pod that the API returns.
-#[derive(Deserialize)]
-struct Pod {
-    metadata: Meta,
-    #[serde(default)]
-    status: PodStatus,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase", default)]
-struct PodStatus {
-    phase: String,
-    #[serde(deserialize_with = "null_is_empty")]
-    container_statuses: Vec<Status>,
-    #[serde(deserialize_with = "null_is_empty")]
-    init_container_statuses: Vec<Status>,
-    #[serde(deserialize_with = "null_is_empty")]
-    ephemeral_container_statuses: Vec<Status>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase", default)]
-struct Status {
-    name: String,
-    restart_count: u32,
-    state: State,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct State {
-    waiting: Option<serde::de::IgnoredAny>,
-    terminated: Option<serde::de::IgnoredAny>,
-}
-
 /// The log of the container that is read.
 #[derive(Clone, Copy, PartialEq)]
 enum Which {
@@ -95,7 +64,16 @@ enum End {
     Later,
     /// The log was read to its end.
     Finished,
+    /// There is nothing to read until the container has another status than this one.
+    Idle(Status),
     Stopped,
+}
+
+/// A log whose first line has arrived.
+struct Begun {
+    lines: Lines,
+    /// The time of the first line, unless that is a message of the kubelet.
+    first_ns: Option<i64>,
 }
 
 /// One response with a log.
@@ -120,21 +98,32 @@ impl Follower {
             if begun.elapsed() > LONG_STREAM || self.position != before {
                 backoff.reset();
             }
-            match end {
+            match &end {
                 Ok(End::Stopped) => break,
                 Ok(End::Finished) => {
                     self.reader.tell(None).await;
                     self.reader.stop.cancelled().await;
                     break;
                 }
-                Ok(End::Later) => self.reader.tell(None).await,
+                Ok(End::Later | End::Idle(_)) => self.reader.tell(None).await,
                 // 404: the pod no longer exists, and its target will disappear soon.
                 Err(problem) if problem.code() == Some(404) => self.reader.tell(None).await,
                 Err(problem) => self.reader.tell(Some(problem.to_string())).await,
             }
             backoff.fail();
+            let changed = async {
+                match &end {
+                    Ok(End::Idle(status)) => {
+                        status
+                            .changed(&self.container, &self.api, &self.begins)
+                            .await
+                    }
+                    _ => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 () = self.reader.stop.cancelled() => break,
+                () = changed => backoff.reset(),
                 () = backoff.wait() => {}
             }
         }
@@ -142,55 +131,51 @@ impl Follower {
     }
 
     async fn look(&mut self) -> Result<End, Problem> {
-        let Some(pod) = self.reader.unless_stopped(self.pod()).await else {
+        let status = Status::of(&self.container, &self.api, &self.begins);
+        let Some(status) = self.reader.unless_stopped(status).await.transpose()? else {
             return Ok(End::Stopped);
         };
-        let Pod {
-            metadata,
-            status: pod,
-        } = pod?;
-        if !self.container.uid.is_empty() && *metadata.uid != *self.container.uid {
-            // This is a different pod with the same name.
-            return Ok(End::Finished);
+        match status.stage {
+            Stage::Replaced => return Ok(End::Finished),
+            Stage::Skipped => return Ok(End::Later),
+            Stage::Waiting => return Ok(End::Idle(status)),
+            Stage::Started | Stage::Restarting | Stage::Initialized | Stage::Ended => {}
         }
-        let statuses = [
-            pod.container_statuses,
-            pod.init_container_statuses,
-            pod.ephemeral_container_statuses,
-        ];
-        let status = statuses
-            .into_iter()
-            .flatten()
-            .find(|status| status.name == self.container.name);
-        let Some(status) =
-            status.filter(|status| status.state.waiting.is_none() || status.restart_count > 0)
-        else {
-            return Ok(End::Later);
-        };
-        if let Some(known) = self.position.map(|position| position.restarts)
-            && known < status.restart_count
-        {
-            if known + 1 < status.restart_count {
-                tracing::warn!(component_id = %self.reader.component, container = self.container.title(), restarts = status.restart_count - known,
-                    "the container was started several times since its log was read, the logs between are gone");
-            }
-            match self.read_to_end(Which::Previous).await {
-                Ok(End::Finished) => {}
-                // The log was deleted or never existed.
-                Err(problem) if problem.code() == Some(400) => {}
-                other => return other,
-            }
+        let end = self.catch_up(status.restarts).await?;
+        if end != End::Finished {
+            return Ok(end);
         }
-        self.position.get_or_insert_default().restarts = status.restart_count;
-        if status.state.terminated.is_some() && matches!(&*pod.phase, "Succeeded" | "Failed") {
+        self.position.get_or_insert_default().restarts = status.restarts;
+        if status.stage == Stage::Ended {
             return self.read_to_end(Which::Current).await;
         }
-        let end = self.read(Which::Current).await?;
-        Ok(if end == End::Stopped {
-            End::Stopped
-        } else {
-            End::Later
-        })
+        match (self.read(Which::Current).await, status.stage) {
+            (Ok(End::Finished), Stage::Initialized) => Ok(End::Later),
+            (Ok(End::Finished), _) => Ok(End::Idle(status)),
+            // The log of the last run was deleted.
+            (Err(problem), Stage::Restarting) if problem.code() == Some(400) => {
+                Ok(End::Idle(status))
+            }
+            (end, _) => end,
+        }
+    }
+
+    /// Reads the rest of the previous run, unless the position is known to be after it.
+    async fn catch_up(&mut self, restarts: u32) -> Result<End, Problem> {
+        let known = self.position.and_then(|position| position.known_restarts());
+        if restarts <= known.unwrap_or(0) {
+            return Ok(End::Finished);
+        }
+        if let Some(known) = known.filter(|known| known + 1 < restarts) {
+            tracing::warn!(component_id = %self.reader.component, container = self.container.title(), restarts = restarts - known,
+                "the container was started several times since its log was read, the logs between are gone");
+        }
+        self.position.get_or_insert_default().restarts = restarts - 1;
+        match self.read_to_end(Which::Previous).await {
+            // The log was deleted or never existed.
+            Err(problem) if problem.code() == Some(400) => Ok(End::Finished),
+            end => end,
+        }
     }
 
     /// Reads the log of a container that has ended. The log is complete only if a response contains
@@ -206,11 +191,6 @@ impl Follower {
         }
     }
 
-    async fn pod(&self) -> Result<Pod, Problem> {
-        let _turn = self.begins.acquire().await;
-        self.api.get(&self.container.path()).await
-    }
-
     /// Requests the log with these further parameters.
     async fn open(&self, parameters: &str) -> Result<Lines, Problem> {
         let _turn = self.begins.acquire().await;
@@ -222,53 +202,115 @@ impl Follower {
             .await
     }
 
-    /// Requests the log from the position on.
-    async fn resume(&mut self, which: Which) -> Result<Lines, Problem> {
-        let parameter = if which == Which::Previous {
-            "&previous=true"
-        } else {
-            "&follow=true"
+    /// Requests the log from the position on. Returns `None` if the position is after this log.
+    async fn resume(&mut self, which: Which) -> Result<Option<Lines>, Problem> {
+        let (parameter, so_far) = match which {
+            Which::Previous => ("&previous=true", "&previous=true"),
+            Which::Current => ("&follow=true", ""),
         };
         let Some(position) = self.position.filter(|position| position.nth > 0) else {
-            return self.open(parameter).await;
+            return self.open(parameter).await.map(Some);
         };
         if !is_set_back(position.last_ns, position.max_ns, now_ns()) {
-            return self
-                .open(&format!(
-                    "{parameter}&sinceTime={}",
-                    escape(&position.since())
-                ))
-                .await;
+            let parameters = format!("{parameter}&sinceTime={}", escape(&position.since()));
+            return self.open(&parameters).await.map(Some);
         }
         // Times say nothing about the order of lines. If the last line was rotated away, all that are left are new.
-        let mut lines = self
-            .open(if which == Which::Previous {
-                parameter
-            } else {
-                ""
-            })
-            .await?;
-        let mut is_there = false;
-        while !is_there && let Some(line) = lines.next().await? {
-            is_there = split(&line).is_some_and(|(time_ns, _)| time_ns == position.last_ns);
-        }
-        if !is_there {
+        if !self.has_line(so_far, position.last_ns).await? {
+            if which == Which::Previous && self.has_line("", position.last_ns).await? {
+                return Ok(None);
+            }
             self.position = Some(Position {
                 restarts: position.restarts,
                 ..Position::default()
             });
         }
-        self.open(parameter).await
+        self.open(parameter).await.map(Some)
+    }
+
+    /// Returns true if the log with these parameters has a line with this time.
+    async fn has_line(&self, parameters: &str, wanted_ns: i64) -> Result<bool, Problem> {
+        let mut lines = self.open(parameters).await?;
+        while let Some(line) = lines.next().await? {
+            if split(&line).is_some_and(|(time_ns, _)| time_ns == wanted_ns) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads one log until its stream ends.
     async fn read(&mut self, which: Which) -> Result<End, Problem> {
+        let before = self.position;
+        let log = match self.begin(which).await? {
+            Continue(log) => log,
+            Break(end) => return Ok(end),
+        };
+        // A position that `resume` has cleared cannot tell which lines of the previous run were read.
+        let position = before.filter(|_| before == self.position && which == Which::Current);
+        if let Some((position, first_ns)) = position.zip(log.first_ns)
+            && position.may_have_gap_until(first_ns)
+            && let Break(end) = self.read_run_before(first_ns).await
+        {
+            return Ok(end);
+        }
+        Ok(self.forward(log.lines).await)
+    }
+
+    /// Reads the rest of the previous run, if there is one before this time. The container may have restarted since its
+    /// status was written, and the position would then pass the lines of that run for good.
+    async fn read_run_before(&mut self, until_ns: i64) -> ControlFlow<End> {
+        loop {
+            let before = self.position;
+            let end = match self.begin(Which::Previous).await {
+                Ok(Continue(log)) if log.first_ns.is_some_and(|first_ns| first_ns < until_ns) => {
+                    self.forward(log.lines).await
+                }
+                Ok(Break(end)) => end,
+                // Usually there is no previous run, so a failure must not hold up the current one.
+                Ok(Continue(_)) | Err(_) => return Continue(()),
+            };
+            if end != End::Finished {
+                return Break(end);
+            }
+            if self.position == before {
+                return Continue(());
+            }
+        }
+    }
+
+    /// Opens a log, and waits for its first line.
+    async fn begin(&mut self, which: Which) -> Result<ControlFlow<End, Begun>, Problem> {
         let stop = self.reader.stop.clone();
         let Some(lines) = stop.run_until_cancelled(self.resume(which)).await else {
-            return Ok(End::Stopped);
+            return Ok(Break(End::Stopped));
         };
-        let (lines, behind) = (lines?, self.position.unwrap_or_default());
+        let Some(mut lines) = lines? else {
+            return Ok(Break(End::Finished));
+        };
         self.reader.tell(None).await;
+        let asked = Instant::now();
+        let first = tokio::time::timeout(self.silence.patience(), lines.peek());
+        let first = stop.run_until_cancelled(first).await;
+        self.silence.heard_nothing(asked.elapsed());
+        Ok(match first {
+            None => Break(End::Stopped),
+            Some(Ok(Ok(Some(first)))) => Continue(Begun {
+                lines,
+                first_ns: split(&first).map(|(time_ns, _)| time_ns),
+            }),
+            Some(Ok(Ok(None))) => Break(End::Finished),
+            Some(Ok(Err(problem))) => {
+                self.note_break(&problem);
+                Break(End::Later)
+            }
+            Some(Err(_)) => Break(End::Later),
+        })
+    }
+
+    /// Forwards the lines after the position, until their stream ends.
+    async fn forward(&mut self, lines: Lines) -> End {
+        let (stop, behind) = (self.reader.stop.clone(), self.position.unwrap_or_default());
         let (queue, labels) = (
             LineQueue::new(self.reader.key),
             self.labels.borrow().clone(),
@@ -293,7 +335,7 @@ impl Follower {
                 Some(Ok(Ok(Some(first)))) => {
                     self.silence.heard(asked.elapsed());
                     if !self.relabel(&mut response).await {
-                        return Ok(End::Stopped);
+                        return End::Stopped;
                     }
                     is_whole = self.gather(first, &mut response).await;
                 }
@@ -314,18 +356,18 @@ impl Follower {
                 Release::All
             };
             if !self.deliver(&mut response.queue, release).await {
-                return Ok(End::Stopped);
+                return End::Stopped;
             }
             if !is_whole {
                 break End::Later;
             }
         };
         // The log of a deleted pod cannot be read again.
-        Ok(if self.deliver(&mut response.queue, Release::All).await {
+        if self.deliver(&mut response.queue, Release::All).await {
             end
         } else {
             End::Stopped
-        })
+        }
     }
 
     fn note_break(&self, problem: &Problem) {
@@ -419,13 +461,28 @@ impl Follower {
 }
 
 /// Returns true if the API gives this member the pod and the log of a container.
-pub(super) async fn can_read(api: &Api, container: &Container) -> bool {
+pub(super) async fn can_read(container: &Container, api: &Api, begins: &Semaphore) -> bool {
     let log = format!(
         "{}/log?container={}&tailLines=0",
         container.path(),
         escape(&container.name)
     );
-    api.get::<Pod>(&container.path()).await.is_ok() && api.stream(&log).await.is_ok()
+    let has_pod = Status::of(container, api, begins).await.is_ok();
+    let _turn = begins.acquire().await;
+    has_pod && api.stream(&log).await.is_ok()
+}
+
+/// Waits for the last lines of a container that is no target any more, if the reason is that its pod was deleted.
+pub(super) async fn linger(container: &Container, api: &Api, begins: &Semaphore) {
+    let is_deleted = |status: Result<Status, Problem>| match status {
+        Ok(status) => status.stage == Stage::Replaced,
+        Err(problem) => problem.code() == Some(404),
+    };
+    let until = Instant::now() + DELETED_PATIENCE;
+    let status = tokio::time::timeout_at(until, Status::of(container, api, begins)).await;
+    if status.is_ok_and(is_deleted) {
+        tokio::time::sleep_until(until).await;
+    }
 }
 
 /// Returns the time and the text of a line of the form `2026-01-01T00:00:00.000000001Z the line`.

@@ -23,16 +23,32 @@ pub(super) struct Position {
 
 /// The first byte of an encoded position.
 const VERSION: u8 = 1;
+/// The number of restarts in a position that is only a time.
+const UNKNOWN_RESTARTS: u32 = u32::MAX;
 
 impl Position {
     /// Returns the position after all lines until this time.
     pub(super) fn at(time_ns: i64) -> Self {
-        // The number of restarts is set when the container is known; no earlier log is read.
         Position {
             last_ns: time_ns,
             nth: 1,
             max_ns: time_ns,
-            restarts: u32::MAX,
+            restarts: UNKNOWN_RESTARTS,
+        }
+    }
+
+    /// Returns the number of restarts, unless the position is only a time.
+    pub(super) fn known_restarts(&self) -> Option<u32> {
+        Some(self.restarts).filter(|restarts| *restarts != UNKNOWN_RESTARTS)
+    }
+
+    /// Returns true if a log whose first line has this time may belong to a later run than the position. A log that repeats
+    /// a line belongs to the same run. If no line was read, only the very first run is known to be unread.
+    pub(super) fn may_have_gap_until(&self, first_ns: i64) -> bool {
+        if self.nth == 0 {
+            self.restarts == 0
+        } else {
+            first_ns > self.max_ns
         }
     }
 
