@@ -2,10 +2,13 @@
 //! with the whole agent. The table in `docs/concepts/log-sources.md` is the result.
 
 mod engine;
+mod events;
+mod runs;
+mod server;
 mod writers;
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use alloy_bin::components::registrations;
@@ -18,18 +21,6 @@ use tempfile::TempDir;
 use self::writers::{SOURCES, Source, Writer};
 
 const HOUR_NS: i64 = 3_600_000_000_000;
-
-/// Sources that are not tried, with the reason.
-const NOT_TRIED: [(&str, &str); 2] = [
-    (
-        "loki.source.podlogs",
-        "reads logs with the code of `loki.source.kubernetes`",
-    ),
-    (
-        "loki.source.kubernetes_events",
-        "makes its lines of objects, which have no writer and no parts",
-    ),
-];
 
 /// A point of the contract: its name in the table, and its test.
 type Point = (&'static str, fn(&Source));
@@ -71,11 +62,8 @@ fn every_registered_source_is_in_the_suite() {
         .map(|registration| registration.name())
     {
         let is_source = name.starts_with("loki.source.") || name.ends_with("filelog");
-        let mut known = SOURCES
-            .iter()
-            .map(|source| source.name)
-            .chain(NOT_TRIED.map(|(name, _)| name));
-        assert_eq!(known.any(|known| known == name), is_source, "{name}");
+        let is_known = SOURCES.iter().any(|source| source.name == name);
+        assert_eq!(is_known, is_source, "{name}");
     }
 }
 
@@ -118,10 +106,6 @@ fn the_docs_have_the_table_of_the_suite() {
         .iter()
         .zip(1..)
         .for_each(|(note, number)| writeln!(table, "{number}. {note}").expect("memory"));
-    table.push('\n');
-    NOT_TRIED
-        .iter()
-        .for_each(|(name, why)| writeln!(table, "`{name}` {why}.").expect("memory"));
     let page = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../docs/concepts/log-sources.md"
@@ -335,6 +319,14 @@ struct Trial {
 impl Trial {
     /// Starts an agent with these stages, and these further arguments of `loki.write`.
     fn start(source: &Source, stages: &str, write: &str) -> Trial {
+        Trial::with_writer(|folder| (source.writer)(folder, stages), stages, write)
+    }
+
+    fn with_writer(
+        writer: impl FnOnce(&Path) -> Box<dyn Writer>,
+        stages: &str,
+        write: &str,
+    ) -> Trial {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -359,10 +351,7 @@ impl Trial {
             }}"#,
             loki.push_url()
         );
-        let (writer, config) = (
-            (source.writer)(folder.path(), stages),
-            folder.path().join("config.alloy"),
-        );
+        let (writer, config) = (writer(folder.path()), folder.path().join("config.alloy"));
         std::fs::write(&config, writer.configuration() + &pipeline).expect("writable");
         let address = free_addresses(1).expect("a free port")[0];
         let flags = Flags {
@@ -405,13 +394,17 @@ impl Trial {
     }
 
     fn lines(&self) -> Vec<LineArrival> {
-        self.loki.inspect(|recorded| {
+        let mut lines: Vec<LineArrival> = self.loki.inspect(|recorded| {
             recorded
                 .streams
                 .values()
                 .flat_map(|stream| stream.arrivals.clone())
                 .collect()
-        })
+        });
+        for one in &mut lines {
+            one.line = self.writer.written(&one.line).into();
+        }
+        lines
     }
 
     #[track_caller]

@@ -1,13 +1,15 @@
-//! A server with the log of one container, as a Docker engine or as the API server of Kubernetes.
+//! A server with the log of one container, as a Docker engine or as the API server of Kubernetes with its kubelet.
 
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, Write};
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use alloy_bin::testing::wait::until;
 use alloy_system::now_ns;
+use serde_json::{Value, json};
 
+use super::server::{Server, parameter, pause, send_head, send_list};
 use super::writers::{FORWARD, Writer};
 
 const SECOND_NS: i64 = 1_000_000_000;
@@ -16,22 +18,70 @@ const SECOND_NS: i64 = 1_000_000_000;
 pub(super) enum Api {
     Docker,
     Kubernetes,
+    /// The same server, with a PodLogs resource that selects the pod.
+    PodLogs,
 }
 
 pub(super) struct Engine {
     api: Api,
-    address: SocketAddr,
-    container: Arc<Mutex<Container>>,
+    server: Server,
+    pub(super) container: Arc<Mutex<Container>>,
 }
 
+/// The pieces of a log: the time, the text, and true for the first piece of a line.
+type Log = Vec<(i64, Vec<u8>, bool)>;
+
 #[derive(Default)]
-struct Container {
-    /// The pieces of the log: the time, the text, and true for the first piece of a line.
-    log: Vec<(i64, Vec<u8>, bool)>,
-    has_ended: bool,
+pub(super) struct Container {
+    log: Log,
+    /// The logs of the earlier runs. The kubelet serves only the last one.
+    earlier: Vec<Log>,
+    /// The number of restarts that the pod's status does not show yet.
+    pub(super) unreported_restarts: usize,
+    /// True while the container waits for its first or next run.
+    pub(super) is_waiting: bool,
+    pub(super) has_ended: bool,
     /// True if the container is deleted as soon as it ends.
-    is_temporary: bool,
-    is_followed: bool,
+    pub(super) is_temporary: bool,
+    /// True while the answers that follow the log get no lines.
+    pub(super) is_delayed: bool,
+    pub(super) is_followed: bool,
+    /// True if a client has watched this pod alone.
+    pub(super) is_watched: bool,
+    /// True if a client was told that the container does not exist.
+    pub(super) is_missed: bool,
+}
+
+impl Container {
+    pub(super) fn write(&mut self, line: &str) {
+        self.log.push((now_ns(), format!("{line}\n").into(), true));
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.earlier.push(std::mem::take(&mut self.log));
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.has_ended && self.is_temporary
+    }
+
+    fn pod(&self) -> Value {
+        let (phase, state) = match (self.has_ended, self.is_waiting) {
+            (true, _) => ("Failed", "terminated"),
+            (false, true) => ("Running", "waiting"),
+            (false, false) => ("Running", "running"),
+        };
+        let restarts = self.earlier.len() - self.unreported_restarts;
+        let mut status = json!({"name": "c", "restartCount": restarts, "state": {state: {}}});
+        if restarts > 0 || self.is_waiting && !self.log.is_empty() {
+            status["lastState"] = json!({"terminated": {"exitCode": 1}});
+        }
+        json!({
+            "metadata": {"namespace": "n", "name": "p", "uid": "u"},
+            "spec": {"containers": [{"name": "c"}]},
+            "status": {"phase": phase, "podIP": "127.0.0.1", "containerStatuses": [status]},
+        })
+    }
 }
 
 /// Returns a time as engines write it.
@@ -44,20 +94,13 @@ pub(super) fn stamp(time_ns: i64) -> String {
 
 impl Engine {
     pub(super) fn start(api: Api) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let engine = Engine {
+        let container = Arc::<Mutex<Container>>::default();
+        let shared = container.clone();
+        Engine {
             api,
-            address: listener.local_addr().expect("it is bound"),
-            container: Arc::default(),
-        };
-        let container = Arc::downgrade(&engine.container);
-        std::thread::spawn(move || {
-            while let (Ok((stream, _)), Some(container)) = (listener.accept(), container.upgrade())
-            {
-                std::thread::spawn(move || answer(api, stream, &container));
-            }
-        });
-        engine
+            server: Server::start(move |path, stream| answer(api, path, stream, &shared)),
+            container,
+        }
     }
 
     fn container(&self) -> MutexGuard<'_, Container> {
@@ -65,64 +108,66 @@ impl Engine {
     }
 }
 
-impl Drop for Engine {
-    fn drop(&mut self) {
-        // This ends the answers, and then the thread that accepts connections.
-        std::mem::take(&mut self.container)
-            .lock()
-            .expect("no panic")
-            .has_ended = true;
-        let _ = TcpStream::connect(self.address);
-    }
-}
-
-fn lock(container: &Mutex<Container>) -> MutexGuard<'_, Container> {
+pub(super) fn lock(container: &Mutex<Container>) -> MutexGuard<'_, Container> {
     container.lock().expect("no thread panics with the lock")
 }
 
-fn answer(api: Api, mut stream: TcpStream, container: &Mutex<Container>) -> io::Result<()> {
-    let head = BufReader::new(&stream)
-        .lines()
-        .map_while(Result::ok)
-        .take_while(|line| !line.is_empty());
-    let head: Vec<String> = head.collect();
-    let path = head
-        .first()
-        .and_then(|line| line.split(' ').nth(1))
-        .unwrap_or_default();
-    let (has_ended, is_temporary) = Some(lock(container))
-        .map(|it| (it.has_ended, it.is_temporary))
-        .unwrap_or_default();
-    let status = if has_ended && is_temporary { 404 } else { 200 };
-    write!(stream, "HTTP/1.1 {status} -\r\nConnection: close\r\n\r\n")?;
-    let state = if has_ended {
-        ("Failed", "terminated")
-    } else {
-        ("Running", "running")
-    };
+fn answer(
+    api: Api,
+    path: &str,
+    mut stream: &TcpStream,
+    container: &Mutex<Container>,
+) -> io::Result<()> {
+    match path
+        .split('?')
+        .next()
+        .and_then(|path| path.rsplit('/').next())
+    {
+        Some("podlogs") => {
+            let podlogs = json!({"metadata": {"namespace": "n", "name": "all"}, "spec": {}});
+            return send_list(path, stream, || Some(podlogs.clone()));
+        }
+        Some("namespaces") => {
+            return send_list(path, stream, || Some(json!({"metadata": {"name": "n"}})));
+        }
+        Some("pods") => {
+            lock(container).is_watched |= path.contains("metadata.name");
+            return send_list(path, stream, || {
+                let container = lock(container);
+                (!container.is_deleted()).then(|| container.pod())
+            });
+        }
+        _ => {}
+    }
+    let mut now = lock(container);
+    if now.is_deleted() {
+        now.is_missed = true;
+        send_head(stream, 404)?;
+        return write!(stream, "[]");
+    }
+    if path.contains("/log") {
+        drop(now);
+        return send_log(api, path, stream, container);
+    }
+    send_head(stream, 200)?;
     match api {
-        _ if status == 404 || path.contains("/containers/json") => write!(stream, "[]"),
-        _ if path.contains("/log") => send_log(api, path, stream, container),
+        _ if path.contains("/containers/json") => write!(stream, "[]"),
         Api::Docker => write!(
             stream,
             r#"{{"State": {{"Running": {}}}, "Config": {{}}}}"#,
-            !has_ended
+            !now.has_ended
         ),
-        Api::Kubernetes => write!(
-            stream,
-            r#"{{"metadata": {{"uid": "u"}}, "status": {{"phase": "{}", "containerStatuses": [{{"name": "c", "state": {{"{}": {{}}}}}}]}}}}"#,
-            state.0, state.1
-        ),
+        Api::Kubernetes | Api::PodLogs => stream.write_all(now.pod().to_string().as_bytes()),
     }
 }
 
 fn send_log(
     api: Api,
     path: &str,
-    mut stream: TcpStream,
+    mut stream: &TcpStream,
     container: &Mutex<Container>,
 ) -> io::Result<()> {
-    let parameter = |name: &str| path.split('&').find_map(|pair| pair.strip_prefix(name));
+    let parameter = |name: &str| parameter(path, name);
     let since_s = parameter("since=")
         .and_then(|seconds| seconds.parse().ok())
         .or_else(|| {
@@ -135,15 +180,33 @@ fn send_log(
             )
         });
     let follows = parameter("follow=").is_some();
-    lock(container).is_followed |= follows;
+    let run = {
+        let mut container = lock(container);
+        container.is_followed |= follows;
+        let has_run = !(container.is_waiting && container.log.is_empty());
+        let back = usize::from(parameter("previous=").is_some() && !container.is_waiting);
+        container
+            .earlier
+            .len()
+            .checked_sub(back)
+            .filter(|_| has_run)
+    };
+    let Some(run) = run else {
+        return send_head(stream, 400);
+    };
+    send_head(stream, 200)?;
     let mut sent = 0;
     loop {
         let (pieces, has_ended) = {
             let container = lock(container);
-            (
-                container.log.get(sent..).unwrap_or_default().to_vec(),
-                container.has_ended,
-            )
+            let log = container.earlier.get(run).unwrap_or(&container.log);
+            let is_over =
+                container.has_ended || container.is_waiting || run < container.earlier.len();
+            if container.is_delayed && follows {
+                (Vec::new(), false)
+            } else {
+                (log.get(sent..).unwrap_or_default().to_vec(), is_over)
+            }
         };
         sent += pieces.len();
         for (time_ns, text, is_first) in pieces
@@ -158,21 +221,25 @@ fn send_log(
                     stamped.as_slice(),
                 ]
                 .concat(),
-                Api::Kubernetes if is_first => stamped,
-                Api::Kubernetes => text,
+                _ if is_first => stamped,
+                _ => text,
             })?;
         }
         if has_ended || !follows {
             return Ok(());
         }
-        std::thread::sleep(Duration::from_millis(10));
+        pause(stream)?;
     }
 }
 
 impl Writer for Engine {
     fn configuration(&self) -> String {
-        let (address, has_ended) = (self.address, self.container().has_ended);
+        let (address, has_ended) = (self.server.address, self.container().has_ended);
+        let client = self.server.client();
         let (name, server, target) = match self.api {
+            Api::PodLogs => {
+                return format!("loki.source.podlogs \"s\" {{\n{client}\n{FORWARD}\n}}");
+            }
             // Discovery names only containers that run.
             Api::Docker if has_ended => ("docker", format!("host = \"tcp://{address}\""), ""),
             Api::Docker => (
@@ -182,7 +249,7 @@ impl Writer for Engine {
             ),
             Api::Kubernetes => (
                 "kubernetes",
-                format!("client {{\napi_server = \"http://{address}\"\n}}"),
+                client,
                 r#"{__pod_namespace__ = "n", __pod_name__ = "p", __pod_container_name__ = "c", __pod_uid__ = "u"}"#,
             ),
         };

@@ -12,6 +12,7 @@ use alloy_bin::testing::wait::until;
 use alloy_system::now_ns;
 
 use super::engine::{Api, Engine, stamp};
+use super::events::Events;
 
 pub(super) const FORWARD: &str = "forward_to = [loki.process.p.receiver]";
 
@@ -33,10 +34,19 @@ const FILE_CLOCK: (&str, &str) = (
     "Reading goes on, but the timestamps of a file never go back: they stand still until the clock has caught up. Loki refuses \
      them while they are more than 10 minutes ahead.",
 );
+const DELETED: (&str, &str) = (
+    "restart",
+    "Lines of a container or pod that is deleted while the agent is away are gone.",
+);
+const NODE_CLOCK: (&str, &str) = (
+    "clock set back",
+    "The agent's own clock has to be right, or be set back together with that of the node.",
+);
+const ONE_EVENT: &str = "An event is one whole line.";
 const SENDER_REPEATS: &str =
     "The sender has to keep its lines while the agent is away, and send them again.";
 
-pub(super) const SOURCES: [Source; 7] = [
+pub(super) const SOURCES: [Source; 9] = [
     Source {
         name: "loki.source.file",
         writer: |folder, _| {
@@ -88,26 +98,31 @@ pub(super) const SOURCES: [Source; 7] = [
         writer: |_, _| Box::new(Engine::start(Api::Docker)),
         keeps_lines: true,
         cannot: &[],
-        limits: &[(
-            "restart",
-            "Lines of a container or pod that is deleted while the agent is away are gone.",
-        )],
+        limits: &[DELETED],
     },
     Source {
         name: "loki.source.kubernetes",
         writer: |_, _| Box::new(Engine::start(Api::Kubernetes)),
         keeps_lines: true,
         cannot: &[],
-        limits: &[
-            (
-                "restart",
-                "Lines of a container or pod that is deleted while the agent is away are gone.",
-            ),
-            (
-                "clock set back",
-                "The agent's own clock has to be right, or be set back together with that of the node.",
-            ),
-        ],
+        limits: &[DELETED, NODE_CLOCK],
+    },
+    Source {
+        name: "loki.source.podlogs",
+        writer: |_, _| Box::new(Engine::start(Api::PodLogs)),
+        keeps_lines: true,
+        cannot: &[],
+        limits: &[DELETED, NODE_CLOCK],
+    },
+    Source {
+        name: "loki.source.kubernetes_events",
+        writer: |_, _| Box::new(Events::start()),
+        keeps_lines: true,
+        cannot: &[("parts", ONE_EVENT), ("multiline", ONE_EVENT)],
+        limits: &[(
+            "restart",
+            "Events that expire while the agent is away are gone.",
+        )],
     },
     Source {
         name: "loki.source.syslog",
@@ -176,6 +191,11 @@ pub(super) trait Writer: Send {
 
     /// Deletes the lines so far.
     fn rotate(&mut self) {}
+
+    /// Returns a line that has arrived without the fields that the source has added.
+    fn written<'l>(&self, line: &'l str) -> &'l str {
+        line
+    }
 
     /// Begins the next boot of the machine.
     fn reboot(&mut self) {}
