@@ -376,16 +376,13 @@ impl Handover {
     }
 
     pub(super) fn handle_answer(&mut self, now: Instant, from: &NodeName, answer: Answer) {
-        let Answer { key, kind, copy } = answer;
+        let Answer { key, kind, .. } = answer;
         if matches!(kind, AnswerKind::Stopped | AnswerKind::Saved)
             && self.members.view().understands(from, CONFIRM_VERSION)
         {
             self.outbox.taken(from, key);
         }
-        if let Some(copy) = copy {
-            self.table
-                .accept(now, from, key, kind, copy, self.restart.history());
-        }
+        self.table.accept(now, from, answer, self.restart.history());
         let Some(claim) = self.table.claim_mut(key) else {
             return;
         };

@@ -12,7 +12,7 @@ use super::placement::{Moved, Placer, Seats};
 use super::replicas::Replicas;
 use super::saved::History;
 use super::types::{Event, HandoverOptions, HandoverStats, Origin, STATE_BYTES_MAX, Version};
-use super::wire::{AnswerKind, StateCopy};
+use super::wire::{Answer, AnswerKind, StateCopy};
 use crate::{Key, NodeName};
 
 /// The number of events for which the queue keeps memory when it is empty.
@@ -378,12 +378,11 @@ impl Table {
         &mut self,
         now: Instant,
         from: &NodeName,
-        key: Key,
-        kind: AnswerKind,
-        mut copy: StateCopy,
+        answer: Answer,
         history: History,
     ) {
-        let Some(entry) = self.entries.get_mut(&key) else {
+        let Answer { key, kind, copy } = answer;
+        let (Some(entry), Some(mut copy)) = (self.entries.get_mut(&key), copy) else {
             return;
         };
         let ends_claim = kind == AnswerKind::Stopped && matches!(entry.role, Role::Claiming(_));
