@@ -20,6 +20,7 @@ use super::link::Link;
 use super::parcel::Parcel;
 use crate::sending::sender::Sender;
 use crate::wal::endpoint_log::EndpointLog;
+use crate::wal::unowned::SET_ASIDE;
 use crate::{LogLimits, LogState, Options};
 use alloy_ownership::BacklogStatus;
 use alloy_ownership::internal::delivery::{Copied, CopyName, CopySize, LogName};
@@ -228,7 +229,8 @@ impl Logs {
 
     async fn remove(&self, folder: &str, name: CopyName) {
         let directory = path_of(&self.own, folder, name);
-        match blocking(move || remove(&directory)).await {
+        let own = self.own.options.directory.clone();
+        match blocking(move || remove(&directory, &own)).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(endpoint = self.own.name(), %error, "cannot remove a delivered WAL; the next start tries again");
             }
@@ -307,8 +309,17 @@ fn move_to_adopted(directory: &Path, name: CopyName) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a log. It is renamed first, so that a crash leaves no part of it that would be opened.
-fn remove(directory: &Path) -> io::Result<()> {
+/// Removes a log. It is renamed first, so that a crash leaves no part of it that would be opened. The segments that it
+/// has set aside as damaged were never sent, so they move to the folder of the `own` log.
+fn remove(directory: &Path, own: &Path) -> io::Result<()> {
+    let log_name = directory.file_name().unwrap_or_default().display();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let file_name = entry.file_name().display().to_string();
+        if file_name.ends_with(SET_ASIDE) {
+            std::fs::rename(entry.path(), own.join(format!("{log_name}.{file_name}")))?;
+        }
+    }
     let delivered = directory.with_extension(DELIVERED);
     std::fs::rename(directory, &delivered)?;
     std::fs::remove_dir_all(delivered)
@@ -321,4 +332,23 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code panics while holding it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_damaged_segments_of_a_removed_log_are_kept() {
+        let own = tempfile::tempdir().unwrap();
+        let directory = own.path().join(ADOPTED).join("a");
+        std::fs::create_dir_all(&directory).unwrap();
+        std::fs::write(directory.join("1.wal.damaged"), "unsent").unwrap();
+        std::fs::write(directory.join("2.wal"), "sent").unwrap();
+        remove(&directory, own.path()).unwrap();
+        let kept = std::fs::read_to_string(own.path().join("a.1.wal.damaged"));
+        assert_eq!(kept.unwrap(), "unsent");
+        let adopted = std::fs::read_dir(own.path().join(ADOPTED)).unwrap();
+        assert_eq!(adopted.count(), 0);
+    }
 }

@@ -25,7 +25,7 @@ const UNOWNED: Fault = Fault::warning(
 /// A file that marks the folder of a log that was assigned to no endpoint.
 pub(crate) const MARK: &str = "unowned";
 /// The end of the name of a segment that the log has set aside, because it could not read it.
-const SET_ASIDE: &str = ".damaged";
+pub(crate) const SET_ASIDE: &str = ".damaged";
 /// The interval of the checks. A log is reported when two consecutive checks find it without an
 /// endpoint: an endpoint that is being recreated does not have its log for a moment.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
