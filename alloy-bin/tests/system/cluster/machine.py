@@ -1,4 +1,4 @@
-"""What the cluster needs of the machine, and all that it puts there: one cgroup in each hierarchy, and a scratch folder."""
+"""What the cluster needs of the machine, and all that it puts there: one cgroup in each hierarchy, a scratch folder, and one for logs."""
 
 import contextlib
 import ctypes
@@ -24,8 +24,7 @@ CNI_PLUGINS = pathlib.Path("/usr/lib/cni")
 CONTROLLERS = {"cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids"}
 # A node has these namespaces beside those of its network and its cgroups.
 UNSHARE = ("unshare", "--mount-proc", "--pid", "--uts", "--ipc", "--kill-child")
-# With less than about one core, probes and scrapes time out. The cluster weighs as much as eight other busy processes.
-CPU_SHARES = 8 * 1024
+SHARES_OF_A_PROCESS = 1024
 # The test is started anew in its namespaces, and finds the scratch folder by this variable.
 SCRATCH_VARIABLE = "ALLOY_TEST_CLUSTER_SCRATCH"
 SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM}
@@ -88,19 +87,21 @@ def own_cgroups() -> dict[str, pathlib.Path]:
     }
 
 
-def make_cgroup(cgroup: pathlib.Path) -> None:
+def make_cgroup(cgroup: pathlib.Path, weight: int) -> None:
+    """Makes a cgroup that gets as much processor time as `weight` busy processes beside it."""
     cgroup.mkdir()
     # A new cpuset takes no process until it has processors and memory.
     for name in ("cpuset.cpus", "cpuset.mems"):
         if (cgroup / name).exists():
             (cgroup / name).write_text((cgroup.parent / name).read_text())
+    if (cgroup / "cpu.shares").exists():
+        (cgroup / "cpu.shares").write_text(str(weight * SHARES_OF_A_PROCESS))
 
 
 def enter(cgroup: pathlib.Path) -> None:
     """Moves this process into a new child of its cgroup, so that all limits above it still apply."""
-    make_cgroup(cgroup)
-    if (cgroup / "cpu.shares").exists():
-        (cgroup / "cpu.shares").write_text(str(CPU_SHARES))
+    # With less than about one core, probes and scrapes time out.
+    make_cgroup(cgroup, weight=16)
     (cgroup / "cgroup.procs").write_text("0")
 
 

@@ -38,7 +38,9 @@ class Node:
         self.write_files()
         cgroups = {names: parent / self.name for names, parent in own_cgroups().items()}
         for cgroup in cgroups.values():
-            make_cgroup(cgroup)
+            make_cgroup(cgroup, weight=2)
+            # containerd puts the pods here. A member that gets no processor for 2 s is taken for dead.
+            make_cgroup(cgroup / "k8s.io", weight=4)
         self.program.command = [
             *("sh", "-ec", IN_CGROUPS, "sh", *cgroups.values(), "--"),
             *("nsenter", f"--net=/run/netns/{self.name}", *UNSHARE, "--cgroup"),

@@ -33,19 +33,42 @@ class Outcome:
     """What has become of the scrapes of some time."""
 
     served: int
-    # Prometheus does not have these answers.
-    lost: list[Scrape]
-    # These list a target and the time of a slot. A doubled slot has two samples, and a missed one was never asked for.
-    doubled: list[tuple[str, float]]
-    missed: list[tuple[str, float]]
     # This is the greatest age of a target's newest sample. After an outage, the age counts from its end.
     staleness_s: float
     outage_s: float
+    # Prometheus has none of these answers. It has no sample in the slot of a lost one, and another one in that of a repeated one.
+    lost: list[Scrape] = dataclasses.field(default_factory=list)
+    repeated: list[Scrape] = dataclasses.field(default_factory=list)
+    # These list a target and the time of a slot. A doubled slot has two samples, and a missed one was never asked for.
+    doubled: list[tuple[str, float]] = dataclasses.field(default_factory=list)
+    missed: list[tuple[str, float]] = dataclasses.field(default_factory=list)
+
+    def add_target(
+        self, target: str, times: list[float], absent: list[Scrape], window: tuple[float, float]
+    ) -> None:
+        """Takes the times of a target's samples, and its answers that have none."""
+        interval_ms = INTERVAL_S * 1000
+        phase_ms = statistics.mode(round(at * 1000) % interval_ms for at in times)
+
+        def slot(at: float) -> int:
+            """A scrape that is late counts with the slot in which it begins."""
+            return (round(at * 1000) - phase_ms) // interval_ms
+
+        kept = collections.Counter(map(slot, times))
+        for scrape in absent:
+            (self.repeated if kept[slot(scrape.at)] else self.lost).append(scrape)
+        asked = {slot(scrape.at) for scrape in absent}
+        for number in range(slot(window[0]) + 1, slot(window[1])):
+            entry = (target, (number * interval_ms + phase_ms) / 1000)
+            if kept[number] > 1:
+                self.doubled.append(entry)
+            elif not kept[number] and number not in asked:
+                self.missed.append(entry)
 
     def __str__(self) -> str:
         return (
             f"{self.served} scrapes, {len(self.lost)} lost, {len(self.doubled)} doubled, "
-            f"{len(self.missed)} missed, longest staleness {self.staleness_s:.1f} s"
+            f"{len(self.missed)} missed, {len(self.repeated)} repeated, longest staleness {self.staleness_s:.1f} s"
             + (f" beyond an outage of {self.outage_s:.0f} s" if self.outage_s else "")
         )
 
@@ -135,22 +158,8 @@ class Scrapes:
                 fail(f"{target} has two series, and one is {row['metric']}")
             stored[target] = {int(number): at for at, number in row["values"]}
         served = [scrape for scrape in self.served if self.begun_at <= scrape.at < ended_at]
-        lost = [scrape for scrape in served if scrape.number not in stored[scrape.target]]
-        outcome = Outcome(len(served), lost, [], [], self.staleness_s, self.back_at - self.away_at)
+        outcome = Outcome(len(served), self.staleness_s, self.back_at - self.away_at)
         for target, samples in stored.items():
-            times = list(samples.values())
-            # A scrape that is late counts with the slot in which it begins.
-            phase_ms = statistics.mode(round(at * 1000) % (INTERVAL_S * 1000) for at in times)
-            kept = collections.Counter(slot(at, phase_ms) for at in times)
-            asked = {slot(scrape.at, phase_ms) for scrape in lost if scrape.target == target}
-            for number in range(slot(self.begun_at, phase_ms) + 1, slot(ended_at, phase_ms)):
-                entry = (target, number * INTERVAL_S + phase_ms / 1000)
-                if kept[number] > 1:
-                    outcome.doubled.append(entry)
-                elif not kept[number] and number not in asked:
-                    outcome.missed.append(entry)
+            absent = [one for one in served if one.target == target and one.number not in samples]
+            outcome.add_target(target, list(samples.values()), absent, (self.begun_at, ended_at))
         return outcome
-
-
-def slot(at: float, phase_ms: int) -> int:
-    return (round(at * 1000) - phase_ms) // (INTERVAL_S * 1000)

@@ -2,6 +2,9 @@
 
 import hashlib
 import json
+import pathlib
+import threading
+import time
 import urllib.request
 
 from cluster.control_plane import add_volume
@@ -9,7 +12,6 @@ from cluster.pods import Pod
 from cluster.release import PATIENCE_S, Release
 from lib import fail, wait_until
 from lib.kubernetes import create, request
-from lib.received import Writer
 
 from .scrapes import ADDRESSES, INTERVAL_S, PORT, Outcome, Scrapes
 from .store import Store, lines
@@ -58,7 +60,8 @@ class StatefulSet(Release):
             f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims",
             {"metadata": {"name": "logs"}, "spec": claim},
         )
-        self.writer = Writer(*(shared / f"{number}.log" for number in range(6)))
+        self.written: list[str] = []
+        threading.Thread(target=self.write_lines, args=(shared,), daemon=True).start()
         self.first_line = 0
         mount = {"name": "logs", "mountPath": "/mnt/logs", "readOnly": True}
         volume = {"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}}
@@ -69,6 +72,14 @@ class StatefulSet(Release):
         }
         self.configure(DISCOVERY + PIPELINES)
 
+    def write_lines(self, folder: pathlib.Path) -> None:
+        """Writes ten lines a second to six files. The backlog of more would stall an agent that is not optimized."""
+        while True:
+            self.written.append(f"line {len(self.written)}")
+            with (folder / f"{len(self.written) % 6}.log").open("a") as file:
+                print(self.written[-1], file=file)
+            time.sleep(0.1)
+
     def configure(self, config: str) -> None:
         """Sets the configuration of the next `install` or `upgrade`. In it, `; ` ends a line."""
         self.config = config
@@ -78,13 +89,16 @@ class StatefulSet(Release):
         """Waits until the members work together. What follows is judged."""
         self.wait_members_agree()
         self.scrapes.begin()
-        self.first_line = len(self.writer.written)
+        self.first_line = len(self.written)
 
     def end(self, what: str) -> Outcome:
         """Judges the lines since `begin`, and returns what has become of the scrapes."""
-        written = self.writer.written[self.first_line :]
+        written = self.written[self.first_line :]
         outcome = self.scrapes.outcome()
         self.say(f"{what}: {outcome}")
+        # A stall on a busy machine can repeat a scrape of each of the member's targets. More means that targets have two owners.
+        if len(outcome.repeated) > len(ADDRESSES):
+            fail(f"{outcome}: {outcome.repeated[:3]}")
         # The next owner of a file sends undelivered batches again (decision 0011), so repeats are only counted.
         self.store.expect_stored_once(f"{self.namespace}: {what}: lines of shared files", written)
         return outcome
@@ -152,6 +166,7 @@ def test_statefulset() -> None:
     release.wait_replaced(old)
     release.wait_members_agree()
     release.end_outage()
+    release.scrapes.wait_fresh(time.time())
     release.say("all pods were replaced during an outage")
     change_configuration(release)
     release.helm("test")
@@ -168,9 +183,14 @@ def change_configuration(release: StatefulSet) -> None:
     release.upgrade()
     release.wait_all_report("all pods refuse the file", "\nalloy_config_last_load_successful 0")
     release.values["alloy"]["configMap"]["check"] = True
-    release.configure(good + 'loki.echo "added" { }\n')
+    rule = 'rule { source_labels = ["__name__"]; regex = "up"; target_label = "added"; replacement = "yes" }'
+    release.configure(good.replace("rule {", rule + "; rule {"))
     release.upgrade()
     release.wait_all_report("all pods run the new file", release.digest())
+    wait_until(
+        "the new rule applies to all targets",
+        lambda: len(release.scrapes.prometheus.query('up{added="yes"}')) == len(ADDRESSES),
+    )
     if {pod.uid for pod in release.pods()} != pods:
         fail("a new configuration has replaced pods")
     release.say("the pods have refused an invalid ConfigMap, and loaded a valid one")
