@@ -7,16 +7,21 @@ use alloy_component::Source;
 use alloy_config::{Secret as Hidden, Value, decode_foreign};
 use alloy_testing::Scripted;
 
-fn arguments(server: &Scripted) -> Arguments {
+fn arguments(server: &Scripted, timeout: &str) -> Arguments {
     let fields = serde_json::json!({
-        "namespace": "shop", "name": "a/b", "poll_timeout": "200ms", "client": {"api_server": server.url()},
+        "namespace": "shop", "name": "a/b", "poll_timeout": timeout, "client": {"api_server": server.url()},
     });
     decode_foreign(fields.as_object().expect("an object"), &[])
         .unwrap_or_else(|errors| panic!("{errors:?}"))
 }
 
 async fn read<K: Kind>(server: &Scripted) -> Result<Value, String> {
-    let read = ObjectData::<K>::default().read(&arguments(server)).await;
+    read_within::<K>(server, "1m").await
+}
+
+async fn read_within<K: Kind>(server: &Scripted, timeout: &str) -> Result<Value, String> {
+    let arguments = arguments(server, timeout);
+    let read = ObjectData::<K>::default().read(&arguments).await;
     read.map_err(|error| format!("{error:#}"))
 }
 
@@ -59,7 +64,7 @@ async fn data_of_secrets_are_secrets_and_those_of_configmaps_are_texts() {
     let gone = "cannot read secrets shop/a/b: the API server says 404: secrets \"a/b\" not found";
     assert_eq!(read::<Secret>(&server).await, Err(gone.to_owned()));
     let late = "cannot read configmaps shop/a/b: the API server gives no answer within 200ms (poll_timeout)";
-    let error = read::<ConfigMap>(&server)
+    let error = read_within::<ConfigMap>(&server, "200ms")
         .await
         .expect_err("the script is over");
     assert!(error.starts_with(late), "{error}");
