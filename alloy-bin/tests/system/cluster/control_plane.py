@@ -17,7 +17,8 @@ VOLUME_NUMBERS = itertools.count(1)
 def start_control_plane() -> None:
     # `ip netns` keeps the nodes' networks here. The mount is the test's own.
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
-    run("ip", "link", "add", "lan", "up", "type", "bridge")
+    # Without an address of its own, a bridge has that of a port, and would lose it with a node that dies.
+    run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "up", "type", "bridge")
     run("ip", "address", "add", f"{HUB}/24", "dev", "lan")
     start_api(HUB, [f"--advertise-address={HUB}", "--authorization-mode=RBAC"])
     common = [f"--kubeconfig={KUBECONFIG}", "--leader-elect=false", "--secure-port=0"]
