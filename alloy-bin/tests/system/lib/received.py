@@ -45,11 +45,6 @@ class Received:
                 text for _, text in {(at, text) for _, at, text in self.lines}
             )
 
-    def label(self, name: str) -> set[str]:
-        """Returns the values that a label has."""
-        with self.lock:
-            return {label(labels, name) for labels, _, _ in self.lines}
-
     def expect(self, written: Sequence[str]) -> None:
         """Waits until all of these lines are here, and fails if some have come with two times."""
         wait_until("every line has arrived", lambda: set(written) <= self.texts().keys())
