@@ -50,6 +50,8 @@ async fn a_member_waits_for_every_kind_of_discovery() {
         folder.path().join("targets.json"),
     );
     std::fs::write(&file, "broken").expect("a writable folder");
+    // A 404 of the Kubernetes API counts as an answer, so nothing listens at its address.
+    let api = format!("\"http://{}\"", free_addresses(1).expect("a free port")[0]);
     let (mut text, mut expected) = (String::new(), Vec::new());
     for name in registrations()
         .iter()
@@ -65,10 +67,10 @@ async fn a_member_waits_for_every_kind_of_discovery() {
             }
             "discovery.file" => format!("files = [{file:?}]"),
             "discovery.http" => format!("url = {url}"),
-            "discovery.kubernetes" => format!("api_server = {url}\nrole = \"pod\""),
+            "discovery.kubernetes" => format!("api_server = {api}\nrole = \"pod\""),
             _ if name.starts_with("discovery.") => panic!("{name} is missing in this test"),
             _ if name.starts_with("prometheus.operator.") || name == "loki.source.podlogs" => {
-                format!("client {{\napi_server = {url}\n}}\n{CLUSTERING}")
+                format!("client {{\napi_server = {api}\n}}\n{CLUSTERING}")
             }
             _ => continue,
         };
