@@ -3,6 +3,7 @@
 
 use alloy_formats::telemetry::write_metrics;
 use alloy_server::sockets::widest_address;
+use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,6 +41,10 @@ const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
 /// The time from a withdrawal to the exit. A restart takes the name back, so the agent first leaves time for a rolling update
 /// to stop it in favour of the newer one.
 const WITHDRAWN_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The longest wait for a port that is in use. If an agent is killed while it starts a program such as git, that process
+/// keeps the port for a moment.
+const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The longest time that a stopping agent waits until its list of losses is saved.
 const SAVE_PATIENCE: Duration = Duration::from_secs(1);
@@ -111,7 +116,7 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             flags.listen
         )
     };
-    let listener = Listener::bind(&flags.listen).await.with_context(of)?;
+    let listener = open_port(&flags.listen).await.with_context(of)?;
     let address = listener.address()?;
     if let Some(previous) = previous {
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
@@ -345,6 +350,22 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     }
 }
 
+async fn open_port(address: &str) -> anyhow::Result<Listener> {
+    let until = Instant::now() + PORT_PATIENCE;
+    let is_in_use = |error: &anyhow::Error| {
+        let cause = error.downcast_ref::<io::Error>();
+        cause.is_some_and(|cause| cause.kind() == io::ErrorKind::AddrInUse)
+    };
+    loop {
+        match Listener::bind(address).await {
+            Err(error) if is_in_use(&error) && Instant::now() < until => {
+                tokio::time::sleep(PORT_PATIENCE / 40).await;
+            }
+            result => return result,
+        }
+    }
+}
+
 fn is_in_memory(folder: &std::path::Path) -> bool {
     rustix::fs::statfs(folder).is_ok_and(|found| found.f_type == TMPFS_MAGIC)
 }
@@ -477,5 +498,22 @@ impl Collect for BuildInfo {
             /// The version of the agent.
             gauge("alloy_build_info", version = env!("CARGO_PKG_VERSION")) = 1.0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_that_is_released_in_a_moment_is_opened() {
+        let address = crate::testing::process::free_addresses(1).unwrap()[0];
+        let holder = std::net::TcpListener::bind(address).unwrap();
+        let text = address.to_string();
+        let mut opening = std::pin::pin!(open_port(&text));
+        let first_try = tokio::time::timeout(Duration::from_millis(10), &mut opening).await;
+        assert!(first_try.is_err(), "it waits");
+        drop(holder);
+        assert_eq!(opening.await.unwrap().address().unwrap(), address);
     }
 }
