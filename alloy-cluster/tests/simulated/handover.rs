@@ -311,7 +311,7 @@ fn after_any_chaos_every_key_has_one_owner() {
             }
         }
         let took = network.run_until("all in order", ms(40_000), |network| {
-            network.agrees() && network.is_settled()
+            network.agrees() && network.is_settled() && successors_follow_owners(network)
         });
         assert!(
             took < ms(20_000),
@@ -323,6 +323,15 @@ fn after_any_chaos_every_key_has_one_owner() {
             assert!(network.is_settled(), "seed {seed}: {}", network.describe());
         });
     }
+}
+
+/// Returns true if the successor of each key has a copy from the owner's term. Until then, the owner may learn of a newer
+/// state, and ask all members again.
+fn successors_follow_owners(network: &Network) -> bool {
+    network.actors().iter().all(|(key, actors)| {
+        let status = network.handover(actors[0].as_str()).status(*key);
+        status.is_some_and(|status| status.replicated.is_some())
+    })
 }
 
 /// A rolling change of the sharder: as long as it lasts, both sides report it.
