@@ -1,5 +1,5 @@
-//! What an agent in a pod meets: a volume that is deleted with it or is a part of a disk, the address of another
-//! installation's member, and a newer agent with its name.
+//! Tests of an agent in a pod. Its volume is deleted with it or is a part of a disk, it gets the address of another
+//! installation's member, or a newer agent takes its name.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -1,8 +1,8 @@
 //! [`Members`]: the membership as a handover sees it: the view, the interruptions of this node, and the members whose
 //! rules differ.
 //!
-//! A node that was stalled or cut off asks before it acts, because the other members may have taken over its keys.
-//! It stops its keys, waits until its view has recovered, and claims them from all members.
+//! The other members may have taken over the keys of a node that was stalled or cut off. So that node stops its keys,
+//! waits until its view has recovered, and claims them from all members.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

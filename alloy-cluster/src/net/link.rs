@@ -47,7 +47,7 @@ pub struct Incoming {
     pub payload: Bytes,
 }
 
-/// What a node says about itself at the start of a link.
+/// The identity and the installation that a node sends at the start of a link.
 pub(crate) struct Introduction {
     pub(crate) hello: Hello,
     pub(crate) installation: Option<Installation>,

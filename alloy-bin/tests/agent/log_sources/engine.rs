@@ -18,7 +18,7 @@ const SECOND_NS: i64 = 1_000_000_000;
 pub(super) enum Api {
     Docker,
     Kubernetes,
-    /// The same server, with a PodLogs resource that selects the pod.
+    /// The Kubernetes API has a PodLogs resource that selects the pod.
     PodLogs,
 }
 

@@ -1,4 +1,4 @@
-"""What the cluster needs of the machine, and all that it puts there: one cgroup in each hierarchy, a scratch folder, and one for logs."""
+"""This module checks that the machine can run the cluster, and creates its cgroups, its scratch folder and its folder for logs."""
 
 import contextlib
 import ctypes

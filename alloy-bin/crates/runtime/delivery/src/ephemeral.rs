@@ -1,5 +1,5 @@
-//! The end of logs whose volume is deleted with the agent (`--storage.ephemeral`): they are sent for as long as there is
-//! time, unless another member can take them.
+//! A stopping agent whose volume is deleted with it (`--storage.ephemeral`) sends its logs until its deadline, unless
+//! another member can take them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //! | `sending/` | the way from the WAL to the endpoint |
 //! | `refusals/` | the handling of failed requests |
 //! | `cluster/` | runs the library's dispatcher: order across members, copies, and the WALs of members that are gone |
-//! | `ephemeral.rs` | the end of WALs whose volume is deleted with the agent |
+//! | `ephemeral.rs` | the last requests of an agent whose volume is deleted with it |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
 //! | `sink.rs` | the shell of the components that deliver data |

@@ -32,7 +32,7 @@ const WAITS: Fault = Fault::warning(
 )
 .symptom();
 
-/// What keeps the records of a log from being delivered.
+/// The reason why the records of a log are not delivered yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hindrance {
     Endpoint,

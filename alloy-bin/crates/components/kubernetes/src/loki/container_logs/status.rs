@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before each read of a watched pod, which limits the reads to 50 per second.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
-/// What the API says about a container. The kubelet, which serves the logs, may already know of a later run.
+/// The status of a container in the API. The kubelet, which serves the logs, may already know of a later run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Status {
     pub(super) restarts: u32,
