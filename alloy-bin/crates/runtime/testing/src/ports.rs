@@ -3,11 +3,16 @@
 //!
 //! The ports lie below those that the system gives to outgoing connections and to port 0. They are
 //! divided into blocks, and a block belongs to the process that listens on its first port.
+//!
+//! NOTE: While another thread starts a program, the child has a copy of every socket, so closing a
+//! socket does not free its port at once. The check of a port must therefore not occupy it.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
+
+use tokio::net::TcpSocket;
 
 const PORTS: Range<u16> = 15_000..32_000;
 /// A process keeps one socket open for this many ports.
@@ -44,9 +49,8 @@ impl Reservation {
                 continue;
             };
             // A program that is no test may have the port.
-            let address = loopback(port);
-            if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
-                return Ok(address);
+            if is_free_for_tcp(port)? && is_free_for_udp(port) {
+                return Ok(loopback(port));
             }
         }
     }
@@ -68,6 +72,26 @@ impl Reservation {
     }
 }
 
+/// A socket that allows reuse and never listens does not keep a server from the port.
+fn is_free_for_tcp(port: u16) -> io::Result<bool> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    Ok(socket.bind(loopback(port)).is_ok())
+}
+
+/// Any UDP socket would occupy the port, so this reads the kernel's tables.
+fn is_free_for_udp(port: u16) -> bool {
+    let suffix = format!(":{port:04X}");
+    ["/proc/net/udp", "/proc/net/udp6"].iter().all(|path| {
+        // A kernel without IPv6 has no second table.
+        let table = std::fs::read_to_string(path).unwrap_or_default();
+        let mut local_addresses = table
+            .lines()
+            .filter_map(|row| row.split_whitespace().nth(1));
+        !local_addresses.any(|address| address.ends_with(&suffix))
+    })
+}
+
 fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
@@ -75,8 +99,37 @@ fn loopback(port: u16) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
+    use std::net::UdpSocket;
+    use std::process::Command;
 
     use super::*;
+    use crate::receiver::Receiver;
+
+    #[test]
+    fn ports_of_other_programs_are_left_out() {
+        let mut reservation = Reservation::new();
+        let [tcp, udp, free] = [(); 3].map(|()| reservation.take().unwrap());
+        let _listener = TcpListener::bind(tcp).unwrap();
+        let _socket = UdpSocket::bind(udp).unwrap();
+        reservation.unused.start = tcp.port();
+        assert_eq!(reservation.take().unwrap(), free);
+    }
+
+    #[tokio::test]
+    async fn ports_are_free_while_another_thread_starts_programs() {
+        let starter = std::thread::spawn(|| {
+            for _ in 0..300 {
+                Command::new("true").status().unwrap();
+            }
+        });
+        for _ in 0..500 {
+            UdpSocket::bind(reserve().unwrap()).expect("the port is free for UDP");
+            let receiver = Receiver::start().await.expect("the port is free for TCP");
+            receiver.down().await;
+            receiver.up().await.expect("the port is free again");
+        }
+        starter.join().unwrap();
+    }
 
     #[test]
     fn two_reservations_share_no_port_although_nobody_listens() {

@@ -143,7 +143,8 @@ async fn accept<H: Handler>(listener: TcpListener, handler: Arc<H>, stopped: Can
             },
         }
     }
-    drop(listener);
+    // Closing is not enough: a child that another thread is starting has a copy of the listener.
+    rustix::net::shutdown(listener, rustix::net::Shutdown::Read).expect("the socket listens");
     connections.shutdown().await;
 }
 
