@@ -28,7 +28,7 @@ pub struct StateFolder {
     states: BTreeMap<Key, SavedState>,
     /// The names of the files that were found damaged.
     damaged: BTreeSet<&'static str>,
-    _lock: File,
+    lock: File,
 }
 
 impl StateFolder {
@@ -63,10 +63,18 @@ impl StateFolder {
                 file,
                 states,
                 damaged: contents.is_damaged.then_some(FILE).into_iter().collect(),
-                _lock: lock,
+                lock,
             })
         };
         open().map_err(|error| with_path(path, &error))
+    }
+}
+
+impl Drop for StateFolder {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the file.
+        // After an error, the lock ends with the last copy.
+        let _ = self.lock.unlock();
     }
 }
 
@@ -134,6 +142,15 @@ mod tests {
             },
             text.into(),
         )
+    }
+
+    #[test]
+    fn a_folder_opens_again_while_a_child_has_the_lock_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = StateFolder::open(folder.path()).unwrap();
+        let _inherited = store.lock.try_clone().unwrap();
+        drop(store);
+        StateFolder::open(folder.path()).unwrap();
     }
 
     #[test]

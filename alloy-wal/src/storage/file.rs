@@ -37,8 +37,7 @@ pub struct FileStorage {
     access: Access,
     /// The open directory, used to sync names.
     handle: File,
-    /// The lock file. Closing it releases the lock. `None` if the directory is open for reading
-    /// only.
+    /// The lock file. `None` if the directory is open for reading only.
     lock: Option<File>,
 }
 
@@ -148,6 +147,16 @@ impl FileStorage {
             .as_ref()
             .map(drop)
             .ok_or_else(|| io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+}
+
+impl Drop for FileStorage {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the file.
+        // After an error, the lock ends with the last copy.
+        if let Some(lock) = &self.lock {
+            let _ = lock.unlock();
+        }
     }
 }
 
@@ -291,5 +300,19 @@ impl SegmentFile for OpenFile {
     #[cfg(feature = "mmap")]
     fn has_windows(&self) -> bool {
         self.windows.alive(&self.file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_opens_again_while_a_child_has_the_lock_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FileStorage::open(folder.path()).unwrap();
+        let _inherited = storage.lock.as_ref().unwrap().try_clone().unwrap();
+        drop(storage);
+        FileStorage::open(folder.path()).unwrap();
     }
 }
