@@ -4,12 +4,13 @@
 //! | file | content |
 //! | --- | --- |
 //! | `schedule.rs`, `faults.rs` | the faults that a seed gives, and their effects |
+//! | `schedules.txt` | schedules that show a rule of the product which few seeds reach |
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
 //! | `history.rs` | the sources and the receiver |
 //! | `budgets.rs`, `checker.rs` | the items that each fault may cost, and the comparison with a run |
 //!
-//! `PROMISE_SEEDS=7,100..200` chooses other seeds. With `PROMISE_TRACE=1`, a failure also prints each member's state for
-//! every second of the shrunk schedule.
+//! `PROMISE_SEEDS=7,100..200` chooses other seeds, and `PROMISE_SCHEDULES` another file of schedules. With
+//! `PROMISE_TRACE=1`, a failure also prints each member's state for every second.
 #![allow(clippy::unwrap_used)]
 
 mod budgets;
@@ -27,8 +28,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use checker::{Totals, check};
-use history::{Item, Ms, SLOT_MS};
-use schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
+use history::{Item, SLOT_MS};
+use schedule::{FAULTS_BEGIN, Schedule};
 use world::{Run, World};
 
 /// The seeds of an ordinary test run.
@@ -56,6 +57,15 @@ fn violations(schedule: &Schedule) -> Vec<String> {
     check(&World::simulate(schedule)).violations
 }
 
+fn print_failure(schedule: &Schedule) {
+    if std::env::var_os("PROMISE_TRACE").is_some() {
+        World::trace(schedule);
+    }
+    let violations = violations(schedule);
+    let first = violations[..violations.len().min(3)].join("\n  ");
+    println!("{schedule}{} violations:\n  {first}", violations.len());
+}
+
 #[test]
 fn no_fault_costs_more_than_its_budget() {
     let mut totals = Totals::default();
@@ -69,82 +79,45 @@ fn no_fault_costs_more_than_its_budget() {
         }
         failed.push(seed);
         if failed.len() <= SHRUNK_MAX {
-            let shrunk = schedule.shrunk(|smaller| !violations(smaller).is_empty());
-            if std::env::var_os("PROMISE_TRACE").is_some() {
-                World::trace(&shrunk);
-            }
-            let violations = violations(&shrunk);
-            let first = &violations[..violations.len().min(3)];
-            println!(
-                "{shrunk}{} violations:\n  {}",
-                violations.len(),
-                first.join("\n  ")
-            );
+            print_failure(&schedule.shrunk(|smaller| !violations(smaller).is_empty()));
         }
     }
     println!("{} seeds: {totals}", seeds().len());
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }
 
-/// Returns a schedule with copies. Each fault has its beginning, its end and its choice of a member.
-fn schedule(seed: u64, members: usize, faults: &[(Kind, Ms, Ms, u64)]) -> Schedule {
-    let fault = |&(kind, at, end, choice): &(Kind, Ms, Ms, u64)| Fault {
-        at,
-        lasts: end - at,
-        kind,
-        choice,
+#[test]
+fn the_listed_schedules_stay_within_their_budgets() {
+    let list = match std::env::var_os("PROMISE_SCHEDULES") {
+        Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
+        None => include_str!("schedules.txt").to_owned(),
     };
-    Schedule {
-        seed,
-        members,
-        has_copies: true,
-        faults: faults.iter().map(fault).collect(),
+    let mut failures = 0;
+    for text in list.replace('\r', "").trim().split("\n\n") {
+        let schedule =
+            Schedule::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}"));
+        if !violations(&schedule).is_empty() {
+            print_failure(&schedule);
+            failures += 1;
+        }
     }
-}
-
-#[track_caller]
-fn assert_within_budgets(schedule: &Schedule) {
-    assert_eq!(violations(schedule), Vec::<String>::new());
+    assert_eq!(failures, 0, "the schedules above fail");
 }
 
 #[test]
 fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
-    assert_within_budgets(&Schedule {
+    let schedule = Schedule {
         has_copies: false,
-        ..schedule(0, 3, &[(Kind::NoEndpoint, 30_000, 180_000, 0)])
-    });
+        ..Schedule::parse("seed 0, 3 members\n30000 to 180000 ms: NoEndpoint (0)").unwrap()
+    };
+    assert_eq!(violations(&schedule), Vec::<String>::new());
 }
 
 #[test]
-fn a_member_that_is_cut_off_with_a_slow_clock_overtakes_no_backlog() {
-    let faults = [
-        (Kind::PowerFailure, 56_640, 91_158, 438_930),
-        (Kind::WrongClock, 144_933, 144_933, 469_812),
-        (Kind::CutOff, 170_638, 190_386, 878_313),
-        (Kind::Outage, 178_293, 201_911, 0),
-    ];
-    assert_within_budgets(&schedule(352, 8, &faults));
-}
-
-#[test]
-fn the_progress_of_a_member_that_was_cut_off_does_not_come_back_later() {
-    let faults = [
-        (Kind::Kill, 83_872, 109_511, 368_329),
-        (Kind::CutOff, 103_172, 149_470, 852_459),
-        (Kind::Damage, 215_686, 219_019, 229_948),
-    ];
-    assert_within_budgets(&schedule(637, 4, &faults));
-}
-
-#[test]
-fn a_member_that_started_alone_continues_from_the_newest_progress_of_the_others() {
-    let faults = [
-        (Kind::Replacement, 19_800, 29_699, 318_116),
-        (Kind::KillAll, 145_201, 147_620, 663_188),
-        (Kind::LoneStart, 169_024, 209_948, 390_084),
-        (Kind::Outage, 204_519, 219_811, 0),
-    ];
-    assert_within_budgets(&schedule(539, 5, &faults));
+fn a_printed_schedule_is_read_as_it_was() {
+    for schedule in SEEDS.map(Schedule::random) {
+        assert_eq!(Schedule::parse(&schedule.to_string()), Some(schedule));
+    }
 }
 
 #[test]

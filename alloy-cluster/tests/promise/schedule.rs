@@ -69,6 +69,15 @@ pub(crate) enum Kind {
     WrongClock,
 }
 
+/// The kinds of faults of the endpoint, in the proportion in which they are chosen.
+const ENDPOINT_FAULTS: [Kind; 5] = [
+    Kind::Outage,
+    Kind::Outage,
+    Kind::Outage,
+    Kind::SlowEndpoint,
+    Kind::LostAnswers,
+];
+
 /// The kinds of faults of members, each with its shortest and its longest duration in seconds.
 const MEMBER_FAULTS: [(Kind, Ms, Ms); 18] = [
     (Kind::Kill, 0, 90),
@@ -111,6 +120,24 @@ impl Fault {
     pub(crate) fn end(&self) -> Ms {
         self.at + self.lasts
     }
+
+    fn parse(line: &str) -> Option<Fault> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [at, "to", end, "ms:", name, choice] = words[..] else {
+            return None;
+        };
+        let mut kinds = MEMBER_FAULTS
+            .map(|(kind, ..)| kind)
+            .into_iter()
+            .chain(ENDPOINT_FAULTS);
+        let at = at.parse().ok()?;
+        Some(Fault {
+            at,
+            lasts: end.parse::<Ms>().ok()?.checked_sub(at)?,
+            kind: kinds.find(|kind| format!("{kind:?}") == name)?,
+            choice: choice.trim_matches(['(', ')']).parse().ok()?,
+        })
+    }
 }
 
 impl Schedule {
@@ -121,14 +148,7 @@ impl Schedule {
         let mut faults = Vec::new();
         let mut at = FAULTS_BEGIN + random.random_range(0..30_000);
         while at < FAULTS_END {
-            let kinds = [
-                Kind::Outage,
-                Kind::Outage,
-                Kind::Outage,
-                Kind::SlowEndpoint,
-                Kind::LostAnswers,
-            ];
-            let kind = kinds[random.random_range(0..kinds.len())];
+            let kind = ENDPOINT_FAULTS[random.random_range(0..ENDPOINT_FAULTS.len())];
             let longest = if kind == Kind::Outage { 80_000 } else { 20_000 };
             let lasts = random.random_range(500..longest).min(FAULTS_END - at);
             faults.push(Fault {
@@ -171,6 +191,18 @@ impl Schedule {
             has_copies: true,
             faults,
         }
+    }
+
+    /// Reads a schedule as it is printed. Lines that begin with `#` are comments.
+    pub(crate) fn parse(text: &str) -> Option<Schedule> {
+        let mut lines = text.trim().lines().filter(|line| !line.starts_with('#'));
+        let (seed, members) = lines.next()?.strip_prefix("seed ")?.split_once(", ")?;
+        Some(Schedule {
+            seed: seed.parse().ok()?,
+            members: members.strip_suffix(" members")?.parse().ok()?,
+            has_copies: true,
+            faults: lines.map(Fault::parse).collect::<Option<_>>()?,
+        })
     }
 
     /// Returns the schedule without the faults that `fails` does not need.
