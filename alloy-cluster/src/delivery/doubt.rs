@@ -23,6 +23,8 @@ pub(super) struct Doubt {
     expects_members: bool,
     /// The members that have vanished lately without leaving, with the time of that.
     lost: BTreeMap<NodeName, Instant>,
+    /// True if a member has vanished since the last call of `advance`.
+    has_new_loss: bool,
     /// The beginning of a state in which the lost members are more than those in the view.
     minority_since: Option<Instant>,
     /// The beginning of a silence of all members, and whether they were several.
@@ -63,6 +65,7 @@ impl Doubt {
             has_met_members: false,
             expects_members: false,
             lost: BTreeMap::new(),
+            has_new_loss: false,
             minority_since: None,
             cut_off: None,
             hold: Hold::None,
@@ -79,6 +82,7 @@ impl Doubt {
         for member in before.members() {
             if member.phase != Phase::Leaving && view.member(&member.node.name).is_none() {
                 self.lost.insert(member.node.name.clone(), now);
+                self.has_new_loss = true;
             }
         }
         self.count_sides(now, view);
@@ -92,7 +96,8 @@ impl Doubt {
         self.expects_members = expects_members;
     }
 
-    /// Begins or ends the hold, which lasts at most `wait`. Returns true if it ends because the members are back.
+    /// Begins or ends the hold, which lasts at most `wait`. Returns true if reports have to be exchanged before
+    /// anything more is sent.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -108,8 +113,11 @@ impl Doubt {
             self.lost.clear();
         }
         self.count_sides(now, view);
+        let has_new_loss = std::mem::take(&mut self.has_new_loss);
         let Some(least_until) = self.separated_until(now, wait) else {
-            return self.meet(now);
+            // The other side of a split vanishes from the view one by one, over several seconds. Only the answers of
+            // the remaining members show that this is not the smaller side.
+            return self.meet(now) || has_new_loss && signs.has_backlogs;
         };
         match self.hold {
             Hold::Meeting { .. } => self.hold = Hold::Holding { since: now },
