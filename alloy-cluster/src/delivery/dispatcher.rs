@@ -64,6 +64,8 @@ pub struct Dispatcher {
     doubt: Doubt,
     health: Health,
     stamps: Stamps,
+    /// The first position of the own log that was stamped while this member did not hear the others.
+    separated_from: Option<Position>,
     saver: Saver,
     is_handing_over: bool,
 }
@@ -93,6 +95,7 @@ impl Dispatcher {
             doubt: Doubt::new(now),
             health: Health::default(),
             stamps: Stamps::new(now),
+            separated_from: None,
             saver: Saver::default(),
             is_handing_over: false,
         }
@@ -231,6 +234,7 @@ impl Dispatcher {
     pub fn advance(&mut self, now: Instant) {
         self.context.now = now;
         if !self.logs.is_empty() {
+            self.follow_clocks();
             self.follow_own_log();
             self.follow_doubt();
             let is_ordered = self.settings.is_ordered;
@@ -291,6 +295,10 @@ impl Dispatcher {
         head: &RecordHead,
         after: Option<Position>,
     ) -> Admission {
+        let head = &self
+            .logs
+            .get(&name)
+            .map_or(*head, |log| log.corrected(head));
         let is_oldest = self.is_oldest(name, head.flow.key, head.stamp_ms);
         match self.logs.get_mut(&name) {
             Some(log) if log.copier.is_handed_over(head) => Admission::HandedOver,
@@ -467,8 +475,7 @@ impl Dispatcher {
     ) {
         self.context.now = now;
         if let Some(log) = self.logs.get_mut(&name) {
-            log.copier
-                .handle_read(&mut self.context, &log.log, from, records);
+            log.handle_read(&mut self.context, from, records);
         }
     }
 
@@ -567,17 +574,38 @@ impl Dispatcher {
         })
     }
 
+    /// Keeps this member's stamps comparable with those of all backlogs.
+    fn follow_clocks(&mut self) {
+        let now = self.context.now;
+        let backlogs = &self.context.backlogs;
+        let behind = self.logs.values().filter(|log| log.is_behind());
+        let newest_ms = behind.map(SentLog::newest_ms).max();
+        // IMPORTANT: A step up to the own records must not move them, or the clock would follow them for ever.
+        let before_ms = self.stamps.stamp(now).max(newest_ms.unwrap_or(0));
+        self.stamps
+            .follow(now, backlogs.latest_stamp(now).max(newest_ms));
+        let step_ms = self.stamps.stamp(now).saturating_sub(before_ms);
+        let is_informed = self.is_informed();
+        let Some(own) = self.logs.get_mut(&LogName::Own) else {
+            return;
+        };
+        if self.doubt.is_separated(now, backlogs.wait()) {
+            self.separated_from.get_or_insert(own.log.end());
+        } else if is_informed {
+            self.separated_from = None;
+        }
+        // The log is paused while this member is not informed, so its gate keeps no old stamps.
+        if let Some(from) = self.separated_from
+            && step_ms > 0
+            && !is_informed
+        {
+            own.correct_stamps(from, step_ms);
+        }
+    }
+
     /// Finds out whether the own log is behind, and whether this member is able.
     fn follow_own_log(&mut self) {
         let now = self.context.now;
-        let behind = self.logs.values().filter(|log| log.is_behind());
-        let newest_ms = behind.map(SentLog::newest_ms).max();
-        let latest_ms = match self.doubt.is_holding() {
-            // The members on the other side of a split cannot report their backlogs.
-            true => self.context.backlogs.latest_stamp_of_all(now),
-            false => self.context.backlogs.latest_stamp(now),
-        };
-        self.stamps.follow(now, latest_ms.max(newest_ms));
         let Some(own) = self.logs.get_mut(&LogName::Own) else {
             return;
         };

@@ -76,6 +76,11 @@ impl Doubt {
         matches!(self.hold, Hold::Holding { .. } | Hold::Meeting { .. })
     }
 
+    /// Returns true if there may be members that this one does not hear.
+    pub(super) fn is_separated(&self, now: Instant, wait: Duration) -> bool {
+        self.separated_until(now, wait).is_some()
+    }
+
     pub(super) fn follow_view(&mut self, now: Instant, before: &View, view: &View) {
         self.has_met_members |= view.members().len() > 1;
         self.lost.retain(|name, _| view.member(name).is_none());

@@ -8,7 +8,8 @@ use super::context::Context;
 use super::copier::{Copier, Need};
 use super::gate::Gate;
 use super::index::Index;
-use super::types::{Action, HandedOver, LogName, OpenLog, RecordHead, Scope};
+use super::stamps::Corrections;
+use super::types::{Action, Copied, HandedOver, LogName, OpenLog, RecordHead, Scope};
 use crate::Backlog;
 use crate::backlogs::standing::LogSpan;
 
@@ -26,6 +27,9 @@ pub(super) struct SentLog {
     /// The position up to which the index has to read for the next report.
     index_until: Position,
     is_indexing: bool,
+    corrections: Corrections,
+    /// True if the index has stamps from before the last correction.
+    is_index_outdated: bool,
     /// The last report of the log.
     backlog: Option<Backlog>,
     /// The log is behind until everything before this position is delivered.
@@ -61,6 +65,8 @@ impl SentLog {
             index: Index::default(),
             index_until: 0,
             is_indexing: false,
+            corrections: Corrections::default(),
+            is_index_outdated: false,
             backlog: None,
             was_behind_at: None,
             sending: Sending::Paused,
@@ -101,8 +107,37 @@ impl SentLog {
         self.index.newest_ms()
     }
 
+    /// Moves the stamps of the records that the log has from this position on.
+    pub(super) fn correct_stamps(&mut self, from: Position, step_ms: u64) {
+        self.corrections.add(from..self.log.end(), step_ms);
+        self.is_index_outdated = true;
+    }
+
+    pub(super) fn corrected(&self, head: &RecordHead) -> RecordHead {
+        let stamp_ms = self.corrections.apply(head.position, head.stamp_ms);
+        RecordHead { stamp_ms, ..*head }
+    }
+
+    pub(super) fn handle_read(
+        &mut self,
+        context: &mut Context,
+        from: Position,
+        mut records: Vec<Copied>,
+    ) {
+        for (position, record) in (from..).zip(&mut records) {
+            if let Copied::Record { stamp_ms, .. } = record {
+                *stamp_ms = self.corrections.apply(position, *stamp_ms);
+            }
+        }
+        self.copier.handle_read(context, &self.log, from, records);
+    }
+
     /// Notes that the next report has to include all records that the log has now.
     pub(super) fn begin_report(&mut self, is_ordered: bool) {
+        if self.is_index_outdated && !self.is_indexing {
+            self.index = Index::default();
+            self.is_index_outdated = false;
+        }
         if is_ordered && self.is_behind() {
             self.index_until = self.log.end();
         } else if !self.is_indexing {
@@ -127,7 +162,7 @@ impl SentLog {
         for head in heads {
             let is_reported = head.is_shared || self.name != LogName::Own;
             if is_reported && !self.log.is_delivered(head.position) {
-                self.index.add(head);
+                self.index.add(&self.corrected(head));
             }
         }
         self.index.advance(next);

@@ -1,12 +1,20 @@
 //! [`Stamps`]: the clock that orders the records of all members. While there are backlogs, it follows the member whose
 //! clock is furthest ahead, so that the records of a key's new owner come after those of the last one.
+//!
+//! A member that is separated from the others cannot follow them. When they meet, [`Corrections`] moves the records of
+//! that time forward together with its clock.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
+
+use alloy_wal::Position;
 
 /// The difference between two clocks that is not corrected. It keeps members from driving each other's stamps forward.
 const TOLERANCE_MS: u64 = 50;
 /// The largest correction. The age of records is measured by their stamps, too.
 const LEAD_MS_MAX: u64 = 3_600_000;
+/// The most corrections of one log. A meeting gives one for each member whose clock is further ahead than the last.
+const CORRECTIONS_MAX: usize = 32;
 
 /// The wall clock, and the time by which stamps are ahead of it.
 pub(super) struct Stamps {
@@ -54,5 +62,29 @@ impl Stamps {
 
     fn wall_at(&self, now: Instant) -> u64 {
         self.wall_ms + now.saturating_duration_since(self.read_at).as_millis() as u64
+    }
+}
+
+/// The times by which records of a log count as later than their stamps on the disk.
+#[derive(Default)]
+pub(super) struct Corrections {
+    steps: Vec<(Range<Position>, u64)>,
+}
+
+impl Corrections {
+    pub(super) fn add(&mut self, positions: Range<Position>, step_ms: u64) {
+        if self.steps.len() == CORRECTIONS_MAX {
+            self.steps.remove(0);
+        }
+        self.steps.push((positions, step_ms));
+    }
+
+    pub(super) fn apply(&self, position: Position, mut stamp_ms: u64) -> u64 {
+        for (positions, step_ms) in &self.steps {
+            if positions.contains(&position) {
+                stamp_ms = stamp_ms.saturating_add(*step_ms);
+            }
+        }
+        stamp_ms
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Backlogs, COUNTS_INTERVAL, Other, Presence};
+use super::{Backlogs, COUNTS_INTERVAL, Presence};
 use crate::backlogs::standing::{CopyId, Ended, Outcome, Standing};
 use crate::{Backlog, NodeName};
 
@@ -49,18 +49,9 @@ impl Backlogs {
 
     /// Returns the latest stamp that a member with a backlog would give now.
     pub(crate) fn latest_stamp(&self, now: Instant) -> Option<u64> {
-        self.latest_stamp_among(now, |other| !other.backlog.is_empty())
-    }
-
-    /// Returns the latest stamp that any awaited member would give now, with or without a backlog.
-    pub(crate) fn latest_stamp_of_all(&self, now: Instant) -> Option<u64> {
-        self.latest_stamp_among(now, |_| true)
-    }
-
-    fn latest_stamp_among(&self, now: Instant, is_chosen: fn(&Other) -> bool) -> Option<u64> {
         let others = self.others.values();
         others
-            .filter(|other| other.is_awaited && is_chosen(other))
+            .filter(|other| other.is_awaited && !other.backlog.is_empty())
             .filter_map(|other| Some(other.standing.as_ref()?.stamp_at(now)))
             .max()
     }

@@ -161,12 +161,14 @@ impl Logs {
     ) -> anyhow::Result<CopySize> {
         let mut entries = Vec::with_capacity(records.len());
         for record in records {
-            let Copied::Record { bytes, .. } = record else {
+            let Copied::Record { stamp_ms, bytes } = record else {
                 entries.push(None);
                 continue;
             };
             let parcel = Parcel::decode(bytes).context("it cannot read the records")?;
-            entries.push(parcel.records_for(self.own.tenant()).pop());
+            // The owner's dispatcher may have corrected the stamp that is in the parcel.
+            let record = parcel.records_for(self.own.tenant()).pop();
+            entries.push(record.map(|(_, piece)| (stamp_ms, piece)));
         }
         let known = lock(&self.copies).get(&name).cloned();
         let copy = match known {
