@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 
 use alloy_cluster::Key;
 
-use crate::history::{KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
+use crate::history::{History, KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
 use crate::schedule::Kind;
-use crate::world::{Hit, SLOW_ANSWER_MS};
+use crate::world::{Hit, Run, SLOW_ANSWER_MS};
 
 /// The last time of a member whose items may be lost with it.
 const LAST_MS: Ms = 3000;
@@ -147,7 +147,8 @@ pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
 }
 
 /// Returns the time for which a fault may keep fresh data from the receiver.
-pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
+pub(crate) fn delay(hit: &Hit, run: &Run) -> Option<Delay> {
+    let all = &run.hits;
     let (at, end) = (hit.fault.at, hit.fault.end());
     let own = Some(hit.keys.clone());
     let has_backlog = all.iter().any(|Hit { fault, .. }| {
@@ -157,7 +158,10 @@ pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
     });
     let (keys, until) = match hit.fault.kind {
         // A backlog and its copy are both out of reach, so the others wait for them, for up to a minute.
-        Kind::Split if has_backlog && hit.processes.len() > 1 => (own, end + TAKEOVER_MS),
+        Kind::Split if has_backlog && hit.processes.len() > 1 => (
+            Some(keys_with_backlog(hit, &run.history)),
+            end + TAKEOVER_MS,
+        ),
         // Two members that cannot exchange reports wait for the last ones that they have.
         Kind::OneWayLink if has_backlog => (own, end + TAKEOVER_MS),
         Kind::Outage | Kind::SlowEndpoint | Kind::LostAnswers | Kind::KillAll => {
@@ -181,6 +185,21 @@ pub(crate) fn delay(hit: &Hit, all: &[Hit]) -> Option<Delay> {
         times: at..=until,
         longest,
     })
+}
+
+/// Returns the keys that the processes own, and those of which they still have records: as their last owner, or in an
+/// adopted log.
+fn keys_with_backlog(hit: &Hit, history: &History) -> BTreeSet<Key> {
+    let mut keys = hit.keys.clone();
+    for (item, life) in &history.items {
+        if let (Some(accepted), Some(stored)) = (life.accepted.first(), life.stored.first())
+            && (accepted.at..stored.at).contains(&hit.fault.at)
+            && hit.processes.contains(&stored.by)
+        {
+            keys.insert(item.key);
+        }
+    }
+    keys
 }
 
 /// Returns the requests for the records that the far side of a split brings, if the sides meet while the endpoint is

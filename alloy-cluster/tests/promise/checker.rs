@@ -170,11 +170,7 @@ impl Checker {
 
     /// Checks the age of each target's newest stored item, at the moment before the next one is stored.
     fn check_ages(&mut self, run: &Run) {
-        let delays: Vec<Delay> = run
-            .hits
-            .iter()
-            .filter_map(|hit| delay(hit, &run.hits))
-            .collect();
+        let delays: Vec<Delay> = run.hits.iter().filter_map(|hit| delay(hit, run)).collect();
         for key in 0..TARGETS {
             let items = run.history.items.range(
                 Item { key, number: 0 }..Item {
