@@ -51,7 +51,7 @@ prometheus.scrape "all" {{
 }}
 prometheus.remote_write "store" {{
     endpoint {{
-        url = "http://127.0.0.1:{port}/write"
+        url = "http://127.0.0.1:{port}/api/v1/write"
     }}
 }}
 """
@@ -153,7 +153,12 @@ class Agent:
     """A running agent. It joins the given ones, unless it works alone."""
 
     def __init__(
-        self, name: str, program: str, folder: pathlib.Path, others: list["Agent"]
+        self,
+        name: str,
+        program: str,
+        folder: pathlib.Path,
+        others: list["Agent"],
+        flags: tuple[str, ...] = (),
     ) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.name, self.address = name, f"127.0.0.1:{free.getsockname()[1]}"
@@ -163,6 +168,7 @@ class Agent:
             f"{folder}/config.alloy",
             f"--storage.path={folder}/{name}",
             f"--server.http.listen-addr={self.address}",
+            *flags,
         ]
         if name not in (ALONE, FIFTH):
             addresses = ",".join(other.address for other in others)
