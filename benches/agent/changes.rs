@@ -75,7 +75,7 @@ pub(crate) async fn kubernetes(rival: &Rival, run: &Run) -> anyhow::Result<Vec<C
         Pipeline {
             has_tls: true,
             relabels: true,
-            has_write_rule: false,
+            ..Pipeline::default()
         },
     )?;
     tokio::time::sleep(run.warm).await;

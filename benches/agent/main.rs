@@ -12,6 +12,8 @@
 //! | `metrics.rs` | scenarios of scraping |
 //! | `changes.rs` | scenarios of pages that change, and of rules |
 //! | `crowd.rs` | scenarios of size: very many targets, very many series |
+//! | `failover.rs` | scenarios of a cluster whose members fail or restart |
+//! | `stored.rs` | the scrapes that their endpoint has stored, and the gaps |
 //! | `logs.rs` | scenarios of log files |
 //! | `soak.rs` | half an hour under churn, with a verdict |
 //! | `report.rs` | tables in Markdown, ratios, plots |
@@ -22,6 +24,7 @@
 mod changes;
 mod content;
 mod crowd;
+mod failover;
 mod log_files;
 mod logs;
 mod metrics;
@@ -31,6 +34,7 @@ mod receiver;
 mod report;
 mod rivals;
 mod soak;
+mod stored;
 mod tls;
 
 use std::path::PathBuf;
@@ -39,6 +43,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Parser;
 
+use failover::{Event, failover};
 use report::Table;
 use rivals::Rival;
 
@@ -46,10 +51,10 @@ use rivals::Rival;
 #[derive(Parser)]
 struct Options {
     /// kubernetes, changes, scrape-small, scrape-mid, scrape-large, away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
-    /// logs-idle, soak.
+    /// logs-idle, soak, failover (or one of failover-none, failover-kill, failover-restart, failover-outage).
     #[arg(required = true)]
     scenarios: Vec<String>,
-    /// KIND=PROGRAM; the kinds are ours, before (another build of it), ours2 (remote write 2.0), prometheus, vmagent, promtail. The first one is
+    /// KIND=PROGRAM; the kinds are ours, before (another build of it), ours2 (remote write 2.0), grafana-alloy, prometheus, vmagent, promtail. The first one is
     /// what the others are compared with.
     #[arg(long = "agent", required = true)]
     agents: Vec<Rival>,
@@ -112,7 +117,14 @@ fn main() -> anyhow::Result<()> {
         .enable_all()
         .build()?;
     let (mut is_bad, mut above) = (false, Vec::new());
-    for scenario in &options.scenarios {
+    let scenarios = options
+        .scenarios
+        .iter()
+        .flat_map(|name| match name.as_str() {
+            "failover" => failover::SCENARIOS.to_vec(),
+            name => vec![name],
+        });
+    for scenario in scenarios {
         let agents: Vec<&Rival> = options
             .agents
             .iter()
@@ -181,6 +193,10 @@ async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec
         "scrape-large" => metrics::scrape(rival, run, &pages::LARGE).await,
         "away" => metrics::endpoint_away(rival, run).await,
         "backlog" => metrics::backlog(rival, run).await,
+        "failover-none" => failover(rival, run, Event::None).await,
+        "failover-kill" => failover(rival, run, Event::Kill).await,
+        "failover-restart" => failover(rival, run, Event::RollingRestart).await,
+        "failover-outage" => failover(rival, run, Event::Outage).await,
         "targets" => crowd::many_targets(rival, run).await,
         "series" => crowd::many_series(rival, run).await,
         "logs-plain" => logs::catch_up(rival, run, logs::Kind::Plain).await,

@@ -211,7 +211,7 @@ impl Books {
                 .map(|(_, value)| *value)
         };
         let name = value("__name__").context("a series has no name")?;
-        let is_page = name != "up" && !name.starts_with("scrape_");
+        let is_page = is_of_page(name);
         let target =
             value("instance").and_then(|instance| instance.strip_prefix("host-")?.parse().ok());
         let new = Series {
@@ -324,6 +324,11 @@ impl Books {
         }
         verdict
     }
+}
+
+/// False for the metrics that an agent adds to each scrape.
+pub(crate) fn is_of_page(name: &str) -> bool {
+    name != "up" && !name.starts_with("scrape_")
 }
 
 fn plain(body: &[u8]) -> anyhow::Result<Vec<u8>> {

@@ -153,7 +153,7 @@ impl Table {
         for (name, cells) in &self.rows {
             let cell = &cells[column];
             let bar = "#".repeat((cell.value / most * WIDTH).round() as usize);
-            writeln!(out, "{name:<12} {bar} {:.*}", cell.digits, cell.value)?;
+            writeln!(out, "{name:<13} {bar} {:.*}", cell.digits, cell.value)?;
         }
         writeln!(out, "```")
     }

@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     Ours,
     /// Ours, with remote write 2.0.
     Ours2,
+    GrafanaAlloy,
     Prometheus,
     Vmagent,
     Promtail,
@@ -30,10 +31,11 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// `before` is another build of our agent.
-    const ALL: [(&'static str, Kind); 6] = [
+    const ALL: [(&'static str, Kind); 7] = [
         ("ours", Kind::Ours),
         ("before", Kind::Ours),
         ("ours2", Kind::Ours2),
+        ("grafana-alloy", Kind::GrafanaAlloy),
         ("prometheus", Kind::Prometheus),
         ("vmagent", Kind::Vmagent),
         ("promtail", Kind::Promtail),
@@ -41,13 +43,13 @@ impl Kind {
 
     /// Whether it does that sort of work at all.
     pub(crate) fn can(self, scenario: &str) -> bool {
+        let has_logs = scenario.starts_with("logs-");
+        let has_cluster = scenario.starts_with("failover-") || scenario == "soak";
         match self {
             Kind::Ours => true,
-            Kind::Ours2 => !scenario.starts_with("logs-") && scenario != "soak",
-            Kind::Promtail => scenario.starts_with("logs-"),
-            Kind::Prometheus | Kind::Vmagent => {
-                !scenario.starts_with("logs-") && scenario != "soak"
-            }
+            Kind::GrafanaAlloy => scenario != "soak",
+            Kind::Promtail => has_logs,
+            Kind::Ours2 | Kind::Prometheus | Kind::Vmagent => !has_logs && !has_cluster,
         }
     }
 }
@@ -84,6 +86,8 @@ pub(crate) struct Pipeline {
     pub(crate) relabels: bool,
     /// True if the endpoint has a rule that matches nothing.
     pub(crate) has_write_rule: bool,
+    /// True if the members of a cluster share the targets.
+    pub(crate) is_clustered: bool,
 }
 
 /// What to follow, and where it goes.
@@ -118,12 +122,12 @@ impl Rival {
         };
         let storage = folder.join("storage");
         let arguments = match self.kind {
-            Kind::Ours => ours(
+            Kind::Ours | Kind::GrafanaAlloy => alloy_run(
                 folder,
                 address,
                 &alloy_scrapes(work, pipeline, "prometheus.WriteRequest"),
             )?,
-            Kind::Ours2 => ours(
+            Kind::Ours2 => alloy_run(
                 folder,
                 address,
                 &alloy_scrapes(work, pipeline, "io.prometheus.write.v2.Request"),
@@ -171,7 +175,7 @@ impl Rival {
     pub(crate) fn follow(&self, folder: &Path, work: &Follows<'_>) -> anyhow::Result<Process> {
         let address = free_addresses(1)?[0];
         let arguments = match self.kind {
-            Kind::Ours => ours(folder, address, &alloy_follows(work))?,
+            Kind::Ours | Kind::GrafanaAlloy => alloy_run(folder, address, &alloy_follows(work))?,
             Kind::Promtail => {
                 let config = write_file(folder, "promtail.yml", &promtail(folder, address, work))?;
                 vec![format!("-config.file={config}")]
@@ -183,17 +187,44 @@ impl Rival {
         self.start(folder, address, arguments)
     }
 
-    /// Our agent with that configuration and these flags besides.
-    pub(crate) fn ours_with(
+    /// Starts a cluster whose members share the targets.
+    pub(crate) fn scrape_in_cluster(
         &self,
         folder: &Path,
-        address: SocketAddr,
-        (config, flags): (&str, Vec<String>),
-    ) -> anyhow::Result<Process> {
-        anyhow::ensure!(self.kind == Kind::Ours, "only our agent can do that");
-        let mut arguments = ours(folder, address, config)?;
-        arguments.extend(flags);
-        self.start(folder, address, arguments)
+        work: &Scrapes<'_>,
+        size: usize,
+    ) -> anyhow::Result<Vec<Process>> {
+        let pipeline = Pipeline {
+            is_clustered: true,
+            ..Pipeline::default()
+        };
+        let config = alloy_scrapes(work, pipeline, "prometheus.WriteRequest");
+        self.cluster(folder, &config, size)
+    }
+
+    /// Starts a cluster with that configuration in Alloy's language.
+    pub(crate) fn cluster(
+        &self,
+        folder: &Path,
+        config: &str,
+        size: usize,
+    ) -> anyhow::Result<Vec<Process>> {
+        let addresses = free_addresses(size)?;
+        let join: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
+        let mut members = Vec::new();
+        for (index, address) in addresses.into_iter().enumerate() {
+            let folder = member_folder(folder, index);
+            let mut arguments = alloy_run(&folder, address, config)?;
+            arguments.extend([
+                "--cluster.enabled".to_owned(),
+                "--cluster.name=bench".to_owned(),
+                format!("--cluster.node-name=agent-{index}"),
+                format!("--cluster.join-addresses={}", join.join(",")),
+                format!("--cluster.advertise-address={address}"),
+            ]);
+            members.push(self.start(&folder, address, arguments)?);
+        }
+        Ok(members)
     }
 
     fn start(
@@ -211,12 +242,24 @@ impl Rival {
     }
 }
 
-fn ours(folder: &Path, address: SocketAddr, config: &str) -> anyhow::Result<Vec<String>> {
+/// The storage of a member of the cluster in that folder.
+pub(crate) fn member_storage(folder: &Path, index: usize) -> PathBuf {
+    member_folder(folder, index).join("storage")
+}
+
+fn member_folder(folder: &Path, index: usize) -> PathBuf {
+    folder.join(format!("agent-{index}"))
+}
+
+/// The arguments of our agent, and of Grafana Alloy.
+fn alloy_run(folder: &Path, address: SocketAddr, config: &str) -> anyhow::Result<Vec<String>> {
     Ok(vec![
         "run".to_owned(),
         write_file(folder, "config.alloy", config)?,
         format!("--storage.path={}", folder.join("storage").display()),
         format!("--server.http.listen-addr={address}"),
+        // Otherwise Grafana Alloy sends usage statistics to its makers.
+        "--disable-reporting".to_owned(),
     ])
 }
 
@@ -264,6 +307,11 @@ fn alloy_scrapes(work: &Scrapes<'_>, pipeline: Pipeline, message: &str) -> Strin
     } else {
         ""
     };
+    let clustering = if pipeline.is_clustered {
+        "clustering { enabled = true }"
+    } else {
+        ""
+    };
     let mut targets = String::new();
     for index in 0..work.count {
         writeln!(
@@ -282,6 +330,7 @@ fn alloy_scrapes(work: &Scrapes<'_>, pipeline: Pipeline, message: &str) -> Strin
 	scrape_timeout  = "{1}s"
 	scheme          = "{scheme}"
 	{tls}
+	{clustering}
 }}
 {rules}
 prometheus.remote_write "bench" {{

@@ -6,8 +6,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use alloy_bin::testing::process::{Process, free_addresses};
-
 use super::Run;
 use super::metrics::complain;
 use super::pages::{Kind, Pages, Shape, now_ms};
@@ -43,10 +41,8 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
     let (pages, receiver) = (Pages::start(&shape, 0).await?, Receiver::start().await?);
     let targets = run.folder.join("targets.json");
     write_targets(&targets, &pages.address(), 0)?;
-    let addresses = free_addresses(3)?;
     let config = config(&targets, &receiver.write_url());
-    let start = |index: usize| cluster_agent(rival, &run.folder, (&config, &addresses, index));
-    let mut agents = vec![start(0)?, start(1)?, start(2)?];
+    let mut agents = rival.cluster(&run.folder, &config, 3)?;
     for agent in &agents {
         wait_for("an agent is ready", PATIENCE, || agent.is_ready()).await?;
     }
@@ -160,26 +156,6 @@ pub(crate) async fn soak(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> 
         Cell::plain("good", f64::from(u8::from(is_good)), 0),
         Cell::plain("load", load(), 1),
     ])
-}
-
-fn cluster_agent(
-    rival: &Rival,
-    folder: &Path,
-    (config, addresses, index): (&str, &[SocketAddr], usize),
-) -> anyhow::Result<Process> {
-    let join: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
-    let flags = vec![
-        "--cluster.enabled".to_owned(),
-        "--cluster.name=soak".to_owned(),
-        format!("--cluster.node-name=agent-{index}"),
-        format!("--cluster.join-addresses={}", join.join(",")),
-        "--cluster.advertise-address=127.0.0.1".to_owned(),
-    ];
-    rival.ours_with(
-        &folder.join(format!("agent-{index}")),
-        addresses[index],
-        (config, flags),
-    )
 }
 
 fn config(targets: &Path, write_url: &str) -> String {
