@@ -2,12 +2,17 @@
 
 | file | what it has |
 | --- | --- |
-| `schedule.py` | from a seed to a list of faults; no I/O |
+| `schedule.py` | from a seed, or a name in `schedules.txt`, to a list of faults |
 | `members.py` | the agents, each with a network namespace and a volume, and their configuration |
 | `world.py` | the sources and endpoints around the agents |
 | `faults.py` | how each fault is made |
+| `wire.py` | the samples and times in requests |
 | `evidence.py` | what has happened, what the sources served, and what is stored |
-| `checker.py` | where the stored data differs from the served data; no I/O |
-| `reported.py` | where the losses that members report differ from the real ones; no I/O |
-| `allowed.py` | the differences that docs/concepts/what-can-be-lost.md allows; no I/O |
+| `differences.py` | where the stored data differs from the served data |
+| `reported.py` | where the losses that members report differ from the real ones |
+| `hits.py` | the members and targets that each fault has touched |
+| `limits.py`, `budgets.py` | what each fault may cost |
+| `checker.py` | which budget pays for each difference, and the age of each target's newest sample |
+| `injection.py` | the test of the checker |
+| `verdict.py` | the report of a run |
 """

@@ -1,10 +1,11 @@
 """The agents. Each has a network namespace on a bridge, and a tmpfs as its volume."""
 
+import re
 import threading
 
 from lib import FOLDER, Program, run
 
-from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, INTERVAL_S
+from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, INTERVAL_S, Report
 from .schedule import NAMES
 
 # The address of the drill itself on the bridge, with the sources and endpoints.
@@ -116,6 +117,15 @@ class Member(Program):
     def replace_volume(self) -> None:
         run("umount", self.volume)
         self.mount_volume()
+
+    def report(self) -> Report:
+        lost: dict[tuple[str, str], int] = {}
+        for line in self.get("/metrics").splitlines():
+            if line.startswith("alloy_component_discarded_items_total") and 'fate="lost"' in line:
+                labels = dict(re.findall(r'(\w+)="([^"]*)"', line))
+                key = labels["component_id"], labels["reason"]
+                lost[key] = lost.get(key, 0) + int(float(line.split()[-1]))
+        return Report(self.name, self.total("process_start_time_seconds"), lost)
 
     def is_running(self) -> bool:
         return self.child is not None and self.child.poll() is None

@@ -1,92 +1,86 @@
-"""Compares the losses that a member reports with the real ones, as far as the member can know them. No I/O."""
+"""Compares the losses that a member reports with the real ones. The counters of a process that has ended are gone."""
 
-import dataclasses
 from collections.abc import Iterator
 
-from .checker import Difference
-from .evidence import TARGETS, Evidence
+from .differences import Difference, Harm
+from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence, Report
+from .hits import FAILED, Timeline
 
-# A scrape has the sample `answer` and five about itself. While the disk is full, it also has the padding and a marker for the one before.
-SCRAPE_SAMPLES_MIN, SCRAPE_SAMPLES_MAX = 6, 8
-
-
-@dataclasses.dataclass(frozen=True)
-class Report:
-    """The items that the running process of a member counts as lost."""
-
-    member: str
-    started: float
-    # Samples for which the log had no room, and those that Prometheus has rejected.
-    without_room: int
-    rejected: int
-    # Everything else. The drill's other endpoints reject nothing, and its other sources wait.
-    others: int
+# A scrape has two samples of the page and five about itself. It can also have the padding and two markers.
+SCRAPE_SAMPLES_MIN, SCRAPE_SAMPLES_MAX = 7, 10
+SAMPLES = "prometheus.remote_write.store"
 
 
-def differences(
-    report: Report, evidence: Evidence, found: list[Difference]
-) -> Iterator[Difference]:
-    """Losses of a process that has ended are not compared, because its counters are gone."""
-    name, since = report.member, report.started + 1
+def differences(evidence: Evidence, timeline: Timeline) -> Iterator[Difference]:
+    for report in evidence.reports:
+        lost = dict(report.lost)
+        without_room = lost.pop((SAMPLES, "log_full"), 0)
+        refused = lost.pop((SAMPLES, "out_of_order"), 0) + lost.pop((SAMPLES, "duplicate"), 0)
+        for what, count, (least, most) in [
+            ("samples without room", without_room, bounds_without_room(report, evidence, timeline)),
+            ("refused samples", refused, bounds_of_refused(report, evidence, timeline)),
+            # The other endpoints refuse nothing, and the other sources wait.
+            ("other items", sum(lost.values()), (0, 0)),
+        ]:
+            if not least <= count <= most:
+                harm = Harm.UNREPORTED if count < least else Harm.FALSE_REPORT
+                subject = f"{count} {what} instead of {least} to {most}"
+                yield Difference(harm, subject, (Arrival(report.member, evidence.end),))
 
-    def wrong(kind: str, subject: str) -> Difference:
-        return Difference(kind, subject, evidence.end, name)
 
-    def is_only_full(at: float) -> bool:
-        """In other faults a member drops a scrape on purpose, because it may no longer own the target."""
-        kinds = {
-            event.kind
-            for event in evidence.events
-            if event.covers(at) and (name in event.members or not event.members)
-        }
-        return kinds - {"endpoint away", "discovery away"} == {"full disk"}
-
-    known = sum(
-        one.kind == "scrape lost" and one.member == name and one.at > since and is_only_full(one.at)
-        for one in found
-    )
-    if report.without_room + report.rejected < known * SCRAPE_SAMPLES_MIN:
-        yield wrong(
-            "loss not reported",
-            f"{known} scrapes found no room, and {report.without_room} samples are reported",
-        )
-
-    unstored = sum(
-        answer.member == name
-        and answer.at > report.started - 1
-        and answer.number not in evidence.samples
+def bounds_without_room(report: Report, evidence: Evidence, timeline: Timeline) -> tuple[int, int]:
+    """A scrape has found no room if the disk was full, and no request has its sample."""
+    fillings = [
+        hit
+        for hit in timeline.during(report.started, evidence.end, "full disk")
+        if report.member in hit.members
+    ]
+    if not fillings:
+        return 0, 0
+    sent = {
+        sample.value
+        for write in evidence.writes
+        for sample in write.samples
+        if sample.name == "answer"
+    }
+    unsent = [
+        answer
         for answer in evidence.answers
-    )
-    was_full = any(
-        name in event.members and event.end > report.started for event in evidence.of("full disk")
+        if answer.member == report.member
+        and answer.at > report.started
+        and answer.number not in sent
+        and any(hit.overlaps(answer.at - INTERVAL_S, answer.at) for hit in fillings)
+    ]
+    certain = sum(
+        answer.number not in evidence.abandoned and is_undisturbed(report, answer.at, timeline)
+        for answer in unsent
     )
     # Each target can also lose the markers that end its series.
-    if report.without_room > (unstored + TARGETS) * SCRAPE_SAMPLES_MAX * was_full:
-        yield wrong(
-            "false loss reported",
-            f"{unstored} scrapes are not stored, and {report.without_room} samples are reported",
-        )
+    return certain * SCRAPE_SAMPLES_MIN, (len(unsent) + TARGETS) * SCRAPE_SAMPLES_MAX
 
-    rejections = [
-        one for one in evidence.rejections if one.member == name and one.at > report.started - 1
+
+def bounds_of_refused(report: Report, evidence: Evidence, timeline: Timeline) -> tuple[int, int]:
+    """A sample is lost if Prometheus has refused its request, and has never taken it."""
+    taken = {sample for write in evidence.writes if write.is_taken for sample in write.samples}
+    refusals = [
+        write
+        for write in evidence.writes
+        if not write.is_taken and write.member == report.member and write.at > report.started
     ]
-    if report.rejected and not rejections:
-        yield wrong(
-            "false loss reported",
-            f"Prometheus has rejected nothing, and {report.rejected} samples are reported",
-        )
-    if not report.rejected and any(
-        since < one.at < evidence.end and not is_disturbed(evidence, one.at) for one in rejections
-    ):
-        yield wrong("loss not reported", f"Prometheus has rejected {len(rejections)} requests")
-
-    if report.others:
-        yield wrong(
-            "false loss reported",
-            f"{report.others} items that are neither rejected nor without room",
-        )
+    refused = {sample for write in refusals for sample in write.samples}
+    certain = {
+        sample
+        for write in refusals
+        if write.at < evidence.end and is_undisturbed(report, write.at, timeline)
+        for sample in write.samples
+    }
+    # One refused probe stands for the whole scrape.
+    scrapes = {(sample.target, sample.at) for sample in refused if sample.target is not None}
+    pushed = sum(sample.target is None for sample in refused)
+    return len(certain - taken), len(scrapes) * SCRAPE_SAMPLES_MAX + pushed
 
 
-def is_disturbed(evidence: Evidence, at: float) -> bool:
-    """Says whether an answer may not have reached its member."""
-    return any(event.covers(at, 1, 1) for event in evidence.events if event.kind != "absent")
+def is_undisturbed(report: Report, at: float, timeline: Timeline) -> bool:
+    """Says whether an answer has reached the reporting process, and whether that still owned its targets."""
+    near = timeline.during(at - INTERVAL_S, at + INTERVAL_S, *FAILED, "stopped", "answers lost")
+    return all(hit.members and report.member not in hit.members for hit in near)

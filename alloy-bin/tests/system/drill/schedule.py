@@ -1,7 +1,9 @@
-"""From a seed to a list of faults that overlap."""
+"""From a seed, or from a name in `schedules.txt`, to a list of faults that overlap."""
 
 import dataclasses
+import pathlib
 import random
+import re
 
 NAMES = ("anna", "bert", "carl", "dora", "emil")
 # Faults begin within this time.
@@ -69,6 +71,26 @@ class Fault:
 class Schedule:
     founders: tuple[str, ...]
     faults: list[Fault]
+
+
+def listed() -> dict[str, Schedule]:
+    """Returns the schedules of `schedules.txt` by their names. They have the form in which a run prints its schedule."""
+    schedules = {}
+    for text in pathlib.Path(__file__).with_name("schedules.txt").read_text().split("\n\n"):
+        head, *lines = [line for line in text.splitlines() if not line.startswith("#")]
+        name, founders = head.removesuffix(" form the cluster").split(": ")
+        schedules[name] = Schedule(tuple(founders.split(", ")), [parse(line) for line in lines])
+    return schedules
+
+
+def parse(line: str) -> Fault:
+    parts = re.fullmatch(r" *([\d.]+) s +([a-z ]+)(?:: ([a-z, ]+))?(?:, for ([\d.]+) s)?", line)
+    if not parts or parts[2] not in KINDS:
+        raise ValueError(f"this is no fault: {line}")
+    at_s, kind, members, lasts_s = parts.groups()
+    return Fault(
+        kind, float(at_s), float(lasts_s or 0), tuple(members.split(", ") if members else ())
+    )
 
 
 def draw(seed: int) -> Schedule:

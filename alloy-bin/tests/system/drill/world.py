@@ -1,9 +1,11 @@
 """The sources and the endpoints around the agents. They note what they serve and store in the evidence."""
 
+import dataclasses
 import http.client
 import itertools
 import json
 import os
+import pickle
 import select
 import socket
 import threading
@@ -14,10 +16,26 @@ from lib import FOLDER, Prometheus, otlp, run
 from lib.received import fields, text, unsnap
 from lib.servers import Quiet, serve
 
-from .evidence import GROUP, TARGETS, Answer, Arrival, Event, Evidence, Push, Trace
+from .evidence import (
+    DELTA_S,
+    ENDING_TARGETS,
+    FILES,
+    GROUP,
+    LINE_S,
+    TARGETS,
+    TRACE_S,
+    Answer,
+    Arrival,
+    Event,
+    Evidence,
+    Push,
+    Trace,
+    Write,
+    clock,
+)
 from .members import ADDRESSES, LOGS, OTLP_PORT, SHARED, WORLD, WORLD_PORT, Member
+from .wire import nanoseconds_of, samples_of
 
-FILES = 8
 NAMES_BY_ADDRESS = {address: name for name, address in ADDRESSES.items()}
 # A delay of the drill or of Prometheus above this counts as a stall of the machine.
 STALL_S = 0.4
@@ -32,8 +50,11 @@ class World:
         # Held to add to the evidence, and to read it.
         self.lock = threading.RLock()
         self.is_over, self.rotations = False, 0
+        # The requests to Prometheus with their bodies, which are decoded when the faults are over.
+        self.undecoded: list[tuple[Write, bytes]] = []
         self.turns = itertools.count()
-        self.requests = (LOGS / "requests.log").open("w", buffering=1)
+        # The lines of `requests.log`. They are written at the end, so that no answer waits for the disk.
+        self.notes: list[str] = []
         # In memory, so that a busy disk delays nothing.
         for folder in (SHARED, FOLDER / "prometheus"):
             folder.mkdir()
@@ -43,9 +64,9 @@ class World:
         serve(Handler, WORLD_PORT, WORLD)
 
     def start_sources(self) -> None:
-        self.repeat(self.write_lines, 0.2)
-        self.repeat(self.push_delta, 0.5)
-        self.repeat(lambda: threading.Thread(target=self.push_trace, daemon=True).start(), 0.3)
+        self.repeat(self.write_lines, LINE_S)
+        self.repeat(self.push_delta, DELTA_S)
+        self.repeat(lambda: threading.Thread(target=self.push_trace, daemon=True).start(), TRACE_S)
         threading.Thread(target=self.watch_machine, daemon=True).start()
 
     def repeat(self, work: Callable[[], None], pause_s: float) -> None:
@@ -175,11 +196,12 @@ class World:
         return status == 200
 
     def note(self, member: str, what: str) -> None:
-        with self.lock:
-            self.requests.write(f"{clock(time.time())} {member} {what}\n")
+        self.notes.append(f"{clock(time.time())} {member} {what}\n")
 
     def list_targets(self, member: str) -> bytes:
         targets = range(0 if self.is_now("targets unlisted", member) else TARGETS)
+        if self.is_over:
+            targets = range(ENDING_TARGETS, TARGETS)
         groups = [
             {
                 "targets": [f"{WORLD}:{WORLD_PORT}"],
@@ -192,16 +214,18 @@ class World:
     def page(self, target: int, member: str) -> tuple[int, bytes]:
         with self.lock:
             number = len(self.evidence.answers)
-            self.evidence.answers.append(Answer(number, target, member, time.time()))
+            answer = Answer(number, target, member, time.time())
+            self.evidence.answers.append(answer)
         self.note(member, f"scrapes target {target}: answer {number}")
         padding = (
             f'padding{{text="{os.urandom(PADDING_BYTES // 2).hex()}"}} 1\n'
             if self.is_now("full disk", member)
             else ""
         )
-        return number, f"answer {number}\n{padding}".encode()
+        generation = f'generation{{number="{answer.generation()}"}} 1\n'
+        return number, f"answer {number}\n{generation}{padding}".encode()
 
-    def store_samples(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
+    def store_samples(self, body: bytes, headers: dict[str, str], member: str) -> tuple[int, bytes]:
         begin, connection = (
             time.time(),
             http.client.HTTPConnection("127.0.0.1", self.prometheus.port),
@@ -211,6 +235,7 @@ class World:
         said = answer.read()
         connection.close()
         self.note_delay(begin)
+        self.undecoded.append((Write(member, time.time(), answer.status < 300, ()), body))
         return answer.status, said
 
     def store_lines(self, body: bytes, member: str) -> None:
@@ -220,7 +245,8 @@ class World:
                     _, file, _, number = text(entry, 2).split()
                     copies = self.evidence.stored_lines.setdefault((int(file), int(number)), {})
                     copies.setdefault(
-                        (text(stream, 1), fields(entry, 1)[0]), Arrival(member, time.time())
+                        (text(stream, 1), nanoseconds_of(fields(entry, 1)[0])),
+                        Arrival(member, time.time()),
                     )
 
     def store_spans(self, body: bytes, member: str) -> None:
@@ -236,6 +262,14 @@ class World:
                     Arrival(member, time.time())
                 )
 
+    def snapshot(self) -> Evidence:
+        """Returns a copy of the evidence so far."""
+        self.evidence.reports = [member.report() for member in self.members if member.is_in_service]
+        self.read_prometheus()
+        with self.lock:
+            evidence: Evidence = pickle.loads(pickle.dumps(self.evidence))
+        return evidence
+
     def read_prometheus(self) -> None:
         """Copies what Prometheus has stored into the evidence."""
         self.evidence.samples = {
@@ -248,6 +282,9 @@ class World:
         self.evidence.calls = {}
         for labels, series in self.series("traces_span_metrics_calls_total").items():
             self.evidence.calls.setdefault(int(dict(labels)["group"]), []).append(series)
+        while self.undecoded:
+            write, body = self.undecoded.pop(0)
+            self.evidence.writes.append(dataclasses.replace(write, samples=tuple(samples_of(body))))
 
     def series(self, name: str) -> dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]:
         return {
@@ -292,7 +329,8 @@ class Handler(Quiet):
         return bool(self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
     def do_POST(self) -> None:
-        member, size = NAMES_BY_ADDRESS[self.client_address[0]], int(self.headers["Content-Length"])
+        member = NAMES_BY_ADDRESS[self.client_address[0]]
+        size = int(self.headers.get("Content-Length", 0))
         # A body is incomplete if the member was killed while it sent it.
         try:
             body = self.body()
@@ -304,9 +342,7 @@ class Handler(Quiet):
         if self.world.is_now("endpoint away", member):
             status = 503
         elif self.path == "/samples":
-            status, said = self.world.store_samples(body, dict(self.headers))
-            if status == 400:
-                self.world.evidence.rejections.append(Arrival(member, time.time()))
+            status, said = self.world.store_samples(body, dict(self.headers), member)
         elif self.path == "/lines":
             self.world.store_lines(body, member)
         else:
@@ -319,8 +355,3 @@ class Handler(Quiet):
             self.close_connection = True
         else:
             self.answer(status, said)
-
-
-def clock(at: float) -> str:
-    """Returns a time as the agents' logs have it."""
-    return f"{time.strftime('%H:%M:%S', time.gmtime(at))}.{int(at % 1 * 1000):03}"

@@ -1,0 +1,307 @@
+"""The budget of each fault: the items that it may cost, and the age that data may reach.
+
+These are the rules of `alloy-cluster/tests/promise/budgets.rs`, and the rows of docs/concepts/what-can-be-lost.md for what the simulation lacks.
+Each budget has a number of items, and none has a lost line.
+"""
+
+import dataclasses
+import math
+
+from .differences import Difference, Harm
+from .evidence import (
+    BACKLOG_WAIT_S,
+    DECISION_WAIT_S,
+    DELTA_S,
+    INTERVAL_S,
+    LINE_S,
+    TRACE_S,
+    Evidence,
+)
+from .hits import ALL_TARGETS, FAILED, UNABLE, Hit, Timeline
+from .limits import DETECTION_S, FLIGHT_S, LAST_S, REFUSING_S, TAKEOVER_S, UNLISTED_S
+
+# A trace has two spans.
+SPAN_S = TRACE_S / 2
+# The traces that are under decision at a time.
+TRACES = round(DECISION_WAIT_S / TRACE_S)
+
+
+@dataclasses.dataclass(frozen=True)
+class Budget:
+    """A number of items that may come to harm. For targets and files, it is the number for each of them."""
+
+    harm: Harm
+    items: int
+    begin: float
+    end: float
+    # The members that have got or sent the items. `None` for slots that nobody has scraped, and for pushed data, whose owner the drill cannot see.
+    members: frozenset[str] | None = None
+    targets: frozenset[int] | None = None
+    # The fault that makes members repeat a request. The item is older than its detection, and comes again after its beginning.
+    across: float | None = None
+
+    def covers(self, difference: Difference) -> bool:
+        if self.across is not None:
+            times = [step.at for step in difference.steps]
+            if min(times) > self.across + DETECTION_S or max(times) < self.across:
+                return False
+        return (
+            difference.harm == self.harm
+            and (self.targets is None or difference.key in self.targets)
+            and any(
+                self.begin <= step.at <= self.end
+                and (self.members is None or step.member in self.members)
+                for step in difference.steps
+            )
+        )
+
+
+@dataclasses.dataclass(frozen=True)
+class Delay:
+    """A time in which targets get no fresh data."""
+
+    targets: frozenset[int]
+    begin: float
+    end: float
+
+
+def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """Returns the items that a fault may cost. A planned change costs none."""
+    match hit.kind:
+        case "killed":
+            return death(hit, hit.begin + FLIGHT_S, timeline) + lost_volume(hit, timeline)
+        case "stalled":
+            return death(hit, hit.begin + FLIGHT_S, timeline) + comeback(hit)
+        case "cut off":
+            return (
+                death(hit, hit.begin + DETECTION_S, timeline)
+                + comeback(hit)
+                + cut_off(hit, timeline)
+            )
+        case "split":
+            return death(hit, hit.begin + DETECTION_S, timeline) + both_sides(hit, timeline)
+        case "full disk":
+            return full_disk(hit, timeline)
+        case "targets unlisted":
+            return unlisted(hit, timeline)
+        case "nobody can work":
+            return [
+                missed(hit, hit.end + DETECTION_S),
+                Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + DETECTION_S + INTERVAL_S),
+                # A member without its volume knows no decision about the traces that were under way.
+                Budget(Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1),
+            ]
+        case "endpoint away" | "answers lost":
+            # One line goes ahead, to show whether the content of a request is why it fails.
+            return [Budget(Harm.LINE_DISORDERED, 1, hit.begin, hit.end + TAKEOVER_S)]
+        case "machine stalled":
+            return [missed(hit, hit.end)]
+    return []
+
+
+def items_in(duration_s: float, pause_s: float) -> int:
+    return math.ceil(round(duration_s / pause_s, 3))
+
+
+def missed(hit: Hit, until: float) -> Budget:
+    slots = items_in(until - hit.begin, INTERVAL_S)
+    return Budget(Harm.SLOT_MISSED, slots, hit.begin - INTERVAL_S, until, targets=hit.targets)
+
+
+def death(hit: Hit, until: float, timeline: Timeline) -> list[Budget]:
+    """A member loses its last items, and repeats its last requests. Its targets wait until the others notice."""
+    last, noticed = hit.begin - LAST_S, hit.begin + DETECTION_S
+    scrapes = items_in(until - last, INTERVAL_S)
+    # A successor that is new has no list of the series yet.
+    changes = timeline.during(
+        last - INTERVAL_S, noticed, "starting", "leaving", "split", *FAILED, *UNABLE
+    )
+    has_new_successor = any(
+        other != hit
+        and (other.begin >= last - INTERVAL_S or other.end <= noticed or other.kind in UNABLE)
+        for other in changes
+    )
+    marker = Budget(Harm.MARKER_LOST, 1, last, until, hit.members)
+    if has_new_successor:
+        marker = Budget(Harm.MARKER_LOST, 1, hit.begin, hit.begin + TAKEOVER_S, targets=hit.targets)
+    return [
+        missed(hit, noticed),
+        *moving_traces(hit, timeline),
+        Budget(Harm.SCRAPE_LOST, scrapes, last, until, hit.members),
+        Budget(Harm.SCRAPED_TWICE, 1, last, until, hit.members),
+        Budget(Harm.SLOT_DOUBLED, 1, hit.begin - 1, until, hit.members),
+        marker,
+        Budget(
+            Harm.SPAN_DOUBLED,
+            items_in(until - last, SPAN_S),
+            last,
+            until,
+            hit.members,
+            across=hit.begin,
+        ),
+        # One span of the trace has reached the member, and the other has not.
+        Budget(Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1),
+        Budget(Harm.DELTA_LOST, items_in(LAST_S, DELTA_S), last, until),
+        Budget(Harm.DELTA_DOUBLED, 1, last, until),
+        Budget(Harm.COUNT_LOST, items_in(LAST_S, SPAN_S), last, until),
+    ]
+
+
+def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """Traces under decision have no copy, so they are lost with a volume. A decided one is sent or copied within a second."""
+    if not any(
+        loss.members == hit.members for loss in timeline.during(hit.begin, hit.end, "volume lost")
+    ):
+        return []
+    begin, end = hit.begin - DECISION_WAIT_S - 1, hit.begin + FLIGHT_S
+    return [Budget(harm, TRACES, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
+
+
+def moving_traces(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """A member that fails while its traces move to a new one still has them when it is back."""
+    starts = timeline.during(hit.begin - LAST_S, hit.begin, "starting")
+    return [
+        Budget(
+            Harm.SPAN_DOUBLED,
+            2 * TRACES,
+            start.begin - DECISION_WAIT_S,
+            hit.begin,
+            across=hit.begin,
+        )
+        for start in starts[:1]
+    ]
+
+
+def comeback(hit: Hit) -> list[Budget]:
+    """A member that is back may scrape once before it hears of the new owner. A scrape that is late has a timestamp of its own."""
+    harms = (Harm.SCRAPED_TWICE, Harm.SLOT_DOUBLED)
+    return [Budget(harm, 1, hit.end - 1, hit.end + DETECTION_S, hit.members) for harm in harms]
+
+
+def cut_off(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """A member cannot tell that it is cut off from the only other one, so both read the files."""
+    both_read = rereading(hit, timeline) if len(timeline.present(hit.begin)) <= 1 else []
+    # TCP still delivers the request that was under way. It doubles its pauses, so that takes at most as long as the fault.
+    latest = hit.end + (hit.end - hit.begin)
+    return [
+        *both_read,
+        Budget(
+            Harm.SPAN_DOUBLED,
+            items_in(LAST_S, SPAN_S),
+            hit.end,
+            latest,
+            hit.members,
+            across=hit.begin,
+        ),
+    ]
+
+
+def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """Both sides read the files. When they meet, a file goes on from the position of either side."""
+    met = hit.end + TAKEOVER_S
+    lines = items_in(met - hit.begin, LINE_S)
+    # A member that starts meanwhile may find no position, and reads from the beginning.
+    if timeline.during(hit.begin, hit.end, "starting"):
+        lines = items_in(met - min(timeline.evidence.lines.values()), LINE_S)
+    return [Budget(Harm.LINE_REREAD, lines, hit.begin, met)]
+
+
+def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """Each side scrapes all targets, adds up the deltas that it gets, and decides on the spans that it gets."""
+    begin, met = hit.begin, hit.end + DETECTION_S
+    slots, deltas = items_in(met - begin, INTERVAL_S), items_in(met - begin, DELTA_S)
+    return [
+        *rereading(hit, timeline),
+        Budget(Harm.SCRAPED_TWICE, slots, begin, met, hit.members),
+        Budget(Harm.SLOT_DOUBLED, slots, begin, met, hit.members),
+        Budget(Harm.DELTA_LOST, deltas, begin, met),
+        Budget(Harm.DELTA_DOUBLED, deltas, begin, met),
+        Budget(Harm.TRACE_INCOMPLETE, items_in(met - begin, TRACE_S), begin, met, hit.members),
+        # When the sides meet, each may leave a slot to the other.
+        Budget(Harm.SLOT_MISSED, 1, hit.end - INTERVAL_S, met),
+    ]
+
+
+def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """Scrapes find no room until another member takes over."""
+    idle = timeline.during(hit.begin, hit.end, "nobody can work")
+    idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
+    scrapes = items_in(REFUSING_S + idle_s, INTERVAL_S)
+    return [
+        Budget(Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, hit.members),
+        Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, hit.members),
+    ]
+
+
+def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """A member ends the series of the targets that its discovery drops, and the others take these later."""
+    until = hit.end + INTERVAL_S
+    found = [
+        missed(
+            dataclasses.replace(hit, begin=hit.begin + INTERVAL_S),
+            taken_over(hit, timeline),
+        ),
+        Budget(Harm.FALSE_MARKER, 1, hit.begin - INTERVAL_S, until, hit.members),
+    ]
+    # As a successor it also ends the series of a member that fails. These markers can overtake a scrape of the next owner.
+    for failure in timeline.during(hit.begin, until, *FAILED):
+        noticed = failure.begin + DETECTION_S
+        found.append(Budget(Harm.SCRAPE_LOST, 1, failure.begin, noticed, targets=failure.targets))
+    return found
+
+
+def taken_over(hit: Hit, timeline: Timeline) -> float:
+    """Returns when the others have the targets that a member has dropped. One that comes back meanwhile begins its wait anew."""
+    dropped = hit.begin + INTERVAL_S
+    failures = timeline.during(dropped, dropped + UNLISTED_S, "split", *FAILED)
+    returns = [failure.end for failure in failures if failure.end < dropped + UNLISTED_S]
+    return max(returns, default=dropped) + UNLISTED_S
+
+
+def repeated_pushes(evidence: Evidence) -> list[Budget]:
+    """A request that a client repeats may count once more."""
+    spans = [push for trace in evidence.traces for push in trace.spans]
+    pushes = {
+        Harm.SPAN_DOUBLED: spans,
+        Harm.COUNT_DOUBLED: spans,
+        Harm.DELTA_DOUBLED: [push for push, _ in evidence.deltas],
+    }
+    return [
+        Budget(harm, 1, push.at, push.at)
+        for harm in pushes
+        for push in pushes[harm]
+        if push.was_repeated
+    ]
+
+
+def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
+    """Returns the times for which a fault may keep fresh data from the receiver."""
+    match hit.kind:
+        case "endpoint away" | "answers lost" | "nobody can work":
+            return [Delay(ALL_TARGETS, hit.begin, hit.end + TAKEOVER_S)]
+        case "killed" | "stalled" | "cut off":
+            return [takeover(hit, timeline)]
+        case "split":
+            # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
+            meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
+            return [takeover(hit, timeline), meeting]
+        case "full disk":
+            return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S)]
+        case "targets unlisted":
+            return [Delay(hit.targets, hit.begin, taken_over(hit, timeline))]
+    return []
+
+
+def takeover(hit: Hit, timeline: Timeline) -> Delay:
+    """The others take over at once, unless they wait for a backlog whose copy may be out of reach, too."""
+    noticed = hit.begin + DETECTION_S
+    outages = timeline.during(hit.begin - TAKEOVER_S, noticed, "endpoint away", "answers lost")
+    failures = timeline.during(hit.begin, noticed, "split", *FAILED)
+    gone = {
+        name
+        for other in failures
+        if other.begin > hit.begin - DETECTION_S
+        for name in other.members
+    }
+    wait_s = min(hit.end - hit.begin, BACKLOG_WAIT_S) if outages and len(gone) > 1 else 0
+    return Delay(hit.targets, hit.begin, hit.begin + wait_s + TAKEOVER_S)
