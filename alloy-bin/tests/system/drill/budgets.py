@@ -20,6 +20,8 @@ from .evidence import (
 from .hits import ALL_TARGETS, FAILED, UNABLE, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S, REFUSING_S, TAKEOVER_S, UNLISTED_S
 
+# The items in the last requests of a member, as in the simulation.
+RESENT_ITEMS = 512
 # A trace has two spans.
 SPAN_S = TRACE_S / 2
 # The traces that are under decision at a time.
@@ -71,7 +73,16 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
         case "killed":
             return death(hit, hit.begin + FLIGHT_S, timeline) + lost_volume(hit, timeline)
         case "stalled":
-            return death(hit, hit.begin + FLIGHT_S, timeline) + comeback(hit)
+            # When it continues, its lanes send before it hears that its backlog is adopted.
+            resent = Budget(
+                Harm.SPAN_DOUBLED,
+                RESENT_ITEMS,
+                hit.end - FLIGHT_S,
+                hit.end + 1,
+                hit.members,
+                across=hit.begin,
+            )
+            return [*death(hit, hit.begin + FLIGHT_S, timeline), *comeback(hit), resent]
         case "cut off":
             return (
                 death(hit, hit.begin + DETECTION_S, timeline)
