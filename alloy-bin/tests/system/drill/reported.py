@@ -73,6 +73,8 @@ def bounds_of_refused(report: Report, evidence: Evidence, timeline: Timeline) ->
         for write in refusals
         if write.at < evidence.end and is_undisturbed(report, write.at, timeline)
         for sample in write.samples
+        # TCP can deliver the request of an earlier process after its end.
+        if sample.at > report.started
     }
     # One refused probe stands for the whole scrape.
     scrapes = {(sample.target, sample.at) for sample in refused if sample.target is not None}
