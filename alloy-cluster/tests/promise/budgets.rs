@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 
 use alloy_cluster::Key;
 
-use crate::history::{History, KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
-use crate::schedule::Kind;
-use crate::world::{Hit, Run, SLOW_ANSWER_MS};
+use super::history::{History, KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
+use super::schedule::Kind;
+use super::world::{Hit, Run, SLOW_ANSWER_MS};
 
 /// The last time of a member whose items may be lost with it.
 const LAST_MS: Ms = 3000;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::AddAssign;
 
-use crate::budgets::{Budget, DELAY_MS, Delay, Harm, budgets, delay};
-use crate::history::{Item, KEYS, Life, Ms, SLOT_MS, Step, TARGETS};
-use crate::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
-use crate::world::Run;
+use super::budgets::{Budget, DELAY_MS, Delay, Harm, budgets, delay};
+use super::history::{Item, KEYS, Life, Ms, SLOT_MS, Step, TARGETS};
+use super::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
+use super::world::Run;
 
 /// The numbers of items, whether a budget covers them or not.
 #[derive(Debug, Default)]

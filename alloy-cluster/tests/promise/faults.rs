@@ -2,9 +2,9 @@
 
 use alloy_wal::Crash;
 
-use crate::disk::Disk;
-use crate::schedule::{Fault, Kind};
-use crate::world::{Event, Hit, Host, World};
+use super::disk::Disk;
+use super::schedule::{Fault, Kind};
+use super::world::{Event, Hit, Host, World};
 
 impl World {
     pub(crate) fn begin(&mut self, fault: Fault) {
@@ -116,7 +116,7 @@ impl World {
         };
         let hit = Hit {
             fault,
-            processes: members().map(|member| member.process).collect(),
+            processes: members().map(|member| member.parts.process).collect(),
             keys: members().flat_map(|member| member.keys()).collect(),
         };
         self.run.hits.push(hit);

@@ -6,6 +6,8 @@
 //! | `schedule.rs`, `faults.rs` | the faults that a seed gives, and their effects |
 //! | `schedules.txt` | schedules that show a rule of the product which few seeds reach |
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
+//! | `jobs.rs`, `sources.rs` | the program on top of the library |
+//! | `suite.rs` | runs seeds and listed schedules, and prints those that fail |
 //! | `history.rs` | the sources and the receiver |
 //! | `budgets.rs`, `checker.rs` | the items that each fault may cost, and the comparison with a run |
 //!
@@ -18,8 +20,11 @@ mod checker;
 mod disk;
 mod faults;
 mod history;
+mod jobs;
 mod member;
 mod schedule;
+mod sources;
+mod suite;
 mod world;
 
 use std::ops::Range;
@@ -27,81 +32,29 @@ use std::ops::Range;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use checker::{Totals, check};
+use checker::check;
 use history::{Item, SLOT_MS};
 use schedule::{FAULTS_BEGIN, Schedule};
-use world::{Run, World};
+use sources::Sources;
+use suite::Suite;
+use world::Run;
 
 /// The seeds of an ordinary test run.
 const SEEDS: Range<u64> = 0..40;
 
-/// The number of failures whose schedules are shrunk. Each takes about twenty runs.
-const SHRUNK_MAX: usize = 8;
-
-fn seeds() -> Vec<u64> {
-    let Ok(text) = std::env::var("PROMISE_SEEDS") else {
-        return SEEDS.collect();
-    };
-    let number = |text: &str| -> u64 { text.parse().expect("PROMISE_SEEDS is like 7,100..200") };
-    let mut seeds = Vec::new();
-    for part in text.split(',') {
-        match part.split_once("..") {
-            Some((first, end)) => seeds.extend(number(first)..number(end)),
-            None => seeds.push(number(part)),
-        }
-    }
-    seeds
-}
-
-fn violations(schedule: &Schedule) -> Vec<String> {
-    check(&World::simulate(schedule)).violations
-}
-
-fn print_failure(schedule: &Schedule) {
-    if std::env::var_os("PROMISE_TRACE").is_some() {
-        World::trace(schedule);
-    }
-    let violations = violations(schedule);
-    let first = violations[..violations.len().min(3)].join("\n  ");
-    println!("{schedule}{} violations:\n  {first}", violations.len());
-}
+const SUITE: Suite = Suite {
+    new_jobs: Sources::start,
+    check,
+};
 
 #[test]
 fn no_fault_costs_more_than_its_budget() {
-    let mut totals = Totals::default();
-    let mut failed = Vec::new();
-    for seed in seeds() {
-        let schedule = Schedule::random(seed);
-        let verdict = check(&World::simulate(&schedule));
-        totals += verdict.totals;
-        if verdict.violations.is_empty() {
-            continue;
-        }
-        failed.push(seed);
-        if failed.len() <= SHRUNK_MAX {
-            print_failure(&schedule.shrunk(|smaller| !violations(smaller).is_empty()));
-        }
-    }
-    println!("{} seeds: {totals}", seeds().len());
-    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    SUITE.check_seeds(SEEDS);
 }
 
 #[test]
 fn the_listed_schedules_stay_within_their_budgets() {
-    let list = match std::env::var_os("PROMISE_SCHEDULES") {
-        Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
-        None => include_str!("schedules.txt").to_owned(),
-    };
-    let mut failures = 0;
-    for text in list.replace('\r', "").trim().split("\n\n") {
-        let schedule =
-            Schedule::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}"));
-        if !violations(&schedule).is_empty() {
-            print_failure(&schedule);
-            failures += 1;
-        }
-    }
-    assert_eq!(failures, 0, "the schedules above fail");
+    SUITE.check_list(include_str!("schedules.txt"));
 }
 
 #[test]
@@ -110,7 +63,7 @@ fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
         has_copies: false,
         ..Schedule::parse("seed 0, 3 members\n30000 to 180000 ms: NoEndpoint (0)").unwrap()
     };
-    assert_eq!(violations(&schedule), Vec::<String>::new());
+    assert_eq!(SUITE.violations(&schedule), Vec::<String>::new());
 }
 
 #[test]
@@ -125,7 +78,7 @@ fn a_seed_gives_the_same_run_each_time() {
     for seed in 0..3 {
         let schedule = Schedule::random(seed);
         assert!(
-            World::simulate(&schedule) == World::simulate(&schedule),
+            SUITE.simulate(&schedule) == SUITE.simulate(&schedule),
             "{schedule}"
         );
     }
@@ -134,7 +87,7 @@ fn a_seed_gives_the_same_run_each_time() {
 #[test]
 fn the_checker_finds_one_lost_doubled_or_late_item() {
     let runs: Vec<Run> = (0..4)
-        .map(|seed| World::simulate(&Schedule::random(seed)))
+        .map(|seed| SUITE.simulate(&Schedule::random(seed)))
         .collect();
     let lose: fn(&mut Run, Item) =
         |run, item| run.history.items.get_mut(&item).unwrap().stored.clear();

@@ -1,26 +1,26 @@
 //! [`Member`]: one process of the simulation. It is the membership protocol, a handover and an outbox, joined as in a
 //! `Pipeline`, with jobs that read the sources.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::delivery::{DeliveryOptions, KeyEvent, Outbox};
+use alloy_cluster::delivery::{DeliveryOptions, KeyEvent, Outbox, Request};
 use alloy_cluster::{
-    Event, Handover, HandoverOptions, Hint, Key, Node, NodeName, Phase, Rendezvous, Swim,
-    SwimConfig, Timing,
+    Handover, Hint, Key, Node, NodeName, Phase, Rendezvous, Swim, SwimConfig, Timing,
 };
 use bytes::Bytes;
 
-use crate::disk::Disk;
-use crate::history::{History, Item, KEYS, Ms, Process, ROW_MS, Step, TARGETS};
-use crate::world::Machine;
+use super::disk::Disk;
+use super::history::{History, Ms, Process};
+use super::jobs::{Jobs, Parts};
+use super::world::Machine;
 
 /// The time of day at the beginning of a simulation.
 const WALL_MS: u64 = 1_800_000_000_000;
 /// The time for which a new member waits for others before it takes keys.
-const JOIN_MS: Ms = 3000;
+pub(crate) const JOIN_MS: Ms = 3000;
 const SYNC_MS: Ms = 250;
 const SLOW_SYNC_MS: Ms = 20_000;
 /// The time that a leaving member has for its keys, and for everything.
@@ -52,27 +52,22 @@ pub(crate) enum Channel {
     Swim,
     Handover,
     Delivery,
+    Jobs,
 }
 
 /// A running process.
 pub(crate) struct Member {
-    pub(crate) process: Process,
     pub(crate) node: Node,
-    pub(crate) swim: Swim,
-    pub(crate) outbox: Outbox,
+    pub(crate) parts: Parts,
     /// The time by which the wall clock is ahead.
     pub(crate) clock_offset_ms: i64,
     pub(crate) has_slow_disk: bool,
-    handover: Handover,
     disk: Disk,
     view_epoch: Option<u64>,
-    /// The number of the next item of each key that runs here.
-    jobs: BTreeMap<Key, u64>,
+    jobs: Box<dyn Jobs>,
     started: Ms,
     leaving_since: Option<Ms>,
     synced: Ms,
-    next_push: Ms,
-    pushed: u64,
     next_probe: Ms,
 }
 
@@ -83,6 +78,7 @@ impl Member {
         machine: &Machine,
         options: DeliveryOptions,
         seed: u64,
+        mut jobs: Box<dyn Jobs>,
     ) -> Member {
         let now = time.now();
         let disk = &machine.disk;
@@ -104,49 +100,40 @@ impl Member {
             keys: None,
         };
         let name = node.name.clone();
-        let mut handover = Handover::new(
-            name.clone(),
-            HandoverOptions::default(),
-            Arc::new(Rendezvous),
-        );
+        let mut handover =
+            Handover::new(name.clone(), jobs.handover_options(), Arc::new(Rendezvous));
         let (members, states) = disk.lock().key_states.clone();
         handover.expect_saved_states(now, &members);
-        handover.set_keys(now, 0..KEYS);
-        handover.restore(now, states);
-        Member {
+        let mut parts = Parts {
             process,
-            node,
             swim: Swim::new(now, config).unwrap(),
-            outbox: Outbox::open(now, name, options, seed, disk.clone()).unwrap(),
+            outbox: Outbox::open(now, name.clone(), options, seed, disk.clone()).unwrap(),
+            name,
+            handover,
+            wall_ms: 0,
+        };
+        jobs.restore(time, &mut parts, states);
+        Member {
+            node,
+            parts,
             clock_offset_ms: machine.clock_offset_ms,
             has_slow_disk: false,
-            handover,
             disk: disk.clone(),
             view_epoch: None,
-            jobs: BTreeMap::new(),
+            jobs,
             started: time.ms,
             leaving_since: None,
             synced: time.ms,
-            next_push: time.ms + JOIN_MS,
-            pushed: 0,
             next_probe: time.ms,
         }
     }
 
     pub(crate) fn keys(&self) -> BTreeSet<Key> {
-        self.jobs.keys().copied().collect()
+        self.jobs.keys()
     }
 
-    /// Returns the progress that the handover has of each feed, with its version.
-    pub(crate) fn feeds(&self) -> String {
-        let feed = |key| {
-            let (version, state) = self.handover.state(key)?;
-            Some(format!(
-                "{key}: {} {version:?}",
-                Item::decode(key, &state).number
-            ))
-        };
-        Vec::from_iter((TARGETS..KEYS).filter_map(feed)).join(", ")
+    pub(crate) fn describe_jobs(&self) -> String {
+        self.jobs.describe(&self.parts)
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
@@ -155,31 +142,24 @@ impl Member {
 
     pub(crate) fn begin_leaving(&mut self, time: Time) {
         self.leaving_since.get_or_insert(time.ms);
-        self.swim.set_phase(time.now(), Phase::Leaving);
+        self.parts.swim.set_phase(time.now(), Phase::Leaving);
     }
 
     pub(crate) fn may_exit(&self, time: Time) -> bool {
         self.leaving_since
-            .is_some_and(|since| self.outbox.has_left() || time.ms >= since + LEAVE_MS)
+            .is_some_and(|since| self.parts.outbox.has_left() || time.ms >= since + LEAVE_MS)
     }
 
     /// Writes the states of the keys to the disk, as a store does several times a second.
     pub(crate) fn save_states(&self) {
-        let mut states = Vec::new();
-        for key in 0..KEYS {
-            states.extend(
-                self.handover
-                    .state(key)
-                    .map(|(version, state)| (key, version, state)),
-            );
-        }
-        self.disk.lock().key_states = (Hint::of(self.swim.view(), &self.node.name), states);
+        let states = self.jobs.saved_states(&self.parts);
+        self.disk.lock().key_states = (Hint::of(self.parts.swim.view(), &self.node.name), states);
     }
 
     /// Takes a packet. Returns true if the view has changed.
     pub(crate) fn handle_packet(&mut self, time: Time, from: SocketAddr, bytes: &[u8]) -> bool {
-        self.swim.handle_packet(time.now(), from, bytes);
-        self.view_epoch != Some(self.swim.view().epoch())
+        self.parts.swim.handle_packet(time.now(), from, bytes);
+        self.view_epoch != Some(self.parts.swim.view().epoch())
     }
 
     pub(crate) fn handle_message(
@@ -192,12 +172,14 @@ impl Member {
         let now = time.now();
         self.follow_view(time);
         match channel {
-            Channel::Swim => self.swim.handle_message(now, from, &bytes),
+            Channel::Swim => self.parts.swim.handle_message(now, from, &bytes),
             Channel::Handover => {
-                self.handover.handle_message(now, from, &bytes);
-                self.handover.check_invariants();
+                self.parts.handover.handle_message(now, from, &bytes);
+                self.parts.handover.check_invariants();
             }
+            Channel::Jobs => self.jobs.handle_message(&self.parts, from, &bytes),
             Channel::Delivery => self
+                .parts
                 .outbox
                 .dispatcher_mut()
                 .handle_message(now, from, bytes),
@@ -205,166 +187,115 @@ impl Member {
     }
 
     pub(crate) fn poll_message(&mut self) -> Option<(Channel, (NodeName, Bytes))> {
-        let swim = self
-            .swim
-            .poll_message()
-            .map(|message| (Channel::Swim, message));
-        swim.or_else(|| Some((Channel::Handover, self.handover.poll_message()?)))
-            .or_else(|| {
-                Some((
-                    Channel::Delivery,
-                    self.outbox.dispatcher_mut().poll_message()?,
-                ))
-            })
+        if let Some(message) = self.parts.swim.poll_message() {
+            return Some((Channel::Swim, message));
+        }
+        if let Some(message) = self.parts.handover.poll_message() {
+            return Some((Channel::Handover, message));
+        }
+        if let Some(message) = self.parts.outbox.dispatcher_mut().poll_message() {
+            return Some((Channel::Delivery, message));
+        }
+        Some((Channel::Jobs, self.jobs.poll_message()?))
+    }
+
+    pub(crate) fn poll_request(&mut self, time: Time) -> Option<Request> {
+        self.jobs.poll_request(time, &mut self.parts)
+    }
+
+    pub(crate) fn handle_answer(&mut self, time: Time, id: u64, is_taken: bool) {
+        self.jobs.handle_answer(time, &mut self.parts, id, is_taken);
     }
 
     /// Returns the time of the next step.
     pub(crate) fn deadline(&self, time: Time) -> Ms {
         let deadlines = [
-            self.swim.poll_deadline(),
-            self.handover.poll_deadline(),
-            Some(self.outbox.dispatcher().poll_deadline()),
+            self.parts.swim.poll_deadline(),
+            self.parts.handover.poll_deadline(),
+            self.jobs.poll_deadline(),
+            Some(self.parts.outbox.dispatcher().poll_deadline()),
         ];
         let earliest = deadlines.into_iter().flatten().min().unwrap();
         time.ms_of(earliest).max(time.ms + 1)
     }
 
-    /// Does all that is due. The sources have no items after `sources_end`.
-    pub(crate) fn step(&mut self, time: Time, sources_end: Ms, history: &mut History) {
+    /// Does all that is due.
+    pub(crate) fn step(&mut self, time: Time, history: &mut History) {
         let now = time.now();
         let wall_ms = (WALL_MS + time.ms).saturating_add_signed(self.clock_offset_ms);
-        if self.swim.poll_deadline().is_some_and(|at| at <= now) {
-            self.swim.handle_timeout(now);
+        if self.parts.swim.poll_deadline().is_some_and(|at| at <= now) {
+            self.parts.swim.handle_timeout(now);
         }
         if self.leaving_since.is_none()
-            && (self.swim.is_joined() || time.ms >= self.started + JOIN_MS)
+            && (self.parts.swim.is_joined() || time.ms >= self.started + JOIN_MS)
         {
-            self.swim.set_phase(now, Phase::Active);
+            self.parts.swim.set_phase(now, Phase::Active);
         }
-        while self.swim.poll_event().is_some() {}
+        while self.parts.swim.poll_event().is_some() {}
         self.follow_view(time);
-        let dispatcher = self.outbox.dispatcher_mut();
-        dispatcher.set_contact(now, &self.swim.lease(), true);
+        let dispatcher = self.parts.outbox.dispatcher_mut();
+        dispatcher.set_contact(now, &self.parts.swim.lease(), true);
         dispatcher.set_wall_clock(now, wall_ms);
-        if self.handover.poll_deadline().is_some_and(|at| at <= now) {
-            self.handover.handle_timeout(now);
-            self.handover.check_invariants();
-        }
-        self.follow_handover(time);
-        self.read_sources(time, sources_end, history);
-        if time.ms
-            >= self.synced
-                + if self.has_slow_disk {
-                    SLOW_SYNC_MS
-                } else {
-                    SYNC_MS
-                }
+        if self
+            .parts
+            .handover
+            .poll_deadline()
+            .is_some_and(|at| at <= now)
         {
+            self.parts.handover.handle_timeout(now);
+            self.parts.handover.check_invariants();
+        }
+        self.parts.wall_ms = wall_ms;
+        self.jobs.work(time, &mut self.parts, history);
+        let sync_ms = if self.has_slow_disk {
+            SLOW_SYNC_MS
+        } else {
+            SYNC_MS
+        };
+        if time.ms >= self.synced + sync_ms {
             self.synced = time.ms;
             // A full disk is noticed by the next write.
-            let _ = self.outbox.syncer().sync(wall_ms);
+            let _ = self.parts.outbox.syncer().sync(wall_ms);
         }
-        if self
-            .leaving_since
-            .is_some_and(|since| self.handover.is_drained() || time.ms >= since + HAND_OVER_MS)
-        {
-            self.outbox.leave(now);
+        if self.leaving_since.is_some_and(|since| {
+            self.parts.handover.is_drained() || time.ms >= since + HAND_OVER_MS
+        }) {
+            self.parts.outbox.leave(now);
         }
-        self.outbox.advance(now);
+        self.parts.outbox.advance(now);
         self.follow_outbox(time);
     }
 
     fn follow_view(&mut self, time: Time) {
-        let view = self.swim.view();
+        let view = self.parts.swim.view();
         if self.view_epoch.replace(view.epoch()) != Some(view.epoch()) {
-            self.handover.set_view(time.now(), view.clone());
-            self.handover.check_invariants();
-            self.outbox
+            self.parts.handover.set_view(time.now(), view.clone());
+            self.parts.handover.check_invariants();
+            self.parts
+                .outbox
                 .dispatcher_mut()
                 .set_view(time.now(), view.clone());
         }
     }
 
-    fn follow_handover(&mut self, time: Time) {
-        while let Some(event) = self.handover.poll_event() {
-            match event {
-                Event::Start { key, state, .. } => {
-                    let next = state.map_or(0, |state| Item::decode(key, &state).number + 1);
-                    assert_eq!(self.jobs.insert(key, next), None, "{key} starts twice");
-                }
-                Event::Stop { key } => {
-                    self.jobs.remove(&key);
-                    self.outbox.stop_key(time.now(), key);
-                }
-            }
-        }
-    }
-
     fn follow_outbox(&mut self, time: Time) {
         let now = time.now();
-        while let Some(event) = self.outbox.poll_event() {
+        while let Some(event) = self.parts.outbox.poll_event() {
             match event {
-                KeyEvent::Progress(key, progress) => self.handover.update_state(now, key, progress),
-                KeyEvent::Stopped(key) => self.handover.handle_stopped(now, key, None),
+                KeyEvent::Progress(key, progress) => {
+                    self.parts.handover.update_state(now, key, progress)
+                }
+                KeyEvent::Stopped(key) => self.parts.handover.handle_stopped(now, key, None),
             }
-            self.handover.check_invariants();
+            self.parts.handover.check_invariants();
         }
         if time.ms >= self.next_probe {
             self.next_probe = time.ms + 1000;
-            match self.outbox.is_failing() {
-                true => self.handover.report_failure(now),
-                false => self.handover.report_success(now),
+            match self.parts.outbox.is_failing() {
+                true => self.parts.handover.report_failure(now),
+                false => self.parts.handover.report_success(now),
             }
-            self.handover.check_invariants();
-        }
-    }
-
-    fn read_sources(&mut self, time: Time, sources_end: Ms, history: &mut History) {
-        let now = time.now();
-        let step = Step {
-            at: time.ms,
-            by: self.process,
-        };
-        let lease = self.swim.lease();
-        for (key, next) in &mut self.jobs {
-            let latest = Item::latest(*key, time.ms.min(sources_end));
-            let Some(latest) = latest.filter(|latest| latest.number >= *next) else {
-                continue;
-            };
-            if !self.handover.may_act(now, *key, &lease) {
-                continue;
-            }
-            let first = if latest.is_of_target() {
-                latest.number
-            } else {
-                *next
-            };
-            let items = (first..=latest.number).map(|number| Item { key: *key, number });
-            let records: Vec<Bytes> = items.clone().map(Item::encode).collect();
-            // The slot of a target moves on at once, as in the agent: a second scrape would not repeat the first.
-            let progress = Some(latest.encode()).filter(|_| latest.is_of_feed());
-            if self.outbox.append(now, *key, &records, progress).is_ok() {
-                *next = latest.number + 1;
-                items.for_each(|item| history.accept(item, step));
-                if latest.is_of_target() {
-                    self.handover.update_state(now, *key, latest.encode());
-                }
-            }
-        }
-        if time.ms >= self.next_push && time.ms <= sources_end && self.leaving_since.is_none() {
-            self.next_push = time.ms + ROW_MS;
-            let item = Item {
-                key: KEYS + self.process as Key,
-                number: self.pushed,
-            };
-            if self
-                .outbox
-                .append_unshared(now, item.key, &[item.encode()])
-                .is_ok()
-            {
-                self.pushed += 1;
-                history.accept(item, step);
-            }
+            self.parts.handover.check_invariants();
         }
     }
 }

@@ -8,7 +8,7 @@ use std::fmt;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::history::Ms;
+use super::history::Ms;
 
 /// The time of the first fault, the end of the last one, the end of the sources, and the end of the simulation.
 pub(crate) const FAULTS_BEGIN: Ms = 15_000;

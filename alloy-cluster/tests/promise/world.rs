@@ -11,10 +11,11 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::disk::Disk;
-use crate::history::{History, Item, Ms, Process, Step};
-use crate::member::{Channel, Member, Time};
-use crate::schedule::{END, Fault, Kind, SOURCES_END, Schedule};
+use super::disk::Disk;
+use super::history::{History, Item, Ms, Process, Step};
+use super::jobs::NewJobs;
+use super::member::{Channel, Member, Time};
+use super::schedule::{END, Fault, Kind, Schedule};
 
 /// The number of a machine, which has a name, a disk and an address.
 pub(crate) type Host = usize;
@@ -46,7 +47,7 @@ pub(crate) struct Machine {
     pub(crate) address: SocketAddr,
     pub(crate) zone: &'static str,
     pub(crate) disk: Disk,
-    pub(crate) member: Option<Member>,
+    pub(crate) member: Option<Box<Member>>,
     pub(crate) clock_offset_ms: i64,
     pub(crate) reaches_endpoint: bool,
     /// The events that wait while the process is stalled.
@@ -99,25 +100,26 @@ pub(crate) struct World {
     sequence: u64,
     processes: usize,
     options: DeliveryOptions,
+    new_jobs: NewJobs,
 }
 
 impl World {
-    pub(crate) fn simulate(schedule: &Schedule) -> Run {
-        let mut world = World::new(schedule);
+    pub(crate) fn simulate(schedule: &Schedule, new_jobs: NewJobs) -> Run {
+        let mut world = World::new(schedule, new_jobs);
         world.run_until(END);
         world.finish()
     }
 
     /// Simulates a schedule, and prints the state of each member every second.
-    pub(crate) fn trace(schedule: &Schedule) {
-        let mut world = World::new(schedule);
+    pub(crate) fn trace(schedule: &Schedule, new_jobs: NewJobs) {
+        let mut world = World::new(schedule, new_jobs);
         for end in (0..END).step_by(1000) {
             world.run_until(end);
             world.print_members(end);
         }
     }
 
-    fn new(schedule: &Schedule) -> World {
+    fn new(schedule: &Schedule, new_jobs: NewJobs) -> World {
         let mut options = DeliveryOptions::default();
         options.copies = schedule.has_copies;
         let mut world = World {
@@ -134,6 +136,7 @@ impl World {
             sequence: 0,
             processes: 0,
             options,
+            new_jobs,
         };
         for _ in 0..schedule.members {
             let host = world.add_machine(None);
@@ -189,7 +192,7 @@ impl World {
         machine.stalled = None;
         if let Some(member) = machine.member.take() {
             member.save_states();
-            self.run.history.reported_lost += member.outbox.lost_records();
+            self.run.history.reported_lost += member.parts.outbox.lost_records();
         }
     }
 
@@ -230,7 +233,7 @@ impl World {
                 channel,
                 bytes,
                 ..
-            } if process == member.process => {
+            } if process == member.parts.process => {
                 member.handle_message(time, &from, channel, bytes);
             }
             Event::Answer {
@@ -238,8 +241,8 @@ impl World {
                 id,
                 is_taken,
                 ..
-            } if process == member.process => {
-                member.outbox.handle_answer(time.now(), id, is_taken);
+            } if process == member.parts.process => {
+                member.handle_answer(time, id, is_taken);
             }
             _ => {}
         }
@@ -253,12 +256,12 @@ impl World {
         let Some(member) = &mut self.machines[host].member else {
             return;
         };
-        member.step(time, SOURCES_END, &mut self.run.history);
-        let process = member.process;
-        let request = member.outbox.poll_request(time.now());
+        member.step(time, &mut self.run.history);
+        let process = member.parts.process;
+        let request = member.poll_request(time);
         let may_exit = member.may_exit(time);
         if may_exit {
-            member.swim.handle_leave(time.now());
+            member.parts.swim.handle_leave(time.now());
         }
         if let Some(request) = request {
             self.after(
@@ -283,8 +286,9 @@ impl World {
         self.processes += 1;
         let machine = &mut self.machines[host];
         let (options, seed) = (self.options.clone(), self.random.random());
-        let member = Member::start(self.time, self.processes, machine, options, seed);
-        machine.member = Some(member);
+        let jobs = (self.new_jobs)(self.time, self.processes);
+        let member = Member::start(self.time, self.processes, machine, options, seed, jobs);
+        machine.member = Some(Box::new(member));
         machine.rejoin_at = 0;
         self.step(host);
     }
@@ -301,8 +305,8 @@ impl World {
         let addresses: Vec<SocketAddr> = running.map(|machine| machine.address).collect();
         let machine = &mut self.machines[host];
         if let Some(member) = &mut machine.member {
-            member.swim.handle_join(self.time.now(), &addresses);
-            let is_alone = member.swim.view().members().len() == 1;
+            member.parts.swim.handle_join(self.time.now(), &addresses);
+            let is_alone = member.parts.swim.view().members().len() == 1;
             machine.rejoin_at = self.time.ms + if is_alone { 1000 } else { 5000 };
         }
     }
@@ -311,7 +315,7 @@ impl World {
         let Some(mut member) = self.machines[host].member.take() else {
             return;
         };
-        while let Some((address, bytes)) = member.swim.poll_packet() {
+        while let Some((address, bytes)) = member.parts.swim.poll_packet() {
             let is_lost = self.random.random_range(0..200) == 0;
             if let Some(to) = self
                 .host_at(address)
@@ -324,6 +328,7 @@ impl World {
         }
         while let Some((channel, (name, bytes))) = member.poll_message() {
             let to = member
+                .parts
                 .swim
                 .view()
                 .address(&name)
@@ -337,7 +342,7 @@ impl World {
                     .as_ref()
                     .filter(|other| other.node.name == name)
             {
-                let (process, from) = (receiver.process, member.node.name.clone());
+                let (process, from) = (receiver.parts.process, member.node.name.clone());
                 self.after(
                     3,
                     Event::Message {
@@ -395,14 +400,14 @@ impl World {
             .iter()
             .filter_map(|machine| machine.member.as_ref())
         {
-            let dispatcher = member.outbox.dispatcher();
+            let dispatcher = member.parts.outbox.dispatcher();
             println!(
-                "{at} {} (process {}): sees {}, keys {:?}, feeds [{}], {dispatcher:?}, {:?}",
+                "{at} {} (process {}): sees {}, keys {:?}, progress [{}], {dispatcher:?}, {:?}",
                 member.node.name,
-                member.process,
-                member.swim.view().members().len(),
+                member.parts.process,
+                member.parts.swim.view().members().len(),
                 member.keys(),
-                member.feeds(),
+                member.describe_jobs(),
                 dispatcher.status()
             );
         }
@@ -413,8 +418,8 @@ impl World {
             let Some(member) = &machine.member else {
                 continue;
             };
-            self.run.history.reported_lost += member.outbox.lost_records();
-            let dispatcher = member.outbox.dispatcher();
+            self.run.history.reported_lost += member.parts.outbox.lost_records();
+            let dispatcher = member.parts.outbox.dispatcher();
             if !dispatcher.is_empty() || machine.disk.foreign_logs() > 0 {
                 let status = dispatcher.status();
                 self.run.leftovers.push(format!(

@@ -1,0 +1,90 @@
+//! [`Suite`]: runs seeds and listed schedules with one kind of jobs, and prints those that fail.
+
+use std::ops::Range;
+
+use super::checker::{Totals, Verdict};
+use super::jobs::NewJobs;
+use super::schedule::Schedule;
+use super::world::{Run, World};
+
+/// The number of failures whose schedules are shrunk. Each takes about twenty runs.
+const SHRUNK_MAX: usize = 8;
+
+pub(crate) struct Suite {
+    pub(crate) new_jobs: NewJobs,
+    pub(crate) check: fn(&Run) -> Verdict,
+}
+
+impl Suite {
+    pub(crate) fn simulate(&self, schedule: &Schedule) -> Run {
+        World::simulate(schedule, self.new_jobs)
+    }
+
+    pub(crate) fn violations(&self, schedule: &Schedule) -> Vec<String> {
+        (self.check)(&self.simulate(schedule)).violations
+    }
+
+    /// Panics if one of the seeds has a violation. `PROMISE_SEEDS` takes their place.
+    pub(crate) fn check_seeds(&self, usual: Range<u64>) {
+        let seeds = seeds(usual);
+        let mut totals = Totals::default();
+        let mut failed = Vec::new();
+        for seed in &seeds {
+            let mut schedule = Schedule::random(*seed);
+            let verdict = (self.check)(&self.simulate(&schedule));
+            totals += verdict.totals;
+            if verdict.violations.is_empty() {
+                continue;
+            }
+            failed.push(seed);
+            if failed.len() <= SHRUNK_MAX {
+                schedule = schedule.shrunk(|smaller| !self.violations(smaller).is_empty());
+            }
+            self.print_failure(&schedule);
+        }
+        println!("{} seeds: {totals}", seeds.len());
+        assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    }
+
+    /// Panics if one of the printed schedules has a violation. The file in `PROMISE_SCHEDULES` takes their place.
+    pub(crate) fn check_list(&self, usual: &str) {
+        let list = match std::env::var_os("PROMISE_SCHEDULES") {
+            Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
+            None => usual.to_owned(),
+        };
+        let mut failures = 0;
+        for text in list.replace('\r', "").trim().split("\n\n") {
+            let schedule =
+                Schedule::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}"));
+            if !self.violations(&schedule).is_empty() {
+                self.print_failure(&schedule);
+                failures += 1;
+            }
+        }
+        assert_eq!(failures, 0, "the schedules above fail");
+    }
+
+    fn print_failure(&self, schedule: &Schedule) {
+        if std::env::var_os("PROMISE_TRACE").is_some() {
+            World::trace(schedule, self.new_jobs);
+        }
+        let violations = self.violations(schedule);
+        let first = violations[..violations.len().min(3)].join("\n  ");
+        println!("{schedule}{} violations:\n  {first}", violations.len());
+    }
+}
+
+fn seeds(usual: Range<u64>) -> Vec<u64> {
+    let Ok(text) = std::env::var("PROMISE_SEEDS") else {
+        return usual.collect();
+    };
+    let number = |text: &str| -> u64 { text.parse().expect("PROMISE_SEEDS is like 7,100..200") };
+    let mut seeds = Vec::new();
+    for part in text.split(',') {
+        match part.split_once("..") {
+            Some((first, end)) => seeds.extend(number(first)..number(end)),
+            None => seeds.push(number(part)),
+        }
+    }
+    seeds
+}
