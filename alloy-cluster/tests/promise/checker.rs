@@ -14,6 +14,8 @@ use super::world::Run;
 pub(crate) struct Totals {
     items: u64,
     refused: u64,
+    markers: u64,
+    stored_markers: u64,
     harmed: BTreeMap<Harm, u64>,
 }
 
@@ -64,6 +66,11 @@ pub(crate) fn check(run: &Run) -> Verdict {
     verdict.violations.extend(run.leftovers.iter().cloned());
     verdict.totals.items = run.history.items.len() as u64;
     verdict.totals.refused = run.history.refused;
+    for marker in &run.history.markers {
+        let life = run.history.items.get(marker);
+        verdict.totals.markers += 1;
+        verdict.totals.stored_markers += life.map_or(0, |life| life.stored.len() as u64);
+    }
     verdict
 }
 
@@ -109,7 +116,8 @@ impl Checker {
                 true => Item::latest(key, FAULTS_BEGIN - SLOT_MS).unwrap().number,
                 false => 0,
             };
-            for number in first..=Item::latest(key, SOURCES_END).unwrap().number {
+            let last = run.history.marker(key).or(Item::latest(key, SOURCES_END));
+            for number in first..=last.unwrap().number {
                 let item = Item { key, number };
                 if !run.history.items.contains_key(&item) {
                     let due = Step {
@@ -168,10 +176,10 @@ impl Checker {
         true
     }
 
-    /// Checks the age of each target's newest stored item, at the moment before the next one is stored.
+    /// Checks the age of the newest stored item of each target and feed, at the moment before the next one is stored.
     fn check_ages(&mut self, run: &Run) {
         let delays: Vec<Delay> = run.hits.iter().filter_map(|hit| delay(hit, run)).collect();
-        for key in 0..TARGETS {
+        for key in 0..KEYS {
             let items = run.history.items.range(
                 Item { key, number: 0 }..Item {
                     key: key + 1,
@@ -184,7 +192,11 @@ impl Checker {
                 else {
                     continue;
                 };
-                let limit = deadline(before.due() + SLOT_MS, key, &delays);
+                let next = Item {
+                    key,
+                    number: before.number + 1,
+                };
+                let limit = deadline(next.due(), key, &delays);
                 let stored = life.stored[0].at;
                 if stored > limit {
                     let late = format!(
@@ -215,6 +227,8 @@ impl AddAssign for Totals {
     fn add_assign(&mut self, other: Totals) {
         self.items += other.items;
         self.refused += other.refused;
+        self.markers += other.markers;
+        self.stored_markers += other.stored_markers;
         for (harm, count) in other.harmed {
             *self.harmed.entry(harm).or_default() += count;
         }
@@ -225,8 +239,8 @@ impl fmt::Display for Totals {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
-            "{} items, {} refused by the receiver, {:?}",
-            self.items, self.refused, self.harmed
+            "{} items, {} refused by the receiver, {} of {} end markers stored, {:?}",
+            self.items, self.refused, self.stored_markers, self.markers, self.harmed
         )
     }
 }

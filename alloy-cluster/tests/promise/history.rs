@@ -3,6 +3,7 @@
 //! | source | items | the receiver |
 //! | --- | --- | --- |
 //! | a target | one for each slot; a slot that is over cannot be scraped | refuses an item that is not its newest, as Prometheus |
+//! | a target that ends | its last item is the end marker; then the members remove its key, one after the other | the same |
 //! | a feed | numbered rows, which the next owner reads from the last progress | stores every row that comes |
 //! | a sender | numbered items, pushed to one process | stores every item that comes |
 
@@ -48,6 +49,8 @@ pub(crate) struct Life {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     pub(crate) items: BTreeMap<Item, Life>,
+    /// The end marker of each target that ends.
+    pub(crate) markers: Vec<Item>,
     /// The number of each target's newest stored item.
     newest: BTreeMap<Key, u64>,
     /// The number of items that the receiver has refused.
@@ -90,6 +93,17 @@ impl Item {
 }
 
 impl History {
+    /// Returns the newest item of a target or a feed, unless the source has ended before.
+    pub(crate) fn latest(&self, key: Key, now: Ms) -> Option<Item> {
+        let latest = Item::latest(key, now)?;
+        let has_ended = self.marker(key).is_some_and(|marker| marker < latest);
+        (!has_ended).then_some(latest)
+    }
+
+    pub(crate) fn marker(&self, key: Key) -> Option<Item> {
+        self.markers.iter().copied().find(|item| item.key == key)
+    }
+
     pub(crate) fn accept(&mut self, item: Item, step: Step) {
         self.items.entry(item).or_default().accepted.push(step);
     }

@@ -8,7 +8,7 @@ use std::fmt;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::history::Ms;
+use super::history::{Item, Ms, SLOT_MS, TARGETS};
 
 /// The time of the first fault, the end of the last one, the end of the sources, and the end of the simulation.
 pub(crate) const FAULTS_BEGIN: Ms = 15_000;
@@ -191,6 +191,17 @@ impl Schedule {
             has_copies: true,
             faults,
         }
+    }
+
+    /// Returns the end markers of the three targets that end during the faults.
+    pub(crate) fn markers(&self) -> Vec<Item> {
+        let mut random = StdRng::seed_from_u64(!self.seed);
+        let mut markers = Vec::new();
+        for key in TARGETS - 3..TARGETS {
+            let number = random.random_range(FAULTS_BEGIN..FAULTS_END) / SLOT_MS;
+            markers.push(Item { key, number });
+        }
+        markers
     }
 
     /// Reads a schedule as it is printed. Lines that begin with `#` are comments.

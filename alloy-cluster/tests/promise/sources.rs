@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use alloy_cluster::{Event, Key, Phase, SavedState};
 use bytes::Bytes;
 
-use super::history::{History, Item, KEYS, Ms, Process, ROW_MS, TARGETS};
+use super::history::{History, Item, KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
 use super::jobs::{Jobs, Parts};
 use super::member::{JOIN_MS, Time};
 use super::schedule::SOURCES_END;
@@ -13,17 +13,32 @@ use super::schedule::SOURCES_END;
 pub(crate) struct Sources {
     /// The number of the next item of each key that runs here.
     running: BTreeMap<Key, u64>,
+    /// The keys that the discovery of this process lists, and the time by which it is late.
+    listed: BTreeSet<Key>,
+    discovery_lag: Ms,
     next_push: Ms,
     pushed: u64,
 }
 
 impl Sources {
-    pub(crate) fn start(time: Time, _: Process) -> Box<dyn Jobs> {
+    pub(crate) fn start(time: Time, process: Process) -> Box<dyn Jobs> {
         Box::new(Sources {
             running: BTreeMap::new(),
+            listed: (0..KEYS).collect(),
+            discovery_lag: process as Ms * 1237 % SLOT_MS,
             next_push: time.ms + JOIN_MS,
             pushed: 0,
         })
+    }
+
+    fn discover(&mut self, time: Time, parts: &mut Parts, history: &History) {
+        for marker in &history.markers {
+            let is_over = time.ms >= marker.due() + SLOT_MS + self.discovery_lag;
+            if is_over && self.listed.remove(&marker.key) {
+                parts.handover.set_keys(time.now(), self.listed.clone());
+                parts.handover.check_invariants();
+            }
+        }
     }
 
     fn follow_handover(&mut self, time: Time, parts: &mut Parts) {
@@ -44,7 +59,7 @@ impl Sources {
     fn read(&mut self, time: Time, parts: &mut Parts, history: &mut History) {
         let now = time.now();
         for (key, next) in &mut self.running {
-            let latest = Item::latest(*key, time.ms.min(SOURCES_END));
+            let latest = history.latest(*key, time.ms.min(SOURCES_END));
             let Some(latest) = latest.filter(|latest| latest.number >= *next) else {
                 continue;
             };
@@ -121,6 +136,7 @@ impl Jobs for Sources {
     }
 
     fn work(&mut self, time: Time, parts: &mut Parts, history: &mut History) {
+        self.discover(time, parts, history);
         self.follow_handover(time, parts);
         self.read(time, parts, history);
         self.take_push(time, parts, history);

@@ -143,6 +143,7 @@ impl World {
             let delay = world.random.random_range(0..500);
             world.after(delay, Event::Start(host));
         }
+        world.run.history.markers = schedule.markers();
         for fault in &schedule.faults {
             world.after(fault.at, Event::Begin(*fault));
         }
