@@ -620,10 +620,13 @@ impl Dispatcher {
         let watermarks = own.log.wal.watermarks();
         self.health
             .watch_syncs(now, watermarks, self.settings.sync_interval);
+        let has_tried = self.health.has_probed() || self.health.progress().answers > 0;
+        let wants_first_probe =
+            self.settings.is_ordered && self.doubt.has_started_alone(now) && !has_tried;
         let work = Work {
             has_records: !self.is_empty(),
             is_overdue: self.logs.values().any(SentLog::is_overdue),
-            wants_probes: self.doubt.is_holding(),
+            wants_probes: self.doubt.is_holding() || wants_first_probe,
         };
         self.health.advance(&mut self.context, &work);
     }
@@ -635,7 +638,8 @@ impl Dispatcher {
             stream.is_some_and(|stream| stream.has_begun()) || log.copier.awaits_outcome(context)
         });
         let signs = Signs {
-            has_backlogs: has_copy
+            has_backlogs: self.health.take_failed_probe()
+                || has_copy
                 || !self.copies.is_empty()
                 || context.backlogs.is_another_behind(),
             failing_since: self.health.failing_since(),

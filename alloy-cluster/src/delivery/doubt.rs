@@ -11,6 +11,8 @@ use crate::{Lease, NodeName, Phase, View};
 
 /// The time in which a member finds the others when its network is back. It tries to reach them every 2 s.
 const RECONNECT_PATIENCE: Duration = Duration::from_millis(2500);
+/// The time after its start at which a member that has found no other asks whether the destination answers.
+const LONE_PROBE_DELAY: Duration = Duration::from_millis(250);
 /// The longest time between two losses of members that are taken for one event.
 const LOSS_MEMORY: Duration = Duration::from_secs(10);
 /// The fewest members whose loss is taken for a split. A single one is more likely dead.
@@ -50,7 +52,7 @@ enum Hold {
 
 /// The signs that there are backlogs in the cluster.
 pub(super) struct Signs {
-    /// True if a member has reported a backlog, or if a log has a copy.
+    /// True if a member has reported a backlog, a log has a copy, or a probe has just failed.
     pub(super) has_backlogs: bool,
     /// The time since which this member's requests fail.
     pub(super) failing_since: Option<Instant>,
@@ -74,6 +76,12 @@ impl Doubt {
 
     pub(super) fn is_holding(&self) -> bool {
         matches!(self.hold, Hold::Holding { .. } | Hold::Meeting { .. })
+    }
+
+    /// Returns true if this member has started and found no other. An outage that ends before its first request has
+    /// left backlogs, too, and only a probe shows it.
+    pub(super) fn has_started_alone(&self, now: Instant) -> bool {
+        self.expects_members && !self.has_met_members && now >= self.started + LONE_PROBE_DELAY
     }
 
     /// Returns true if there may be members that this one does not hear.

@@ -63,6 +63,7 @@ struct Probes {
     next: Option<Instant>,
     reached_since: Option<Instant>,
     has_failed: bool,
+    has_new_failure: bool,
 }
 
 impl Health {
@@ -76,6 +77,15 @@ impl Health {
 
     pub(super) fn reached_since(&self) -> Option<Instant> {
         self.probes.reached_since
+    }
+
+    pub(super) fn has_probed(&self) -> bool {
+        self.probes.next.is_some()
+    }
+
+    /// Returns true if a probe has failed since the last call.
+    pub(super) fn take_failed_probe(&mut self) -> bool {
+        std::mem::take(&mut self.probes.has_new_failure)
     }
 
     pub(super) fn is_able(&self) -> bool {
@@ -109,6 +119,7 @@ impl Health {
         probes.sent = None;
         probes.next = Some(now + PROBE_INTERVAL);
         probes.has_failed = !is_answered;
+        probes.has_new_failure = !is_answered;
         probes.reached_since = is_answered.then(|| probes.reached_since.unwrap_or(now));
         if is_answered && self.unable_since.is_some() {
             self.recover();
