@@ -15,7 +15,7 @@ use super::health::{Health, Progress, Work};
 use super::parcel::{Message, Parcel};
 use super::reports::{Announcement, Reports};
 use super::saved::{self, Saver};
-use super::sent_log::SentLog;
+use super::sent_log::{SentLog, Situation};
 use super::stamps::Stamps;
 use super::types::{
     Action, Admission, Copied, CopyName, CopySize, DeliveryOptions, DeliveryStatus, Inability,
@@ -658,7 +658,11 @@ impl Dispatcher {
             .logs
             .get(&LogName::Own)
             .is_some_and(|own| own.backlog().is_some());
-        let may_send = is_informed && is_compared && !self.is_handing_over;
+        let situation = Situation {
+            may_send: is_informed && is_compared && !self.is_handing_over,
+            is_informed,
+            is_cut_off: self.doubt.is_cut_off(),
+        };
         let context = &mut self.context;
         let adoptions = &self.adoptions;
         self.logs.retain(|name, log| {
@@ -667,7 +671,7 @@ impl Dispatcher {
                 true => Need::Heir,
                 false => log.need(context, is_unable),
             };
-            log.advance(context, need, may_send, is_informed);
+            log.advance(context, need, situation);
             if log.copier.take_change() {
                 self.saver.note_new_copies();
             }

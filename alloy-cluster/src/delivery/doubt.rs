@@ -78,6 +78,10 @@ impl Doubt {
         matches!(self.hold, Hold::Holding { .. } | Hold::Meeting { .. })
     }
 
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.cut_off.is_some()
+    }
+
     /// Returns true if this member has started and found no other. An outage that ends before its first request has
     /// left backlogs, too, and only a probe shows it.
     pub(super) fn has_started_alone(&self, now: Instant) -> bool {

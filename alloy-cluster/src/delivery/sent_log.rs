@@ -40,6 +40,16 @@ pub(super) struct SentLog {
     delivered_end: Position,
 }
 
+/// The facts about this member that concern all its logs.
+#[derive(Clone, Copy)]
+pub(super) struct Situation {
+    /// False if no log may be sent.
+    pub(super) may_send: bool,
+    /// False as long as this member may lack news of the others.
+    pub(super) is_informed: bool,
+    pub(super) is_cut_off: bool,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sending {
     Paused,
@@ -225,26 +235,23 @@ impl SentLog {
         self.gate = Gate::default();
     }
 
-    /// Pauses or resumes the log, and advances its copy. `may_send` is false if no log of this member may be sent, and
-    /// `is_informed` as long as it may lack news of other members.
-    pub(super) fn advance(
-        &mut self,
-        context: &mut Context,
-        need: Need,
-        may_send: bool,
-        is_informed: bool,
-    ) {
-        self.copier.follow_outcomes(context, &self.log, is_informed);
+    /// Pauses or resumes the log, and advances its copy.
+    pub(super) fn advance(&mut self, context: &mut Context, need: Need, situation: Situation) {
+        self.copier
+            .follow_outcomes(context, &self.log, situation.is_informed);
         let delivered_by_owner = self.delivered_by_owner(context);
         let has_release = self.copier.has_release() || delivered_by_owner.is_some();
         let is_urgent = has_release || self.copier.is_giving(need);
         let awaits_outcome = self.copier.awaits_outcome(context);
         let is_finished = self.name != LogName::Own && self.log.is_empty();
-        let may_send = may_send && self.backlog.is_some() && !awaits_outcome && !is_finished;
+        let may_send =
+            situation.may_send && self.backlog.is_some() && !awaits_outcome && !is_finished;
         let log = self.name;
         match self.sending {
             Sending::Running if is_urgent || !may_send => {
                 self.sending = Sending::Pausing;
+                // Without a network a request hangs, and would hold up the log long after the network is back.
+                let is_urgent = is_urgent || situation.is_cut_off;
                 context.actions.push_back(Action::Pause { log, is_urgent });
             }
             Sending::Paused if has_release => {

@@ -248,7 +248,7 @@ pub enum Action {
     Pause {
         /// The log.
         log: LogName,
-        /// True if other members wait, so that slow requests should be given up.
+        /// True if slow requests should be given up: other members wait, or this one is cut off.
         is_urgent: bool,
     },
     /// Read some records, and call `handle_indexed`.
