@@ -1,8 +1,8 @@
 //! The budget of each fault: the items that it may cost, and the age that data may reach. These are the rows of
 //! `docs/concepts/what-can-be-lost.md`. A budget names processes or keys, and a number of items; a time alone excuses nothing.
 
-use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Range, RangeInclusive};
 
 use alloy_cluster::Key;
 
@@ -18,13 +18,35 @@ const DETECTION_MS: Ms = 4000;
 pub(crate) const DELAY_MS: Ms = 2000;
 /// The time after a takeover, or after the end of a fault, in which all is fresh again.
 const TAKEOVER_MS: Ms = 10_000;
+/// The part of that time which is for requests.
+pub(crate) const REQUESTS_MS: Ms = 4000;
 /// The time that requests lose by their back-off if some answers are lost.
 const BACKOFF_MS: Ms = 3000;
 /// The time in which others deliver for a member that cannot.
 const RELIEF_MS: Ms = 45_000;
+/// The longest wait for a member that may have saved states, after a restart of all.
+const SAVED_STATES_MS: Ms = 60_000;
 
 /// The most records in a request of an outbox.
 const REQUEST_RECORDS: u64 = 256;
+
+/// The rules for targets, feeds and pushes.
+pub(crate) const RULES: Rules = Rules {
+    keys: 0..KEYS,
+    delay_ms: DELAY_MS,
+    budgets,
+    delays,
+};
+
+/// The rules by which a run is judged.
+pub(crate) struct Rules {
+    /// The keys whose items have to arrive.
+    pub(crate) keys: Range<Key>,
+    /// The time by which any data may be late.
+    pub(crate) delay_ms: Ms,
+    pub(crate) budgets: fn(&Hit, &[Hit]) -> Vec<Budget>,
+    pub(crate) delays: fn(&Hit, &Run) -> Vec<Delay>,
+}
 
 /// The ways in which an item can go wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +81,25 @@ pub(crate) struct Delay {
     pub(crate) times: RangeInclusive<Ms>,
     /// The longest time for which the fault delays one item.
     pub(crate) longest: Ms,
+    /// True if requests take longer. This time follows the delays of other faults, because their items need requests, too.
+    pub(crate) is_of_requests: bool,
+}
+
+impl Delay {
+    fn of_requests(hit: &Hit, keys: Option<BTreeSet<Key>>, longest: Ms) -> Delay {
+        Delay {
+            keys,
+            times: hit.fault.at..=hit.fault.end() + TAKEOVER_MS,
+            longest,
+            is_of_requests: true,
+        }
+    }
+
+    /// Returns the end of the delay for an item that is ready at this time.
+    pub(crate) fn end_for(&self, ready: Ms) -> Ms {
+        let begin = ready.max(*self.times.start());
+        (begin + self.longest).min(*self.times.end())
+    }
 }
 
 /// Returns the items that a fault may cost.
@@ -128,12 +169,21 @@ pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
         .concat(),
         Kind::KillAll => vec![
             of_processes(Harm::Lost, at - LAST_MS..=at, keys),
-            missed(end + TAKEOVER_MS),
+            missed(end_of_restart(hit, all) + TAKEOVER_MS),
             last_requests(at),
             last_rows,
         ],
         Kind::CutOff | Kind::Split => {
             [death(at + DETECTION_MS), vec![far_side, near_side, meeting]].concat()
+        }
+        // A key that moves between the two runs on both.
+        Kind::OneWayLink => {
+            let feeds = hit.keys.range(TARGETS..).count() as u64;
+            vec![of_processes(
+                Harm::Reread,
+                at - LAST_MS..=end + LAST_MS,
+                feeds,
+            )]
         }
         Kind::LoneStart => vec![far_side, meeting],
         // The records that find the disk full are written when it has room again.
@@ -146,60 +196,133 @@ pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
     }
 }
 
-/// Returns the time for which a fault may keep fresh data from the receiver.
-pub(crate) fn delay(hit: &Hit, run: &Run) -> Option<Delay> {
+/// Returns the times for which a fault may keep fresh data from the receiver.
+pub(crate) fn delays(hit: &Hit, run: &Run) -> Vec<Delay> {
     let all = &run.hits;
     let (at, end) = (hit.fault.at, hit.fault.end());
     let own = Some(hit.keys.clone());
-    let has_backlog = all.iter().any(|Hit { fault, .. }| {
-        fault.kind.is_of_endpoint()
-            && fault.at <= at + DETECTION_MS
-            && at <= fault.end() + TAKEOVER_MS
-    });
+    let has_backlog = backlog_since(hit, all).is_some();
     let (keys, until) = match hit.fault.kind {
         // A backlog and its copy are both out of reach, so the others wait for them, for up to a minute.
-        Kind::Split if has_backlog && hit.processes.len() > 1 => (
-            Some(keys_with_backlog(hit, &run.history)),
-            end + TAKEOVER_MS,
-        ),
+        Kind::Split if has_backlog && hit.processes.len() > 1 => {
+            (Some(keys_with_backlog(hit, run)), end + TAKEOVER_MS)
+        }
         // Two members that cannot exchange reports wait for the last ones that they have.
-        Kind::OneWayLink if has_backlog => (own, end + TAKEOVER_MS),
-        Kind::Outage | Kind::SlowEndpoint | Kind::LostAnswers | Kind::KillAll => {
-            (None, end + TAKEOVER_MS)
+        Kind::OneWayLink if has_backlog => (Some(keys_with_backlog(hit, run)), end + TAKEOVER_MS),
+        Kind::KillAll => (None, end_of_restart(hit, all) + TAKEOVER_MS),
+        Kind::Outage => (None, end + TAKEOVER_MS),
+        Kind::SlowEndpoint => return delays_of_slow_endpoint(hit, run),
+        Kind::LostAnswers => return vec![Delay::of_requests(hit, None, BACKOFF_MS)],
+        // The new member sends nothing while it expects a report of the dead one.
+        Kind::LostNode if hit.fault.lasts < DETECTION_MS => {
+            let mut keys = moved_keys(&run.history, at - SLOT_MS..=at + TAKEOVER_MS);
+            keys.extend(&hit.keys);
+            (Some(keys), at + TAKEOVER_MS)
         }
         Kind::Kill | Kind::PowerFailure | Kind::Damage | Kind::LostDisk | Kind::LostNode => {
             (own, at + TAKEOVER_MS)
         }
         Kind::Stall | Kind::CutOff | Kind::Split | Kind::FullDisk => (own, at + TAKEOVER_MS),
         Kind::NoEndpoint => (own, (end + TAKEOVER_MS).min(at + RELIEF_MS)),
-        _ => return None,
+        _ => return Vec::new(),
     };
-    let longest = match hit.fault.kind {
-        // The endpoint still takes data. A key that moves waits for a request of each owner.
-        Kind::SlowEndpoint => (2 + requests_after_meeting(hit, all)) * SLOW_ANSWER_MS,
-        Kind::LostAnswers => BACKOFF_MS,
-        _ => until - at,
-    };
-    Some(Delay {
+    vec![Delay {
         keys,
         times: at..=until,
-        longest,
-    })
+        longest: until - at,
+        is_of_requests: false,
+    }]
 }
 
-/// Returns the keys that the processes own, and those of which they still have records: as their last owner, or in an
-/// adopted log.
-fn keys_with_backlog(hit: &Hit, history: &History) -> BTreeSet<Key> {
-    let mut keys = hit.keys.clone();
+/// The endpoint still takes data. Each log with records of a key waits for the request in flight, and for its own.
+fn delays_of_slow_endpoint(slow: &Hit, run: &Run) -> Vec<Delay> {
+    let requests = 2 + requests_after_meeting(slow, &run.hits);
+    let times = slow.fault.at - TAKEOVER_MS..=slow.fault.end() + TAKEOVER_MS;
+    let moved = moved_keys(&run.history, times);
+    let further_requests = 2 * moves_of_a_key(slow, &run.hits);
+    vec![
+        Delay::of_requests(slow, None, requests * SLOW_ANSWER_MS),
+        Delay::of_requests(slow, Some(moved), further_requests * SLOW_ANSWER_MS),
+    ]
+}
+
+/// Returns the keys that more than one process has worked on in this time.
+fn moved_keys(history: &History, times: RangeInclusive<Ms>) -> BTreeSet<Key> {
+    let mut first_processes = BTreeMap::new();
+    let mut moved = BTreeSet::new();
     for (item, life) in &history.items {
-        if let (Some(accepted), Some(stored)) = (life.accepted.first(), life.stored.first())
-            && (accepted.at..stored.at).contains(&hit.fault.at)
-            && hit.processes.contains(&stored.by)
-        {
+        for step in life.accepted.iter().chain(&life.stored) {
+            if times.contains(&step.at)
+                && *first_processes.entry(item.key).or_insert(step.by) != step.by
+            {
+                moved.insert(item.key);
+            }
+        }
+    }
+    moved
+}
+
+/// Returns the time from which keys can start after a kill of all members. A member that has been down since another
+/// one went for good still expects that one, which may have the newest states for all that the members know.
+fn end_of_restart(restart: &Hit, all: &[Hit]) -> Ms {
+    let faults = || all.iter().map(|hit| hit.fault);
+    let was_down = faults().find(|fault| {
+        fault.kind == Kind::Kill && (fault.at..=fault.end()).contains(&restart.fault.at)
+    });
+    let has_missed_a_departure = was_down.is_some_and(|down| {
+        faults().any(|fault| {
+            matches!(fault.kind, Kind::LostNode | Kind::Replacement)
+                && (down.at..restart.fault.at).contains(&fault.at)
+        })
+    });
+    restart.fault.end()
+        + if has_missed_a_departure {
+            SAVED_STATES_MS
+        } else {
+            0
+        }
+}
+
+/// Returns the beginning of the endpoint's fault that members may have a backlog from when they are hit.
+fn backlog_since(hit: &Hit, all: &[Hit]) -> Option<Ms> {
+    let at = hit.fault.at;
+    let cause = all.iter().find(|Hit { fault, .. }| {
+        fault.kind.is_of_endpoint()
+            && fault.at <= at + DETECTION_MS
+            && at <= fault.end() + TAKEOVER_MS
+    });
+    cause.map(|cause| cause.fault.at)
+}
+
+/// Returns the keys that the processes own, and those of which their backlogs have records: as an earlier owner, or in
+/// an adopted log.
+fn keys_with_backlog(hit: &Hit, run: &Run) -> BTreeSet<Key> {
+    let at = hit.fault.at;
+    let times = backlog_since(hit, &run.hits).unwrap_or(at)..=at;
+    let mut keys = hit.keys.clone();
+    for (item, life) in &run.history.items {
+        let is_of_backlog = life.accepted.iter().any(|step| times.contains(&step.at));
+        let mut steps = life.accepted.iter().chain(&life.stored);
+        if is_of_backlog && steps.any(|step| hit.processes.contains(&step.by)) {
             keys.insert(item.key);
         }
     }
     keys
+}
+
+/// Returns how often a key can move while the endpoint is slow: at the beginning of a member's fault, and at its end.
+fn moves_of_a_key(slow: &Hit, all: &[Hit]) -> u64 {
+    let mut moves = 0;
+    for Hit { fault, .. } in all.iter().filter(|hit| !hit.fault.kind.is_of_endpoint()) {
+        let move_ms = if fault.kind == Kind::NoEndpoint {
+            RELIEF_MS
+        } else {
+            TAKEOVER_MS + DETECTION_MS
+        };
+        let times = slow.fault.at.saturating_sub(move_ms)..=slow.fault.end() + SLOW_ANSWER_MS;
+        moves += u64::from(times.contains(&fault.at)) + u64::from(times.contains(&fault.end()));
+    }
+    moves
 }
 
 /// Returns the requests for the records that the far side of a split brings, if the sides meet while the endpoint is

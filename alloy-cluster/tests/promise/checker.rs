@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::AddAssign;
 
-use super::budgets::{Budget, DELAY_MS, Delay, Harm, budgets, delay};
-use super::history::{Item, KEYS, Life, Ms, SLOT_MS, Step, TARGETS};
+use super::budgets::{Budget, Delay, Harm, REQUESTS_MS, Rules};
+use super::history::{Item, Life, Ms, SLOT_MS, Step, TARGETS};
 use super::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
 use super::world::Run;
 
@@ -33,12 +33,12 @@ struct Checker {
     verdict: Verdict,
 }
 
-pub(crate) fn check(run: &Run) -> Verdict {
+pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
     let mut checker = Checker {
         budgets: run
             .hits
             .iter()
-            .flat_map(|hit| budgets(hit, &run.hits))
+            .flat_map(|hit| (rules.budgets)(hit, &run.hits))
             .collect(),
         unanswered: BTreeMap::new(),
         verdict: Verdict::default(),
@@ -49,8 +49,8 @@ pub(crate) fn check(run: &Run) -> Verdict {
     for (item, life) in &run.history.items {
         checker.check_item(*item, life);
     }
-    checker.check_sources(run);
-    checker.check_ages(run);
+    checker.check_sources(run, rules);
+    checker.check_ages(run, rules);
     let damages = run
         .hits
         .iter()
@@ -66,8 +66,8 @@ pub(crate) fn check(run: &Run) -> Verdict {
     verdict.violations.extend(run.leftovers.iter().cloned());
     verdict.totals.items = run.history.items.len() as u64;
     verdict.totals.refused = run.history.refused;
-    for marker in &run.history.markers {
-        let life = run.history.items.get(marker);
+    for marker in rules.keys.clone().filter_map(|key| run.history.marker(key)) {
+        let life = run.history.items.get(&marker);
         verdict.totals.markers += 1;
         verdict.totals.stored_markers += life.map_or(0, |life| life.stored.len() as u64);
     }
@@ -110,8 +110,8 @@ impl Checker {
     }
 
     /// Finds the items that no member has accepted.
-    fn check_sources(&mut self, run: &Run) {
-        for key in 0..KEYS {
+    fn check_sources(&mut self, run: &Run, rules: &Rules) {
+        for key in rules.keys.clone() {
             let first = match key < TARGETS {
                 true => Item::latest(key, FAULTS_BEGIN - SLOT_MS).unwrap().number,
                 false => 0,
@@ -177,9 +177,13 @@ impl Checker {
     }
 
     /// Checks the age of the newest stored item of each target and feed, at the moment before the next one is stored.
-    fn check_ages(&mut self, run: &Run) {
-        let delays: Vec<Delay> = run.hits.iter().filter_map(|hit| delay(hit, run)).collect();
-        for key in 0..KEYS {
+    fn check_ages(&mut self, run: &Run, rules: &Rules) {
+        let delays: Vec<Delay> = run
+            .hits
+            .iter()
+            .flat_map(|hit| (rules.delays)(hit, run))
+            .collect();
+        for key in rules.keys.clone() {
             let items = run.history.items.range(
                 Item { key, number: 0 }..Item {
                     key: key + 1,
@@ -196,7 +200,7 @@ impl Checker {
                     key,
                     number: before.number + 1,
                 };
-                let limit = deadline(next.due(), key, &delays);
+                let limit = deadline(next.due(), key, &delays, rules);
                 let stored = life.stored[0].at;
                 if stored > limit {
                     let late = format!(
@@ -211,16 +215,26 @@ impl Checker {
 }
 
 /// Returns the time by which the receiver has to get fresh data of a key that is due.
-fn deadline(due: Ms, key: u64, delays: &[Delay]) -> Ms {
-    let mut until = due;
-    for delay in delays {
-        let concerns_key = delay.keys.as_ref().is_none_or(|keys| keys.contains(&key));
-        if concerns_key && *delay.times.start() <= until + DELAY_MS {
-            let begin = due.max(*delay.times.start());
-            until = until.max((begin + delay.longest).min(*delay.times.end()));
+fn deadline(due: Ms, key: u64, delays: &[Delay], rules: &Rules) -> Ms {
+    let concerns_key = |delay: &&Delay| delay.keys.as_ref().is_none_or(|keys| keys.contains(&key));
+    let delays = delays.iter().filter(concerns_key);
+    let after_requests = |mut ready: Ms| {
+        for delay in delays.clone().filter(|delay| delay.is_of_requests) {
+            if *delay.times.start() <= ready + rules.delay_ms {
+                ready = ready.max(delay.end_for(ready));
+            }
+        }
+        ready
+    };
+    let mut until = after_requests(due);
+    for delay in delays.clone().filter(|delay| !delay.is_of_requests) {
+        let has_begun = *delay.times.start() <= until + rules.delay_ms;
+        if has_begun && delay.end_for(due) > due {
+            let end = delay.end_for(due);
+            until = until.max(end).max(after_requests(end - REQUESTS_MS));
         }
     }
-    until + DELAY_MS
+    until + rules.delay_ms
 }
 
 impl AddAssign for Totals {

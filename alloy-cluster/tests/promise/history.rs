@@ -5,9 +5,10 @@
 //! | a target | one for each slot; a slot that is over cannot be scraped | refuses an item that is not its newest, as Prometheus |
 //! | a target that ends | its last item is the end marker; then the members remove its key, one after the other | the same |
 //! | a feed | numbered rows, which the next owner reads from the last progress | stores every row that comes |
+//! | a shared file | a feed whose rows get a time when they are read | stores a row once for each of its times, as Loki |
 //! | a sender | numbered items, pushed to one process | stores every item that comes |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_cluster::Key;
 use bytes::{Buf, Bytes};
@@ -53,6 +54,8 @@ pub(crate) struct History {
     pub(crate) markers: Vec<Item>,
     /// The number of each target's newest stored item.
     newest: BTreeMap<Key, u64>,
+    /// The stored lines of files, with their times.
+    lines: BTreeSet<(Item, i64)>,
     /// The number of items that the receiver has refused.
     pub(crate) refused: u64,
     /// The number of records that members have reported as lost.
@@ -108,8 +111,16 @@ impl History {
         self.items.entry(item).or_default().accepted.push(step);
     }
 
-    /// Gives an item to the receiver.
-    pub(crate) fn receive(&mut self, item: Item, step: Step) {
+    /// Gives a record to the receiver. That of a line has its time after its number.
+    pub(crate) fn receive(&mut self, key: Key, mut record: &[u8], step: Step) {
+        let number = record.get_u64_le();
+        let item = Item { key, number };
+        if let Ok(time) = record.try_get_i64_le()
+            && !self.lines.insert((item, time))
+        {
+            self.refused += 1;
+            return;
+        }
         if item.is_of_target() {
             if self.newest.get(&item.key) >= Some(&item.number) {
                 self.refused += 1;

@@ -54,7 +54,7 @@ pub(crate) trait Jobs {
     }
 
     /// Takes a message from the jobs of another member.
-    fn handle_message(&mut self, _parts: &Parts, _from: &NodeName, _message: &[u8]) {}
+    fn handle_message(&mut self, _time: Time, _parts: &Parts, _from: &NodeName, _message: &[u8]) {}
 
     fn poll_message(&mut self) -> Option<(NodeName, Bytes)> {
         None

@@ -32,7 +32,6 @@ use std::ops::Range;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use checker::check;
 use history::{Item, SLOT_MS};
 use schedule::{FAULTS_BEGIN, Schedule};
 use sources::Sources;
@@ -44,7 +43,7 @@ const SEEDS: Range<u64> = 0..40;
 
 const SUITE: Suite = Suite {
     new_jobs: Sources::start,
-    check,
+    rules: budgets::RULES,
 };
 
 #[test]
@@ -62,6 +61,15 @@ fn a_member_that_cannot_deliver_hands_over_its_backlog_without_copies() {
     let schedule = Schedule {
         has_copies: false,
         ..Schedule::parse("seed 0, 3 members\n30000 to 180000 ms: NoEndpoint (0)").unwrap()
+    };
+    assert_eq!(SUITE.violations(&schedule), Vec::<String>::new());
+}
+
+#[test]
+fn a_request_that_hangs_since_a_cut_off_does_not_hold_up_the_member_afterwards() {
+    let schedule = Schedule {
+        timeout_ms: 30_000,
+        ..Schedule::parse("seed 0, 3 members\n30000 to 44000 ms: CutOff (0)").unwrap()
     };
     assert_eq!(SUITE.violations(&schedule), Vec::<String>::new());
 }
@@ -109,7 +117,9 @@ fn the_checker_finds_one_lost_doubled_or_late_item() {
             let items: Vec<Item> = items.map(|(item, _)| *item).collect();
             let mut harmed = run.clone();
             harm(&mut harmed, items[random.random_range(0..items.len())]);
-            found += usize::from(check(&harmed).violations.len() > check(run).violations.len());
+            found += usize::from(
+                SUITE.check(&harmed).violations.len() > SUITE.check(run).violations.len(),
+            );
         }
         println!("{name}: {found} of 200 are found");
         assert!(found >= 190, "{name}: only {found} of 200 are found");

@@ -177,7 +177,7 @@ impl Member {
                 self.parts.handover.handle_message(now, from, &bytes);
                 self.parts.handover.check_invariants();
             }
-            Channel::Jobs => self.jobs.handle_message(&self.parts, from, &bytes),
+            Channel::Jobs => self.jobs.handle_message(time, &self.parts, from, &bytes),
             Channel::Delivery => self
                 .parts
                 .outbox

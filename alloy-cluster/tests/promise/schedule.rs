@@ -17,6 +17,8 @@ pub(crate) const SOURCES_END: Ms = 275_000;
 pub(crate) const END: Ms = 300_000;
 /// The pause between two faults of members.
 const PAUSE_MS: Ms = 15_000;
+/// The time that a healthy endpoint takes to answer.
+pub(crate) const ANSWER_MS: Ms = 5;
 
 /// A fault. It hits the running member with the number `choice`, counted in a circle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +109,8 @@ pub(crate) struct Schedule {
     pub(crate) members: usize,
     /// False if backlogs get no copies. The budgets for a lost disk do not hold then.
     pub(crate) has_copies: bool,
+    /// The time after which a request with records fails if it does not reach the endpoint.
+    pub(crate) timeout_ms: Ms,
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -189,6 +193,7 @@ impl Schedule {
             seed,
             members,
             has_copies: true,
+            timeout_ms: ANSWER_MS,
             faults,
         }
     }
@@ -212,6 +217,7 @@ impl Schedule {
             seed: seed.parse().ok()?,
             members: members.strip_suffix(" members")?.parse().ok()?,
             has_copies: true,
+            timeout_ms: ANSWER_MS,
             faults: lines.map(Fault::parse).collect::<Option<_>>()?,
         })
     }

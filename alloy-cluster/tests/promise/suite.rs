@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::checker::{Totals, Verdict};
+use super::budgets::Rules;
+use super::checker::{Totals, Verdict, check};
 use super::jobs::NewJobs;
 use super::schedule::Schedule;
 use super::world::{Run, World};
@@ -12,7 +13,7 @@ const SHRUNK_MAX: usize = 8;
 
 pub(crate) struct Suite {
     pub(crate) new_jobs: NewJobs,
-    pub(crate) check: fn(&Run) -> Verdict,
+    pub(crate) rules: Rules,
 }
 
 impl Suite {
@@ -20,8 +21,12 @@ impl Suite {
         World::simulate(schedule, self.new_jobs)
     }
 
+    pub(crate) fn check(&self, run: &Run) -> Verdict {
+        check(run, &self.rules)
+    }
+
     pub(crate) fn violations(&self, schedule: &Schedule) -> Vec<String> {
-        (self.check)(&self.simulate(schedule)).violations
+        self.check(&self.simulate(schedule)).violations
     }
 
     /// Panics if one of the seeds has a violation. `PROMISE_SEEDS` takes their place.
@@ -31,14 +36,16 @@ impl Suite {
         let mut failed = Vec::new();
         for seed in &seeds {
             let mut schedule = Schedule::random(*seed);
-            let verdict = (self.check)(&self.simulate(&schedule));
+            let verdict = self.check(&self.simulate(&schedule));
             totals += verdict.totals;
             if verdict.violations.is_empty() {
                 continue;
             }
             failed.push(seed);
             if failed.len() <= SHRUNK_MAX {
-                schedule = schedule.shrunk(|smaller| !self.violations(smaller).is_empty());
+                // A loss must not shrink to a delay.
+                let kind = first_kind(&verdict.violations);
+                schedule = schedule.shrunk(|smaller| first_kind(&self.violations(smaller)) == kind);
             }
             self.print_failure(&schedule);
         }
@@ -72,6 +79,10 @@ impl Suite {
         let first = violations[..violations.len().min(3)].join("\n  ");
         println!("{schedule}{} violations:\n  {first}", violations.len());
     }
+}
+
+fn first_kind(violations: &[String]) -> Option<&str> {
+    violations.first()?.split(':').next()
 }
 
 fn seeds(usual: Range<u64>) -> Vec<u64> {

@@ -15,7 +15,7 @@ use super::disk::Disk;
 use super::history::{History, Item, Ms, Process, Step};
 use super::jobs::NewJobs;
 use super::member::{Channel, Member, Time};
-use super::schedule::{END, Fault, Kind, Schedule};
+use super::schedule::{ANSWER_MS, END, Fault, Kind, Schedule};
 
 /// The number of a machine, which has a name, a disk and an address.
 pub(crate) type Host = usize;
@@ -100,6 +100,7 @@ pub(crate) struct World {
     sequence: u64,
     processes: usize,
     options: DeliveryOptions,
+    timeout_ms: Ms,
     new_jobs: NewJobs,
 }
 
@@ -136,6 +137,7 @@ impl World {
             sequence: 0,
             processes: 0,
             options,
+            timeout_ms: schedule.timeout_ms,
             new_jobs,
         };
         for _ in 0..schedule.members {
@@ -382,7 +384,7 @@ impl World {
                 at: self.time.ms,
                 by: process,
             };
-            self.run.history.receive(item, step);
+            self.run.history.receive(record.key, &record.bytes, step);
             self.run.unanswered.extend(is_answer_lost.then_some(item));
         }
         let is_slow = self.endpoint_fault == Some(Kind::SlowEndpoint);
@@ -392,7 +394,14 @@ impl World {
             id: request.id,
             is_taken: is_stored && !is_answer_lost,
         };
-        self.after(if is_slow { SLOW_ANSWER_MS } else { 5 }, answer);
+        let delay = if is_slow {
+            SLOW_ANSWER_MS
+        } else if self.machines[to].reaches_endpoint || request.records.is_empty() {
+            ANSWER_MS
+        } else {
+            self.timeout_ms
+        };
+        self.after(delay, answer);
     }
 
     fn print_members(&self, at: Ms) {
