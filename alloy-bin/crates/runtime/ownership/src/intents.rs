@@ -17,6 +17,7 @@ use state::{OwnershipPeriod, put_periods, take_periods};
 pub(super) use state::{Lineage, Progress, State, StateRef};
 
 mod acting;
+pub(super) mod fence;
 mod state;
 
 /// The most batches of a key that are announced at once. They take 20 KiB, a third of the largest state. Further
@@ -31,6 +32,8 @@ const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
 const ORPHAN_PATIENCE: Duration = Duration::from_secs(30);
 /// The interval between two questions to other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
+/// The age up to which an answer shows that its sender still reads the file.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 /// The time after which other nodes are no longer asked about a key, unless another record waits for the answer.
 const ASKING_MAX: Duration = Duration::from_secs(600);
 /// The most keys whose later periods are kept because a record waited for them, and the most in one question.
@@ -71,8 +74,8 @@ pub(super) struct Intents {
     acting: BTreeMap<u64, Acting>,
     /// The keys of the files that this node reads, by the keys that these had under earlier labels.
     relabelled: BTreeMap<u64, u64>,
-    /// Later periods of keys, as reported by the nodes that read these files.
-    reported: BTreeMap<u64, Vec<OwnershipPeriod>>,
+    /// The last answer about each key, from the node that reads the file.
+    reported: BTreeMap<u64, Answer>,
     /// Keys that other nodes are asked about, and the time of the first question.
     wanted: BTreeMap<u64, Instant>,
     ask_at: Option<Instant>,
@@ -83,6 +86,13 @@ pub(super) struct Intents {
     /// The last time at which no member could answer for any record: the cluster was starting, or out of reach.
     pub(super) unanswerable_at: Option<Instant>,
     pub(super) stats: IntentStats,
+}
+
+/// The periods of a file that another node reads.
+#[derive(Debug)]
+struct Answer {
+    periods: Vec<OwnershipPeriod>,
+    at: Instant,
 }
 
 impl Inherited {
@@ -353,6 +363,10 @@ impl Intents {
         if now.saturating_duration_since(since) < ORPHAN_PATIENCE {
             return Verdict::Wait;
         }
+        if self.is_read_throughout(now, lines) {
+            self.stats.dropped += 1;
+            return Verdict::Drop;
+        }
         self.stats.orphaned += 1;
         Verdict::Send
     }
@@ -384,7 +398,7 @@ impl Intents {
     /// only of files that it reads, and only after it has sent the inherited batches again.
     ///
     /// Format: `| 0 | key (u64) ...` asks, `| 1 | key (u64) | n (u8) | period (u64) | from (i64) ... | ...` answers.
-    pub(super) fn handle_message(&mut self, mut message: &[u8]) -> Option<Bytes> {
+    pub(super) fn handle_message(&mut self, now: Instant, mut message: &[u8]) -> Option<Bytes> {
         match message.try_get_u8().ok()? {
             0 => {
                 let mut answer = BytesMut::new();
@@ -401,7 +415,7 @@ impl Intents {
                 while let Ok(key) = message.try_get_u64_le() {
                     let periods = take_periods(&mut message)?;
                     if self.wanted.contains_key(&key) {
-                        self.tell(key, periods);
+                        self.keep_answer(key, Answer { periods, at: now });
                     }
                 }
                 None
@@ -410,11 +424,11 @@ impl Intents {
         }
     }
 
-    fn tell(&mut self, key: u64, periods: Vec<OwnershipPeriod>) {
+    fn keep_answer(&mut self, key: u64, answer: Answer) {
         if self.reported.len() >= REPORTED_MAX {
             self.reported.clear();
         }
-        self.reported.insert(key, periods);
+        self.reported.insert(key, answer);
     }
 
     fn current(&mut self, lines: &Lines) -> Option<&mut Acting> {
@@ -436,13 +450,27 @@ impl Intents {
     /// Returns the time after which the lines of the record's period are read again, if a later period is known.
     fn read_again_from(&self, lines: &Lines) -> Option<i64> {
         let own = self.settled_periods(lines.key);
-        let reported = self.reported.get(&lines.key).map(Vec::as_slice);
+        let reported = self
+            .reported
+            .get(&lines.key)
+            .map(|answer| &answer.periods[..]);
         let next = [own, reported]
             .into_iter()
             .flatten()
             .filter_map(|periods| period_after(periods, lines.tenure))
             .min_by_key(|period| period.id)?;
         Some(next.from_ns)
+    }
+
+    /// Returns true if a node still reads the file in a period that began before the record's. The record is then from
+    /// the other side of a split, and that node has read its lines, too.
+    fn is_read_throughout(&self, now: Instant, lines: &Lines) -> bool {
+        let answer = self.reported.get(&lines.key);
+        let recent = answer.filter(|answer| now < answer.at + ANSWER_AGE_MAX);
+        let reported = recent.map(|answer| &answer.periods[..]);
+        let periods = self.settled_periods(lines.key).or(reported);
+        let current = periods.and_then(|periods| periods.last());
+        current.is_some_and(|period| period.id < lines.tenure)
     }
 
     /// Asks other nodes about the key. Returns the time of the first question.

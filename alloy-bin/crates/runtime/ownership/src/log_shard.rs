@@ -9,6 +9,7 @@
 //! | `messages.rs` | the bytes of these questions and their answers |
 //! | `choice.rs` | the choice among the states in the answers |
 //! | `unreadable.rs` | when other members are asked to read a log that fails here |
+//! | `simulated.rs` | the test of shared files under the faults of the library's simulation |
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -36,6 +37,8 @@ mod choice;
 mod lookups;
 mod messages;
 mod saved_states;
+#[cfg(test)]
+mod simulated;
 mod task;
 mod unreadable;
 

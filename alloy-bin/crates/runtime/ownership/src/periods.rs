@@ -5,34 +5,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Handover, HandoverOptions, Trust};
 use bytes::Bytes;
 
+use super::intents::fence::{self, Waiting, put};
 use super::intents::{Intents, Lineage, Verdict};
 use super::service::{Ownership, Sharing};
 use super::shard::{Core, Keeper, Shard};
 use alloy_formats::telemetry::Origin as Lines;
 
-/// The interval between two messages to a successor. A new announcement waits at most this long.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(20);
 /// The time that a record waits for a component that is missing in the configuration, or not loaded yet.
 const COMPONENT_PATIENCE: Duration = Duration::from_secs(30);
 /// The interval at which a waiting record is checked again even without a notification.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest time that a member neither reads nor sends shared logs while it is cut off. The lines stay in their
-/// logs, so this costs only a delay if the other members have died.
-const CUT_OFF_PATIENCE: Duration = Duration::from_secs(60);
 
 impl Ownership {
     /// Does the same as [`Ownership::shard`], for a component whose files other members may have to
     /// read again.
     pub fn shard_of_files(&self, component: &str, sharing: Sharing) -> Shard {
-        let options = HandoverOptions {
-            replicate_interval: ANNOUNCE_INTERVAL,
-            trust: Trust::Members,
-            ..HandoverOptions::default()
-        };
-        self.shard_with(component, sharing, options)
+        self.shard_with(component, sharing, fence::handover_options())
     }
 
     /// Returns the interface for the log of one endpoint.
@@ -127,36 +117,9 @@ impl Keeper {
         self.may_act(key) && !self.waits_for_contact()
     }
 
-    /// Returns true if this node has recently lost the contact with several members at once. A single member that is
-    /// silent has more likely died.
     pub(super) fn waits_for_contact(&self) -> bool {
-        let is_recent = self
-            .cut_off_since()
-            .is_some_and(|since| since.elapsed() < CUT_OFF_PATIENCE);
-        is_recent && self.is_cut_off_from_several()
-    }
-}
-
-/// Updates the state of a key for its replication to the successor.
-pub(super) fn put(handover: &mut Handover, intents: &mut Intents, now: Instant, key: u64) {
-    let Some(state) = intents.state(key) else {
-        return;
-    };
-    handover.update_state(now, key, state);
-    if let Some((version, _)) = handover.state(key) {
-        intents.handle_version(key, version);
-    }
-}
-
-fn wait_for(
-    handover: &mut Handover,
-    intents: &mut Intents,
-    now: Instant,
-    lines: &Lines,
-    first: Option<usize>,
-) {
-    if intents.handle_waits(now, lines, first) {
-        put(handover, intents, now, lines.key);
+        let lease = self.core.lease();
+        lease.is_some_and(|lease| fence::waits_for_contact(&lease, Instant::now()))
     }
 }
 
@@ -201,7 +164,11 @@ impl OwnerFence {
     /// Reports that a record will be sent soon.
     pub fn waits(&self, lines: &Lines) {
         let Some(core) = self.core(lines) else { return };
-        core.look(|handover, intents, now| wait_for(handover, intents, now, lines, None));
+        core.look(|handover, intents, now| {
+            if intents.handle_waits(now, lines, None) {
+                put(handover, intents, now, lines.key);
+            }
+        });
     }
 
     /// Returns true if the record has to be sent, false if it has to be dropped, and `None` if this
@@ -238,21 +205,14 @@ impl OwnerFence {
         if core.sharing == Sharing::Alone {
             return Some(true);
         }
-        // A component that has ended does not claim its keys again, so its records must not wait for that.
-        let is_current =
-            !core.is_gone.load(Ordering::Relaxed) && core.lock().intents.is_current(lines);
-        let keeper = Keeper { core: core.clone() };
-        let is_cut_off = keeper.waits_for_contact();
-        if is_current && (is_cut_off || !keeper.may_act(lines.key)) {
-            return None;
-        }
-        let first = waited.map(|_| self.endpoint);
+        let waiting = Waiting {
+            lines,
+            first_at: waited.map(|_| self.endpoint),
+            waited,
+            has_component_ended: core.is_gone.load(Ordering::Relaxed),
+        };
         let verdict = core.look(|handover, intents, now| {
-            if is_cut_off || handover.awaited().next().is_some() {
-                intents.unanswerable_at = Some(now);
-            }
-            wait_for(handover, intents, now, lines, first);
-            intents.verdict(handover, now, lines, waited)
+            waiting.decide(handover, intents, core.lease().as_ref(), now)
         });
         match verdict {
             Verdict::Send => Some(true),

@@ -542,7 +542,7 @@ impl Ownership {
     fn deliver_periods(&self, component: &str, message: &Incoming) {
         let shard = self.shards().get(component).cloned();
         let answer = shard.and_then(|core| {
-            core.change_both(|_, intents, _| intents.handle_message(&message.payload))
+            core.change_both(|_, intents, now| intents.handle_message(now, &message.payload))
         });
         if let (Some(answer), Some(peers)) = (answer, &self.inner.peers) {
             peers.cluster.send(&message.from, &message.channel, answer);

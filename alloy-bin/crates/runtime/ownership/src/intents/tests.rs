@@ -10,7 +10,7 @@ use alloy_cluster::{
     Activity, Event, HandoverOptions, Member, Node, NodeName, Phase, Rendezvous, Trust, View,
 };
 
-use super::super::periods::put;
+use super::fence::put;
 use super::*;
 use world::simulate;
 

@@ -92,9 +92,9 @@ fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() 
     let record = lines(2, 2, 2, 30);
     assert_eq!(verdict(&mut other, now, &record), Verdict::Wait);
     let answer = intents
-        .handle_message(&other.poll_ask(now).unwrap())
+        .handle_message(now, &other.poll_ask(now).unwrap())
         .expect("it reads the file");
-    other.handle_message(&answer);
+    other.handle_message(now, &answer);
     assert_eq!(verdict(&mut other, now, &record), Verdict::Drop);
 }
 
@@ -111,6 +111,24 @@ fn records_of_a_period_that_has_lost_against_another_are_dropped() {
     );
     assert_eq!(
         verdict(&mut intents, now, &lines(1, 1, 0, 50)),
+        Verdict::Send
+    );
+}
+
+#[test]
+fn records_of_the_far_side_of_a_split_are_dropped_only_while_the_first_reader_answers() {
+    let (mut near, mut far) = (Intents::default(), Intents::default());
+    near.begin(lineage(1, "a"), None, 0, 1);
+    let (began, record) = (Instant::now(), lines(1, 2, 0, 10));
+    assert_eq!(verdict(&mut far, began, &record), Verdict::Wait);
+    let now = began + ORPHAN_PATIENCE;
+    let answer = near.handle_message(now, &far.poll_ask(now).unwrap());
+    far.handle_message(now, &answer.unwrap());
+    assert_eq!(verdict(&mut far, now, &record), Verdict::Drop);
+    // A member that leaves gives away records of the period that it still answers for.
+    assert_eq!(verdict(&mut far, now, &lines(1, 1, 0, 10)), Verdict::Send);
+    assert_eq!(
+        verdict(&mut far, now + ANSWER_AGE_MAX, &record),
         Verdict::Send
     );
 }

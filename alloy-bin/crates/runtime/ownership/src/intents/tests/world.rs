@@ -226,7 +226,7 @@ impl World {
             };
             if !is_question {
                 agent.handover.handle_message(now, &name(from), &message);
-            } else if let Some(answer) = agent.intents.handle_message(&message) {
+            } else if let Some(answer) = agent.intents.handle_message(now, &message) {
                 self.messages
                     .push((ms + 1 + self.chance.below(20), to, from, true, answer));
             }
