@@ -626,6 +626,7 @@ impl Dispatcher {
         let work = Work {
             has_records: !self.is_empty(),
             is_overdue: self.logs.values().any(SentLog::is_overdue),
+            is_held,
             wants_probes: self.doubt.is_holding() || wants_first_probe,
         };
         self.health.advance(&mut self.context, &work);
@@ -718,7 +719,7 @@ impl Dispatcher {
             read_at: now,
             is_able: self.health.is_able(),
             has_given_up: self.inability().is_some(),
-            successes: self.health.progress().answers,
+            successes: self.health.successes(),
             is_superseded: false,
             logs: self.logs.values().filter_map(SentLog::span).collect(),
         };

@@ -17,6 +17,8 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 const FAILING_MAX: Duration = Duration::from_secs(20);
 /// The age up to which a success of another member shows that the destination works. Members report one every 5 s.
 const SUCCESS_AGE_MAX: Duration = Duration::from_secs(10);
+/// The time in which a member that has come into view reports the successes that it had before.
+const FIRST_REPORT_MAX: Duration = Duration::from_secs(6);
 /// The time after which a member tries to deliver again although its probes fail. A destination may refuse only those.
 const UNABLE_MAX: Duration = Duration::from_secs(3600);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +39,8 @@ pub(super) struct Work {
     pub(super) has_records: bool,
     /// True if a log is behind, although nothing keeps it from being sent.
     pub(super) is_overdue: bool,
+    /// True if records wait for those of other members.
+    pub(super) is_held: bool,
     pub(super) wants_probes: bool,
 }
 
@@ -45,15 +49,23 @@ pub(super) struct Work {
 pub(super) struct Health {
     progress: Progress,
     overdue_since: Option<Instant>,
+    /// The time since which records are held, and no request has been answered.
+    held_since: Option<Instant>,
     failing_since: Option<Instant>,
     was_suspect: bool,
     unable_since: Option<Instant>,
     /// A position that is not synced yet, and the time by which it should be.
     sync_due: Option<(Position, Instant)>,
     is_slow: bool,
-    /// The count of successes of each other member, and the time of its last change.
-    successes: BTreeMap<NodeName, (u64, Option<Instant>)>,
+    successes: BTreeMap<NodeName, Successes>,
     probes: Probes,
+}
+
+/// The successes of another member.
+struct Successes {
+    count: u64,
+    watched_since: Instant,
+    grown_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -62,6 +74,7 @@ struct Probes {
     sent: Option<Instant>,
     next: Option<Instant>,
     reached_since: Option<Instant>,
+    answers: u64,
     has_failed: bool,
     has_new_failure: bool,
 }
@@ -77,6 +90,11 @@ impl Health {
 
     pub(super) fn reached_since(&self) -> Option<Instant> {
         self.probes.reached_since
+    }
+
+    /// Returns a number that grows when the destination answers a request or a probe.
+    pub(super) fn successes(&self) -> u64 {
+        self.progress.answers + self.probes.answers
     }
 
     pub(super) fn has_probed(&self) -> bool {
@@ -118,6 +136,7 @@ impl Health {
         let probes = &mut self.probes;
         probes.sent = None;
         probes.next = Some(now + PROBE_INTERVAL);
+        probes.answers += u64::from(is_answered);
         probes.has_failed = !is_answered;
         probes.has_new_failure = !is_answered;
         probes.reached_since = is_answered.then(|| probes.reached_since.unwrap_or(now));
@@ -150,9 +169,11 @@ impl Health {
         let is_suspect = has_failed_long && is_another_delivering;
         // Only a probe that fails after the other member's success counts.
         self.probes.has_failed &= std::mem::replace(&mut self.was_suspect, is_suspect);
+        self.held_since = work.is_held.then(|| self.held_since.unwrap_or(now));
+        let is_blocked = self.is_blocked(context);
         self.probe(
             context,
-            work.wants_probes || is_suspect || self.unable_since.is_some(),
+            work.wants_probes || is_blocked || is_suspect || self.unable_since.is_some(),
         );
         let is_hanging = self
             .probes
@@ -176,7 +197,17 @@ impl Health {
         }
     }
 
+    /// Returns true if all that this member has may wait for one that cannot deliver. That one gives up only if it hears
+    /// of a success.
+    fn is_blocked(&self, context: &Context) -> bool {
+        let has_waited = self
+            .held_since
+            .is_some_and(|since| context.now >= since + ANSWER_PATIENCE);
+        has_waited && self.is_able() && context.backlogs.present().any(|(_, other)| !other.is_able)
+    }
+
     fn recover(&mut self) {
+        self.held_since = None;
         self.overdue_since = None;
         self.failing_since = None;
         self.unable_since = None;
@@ -188,15 +219,23 @@ impl Health {
             self.successes.clear();
             return false;
         }
+        let now = context.now;
+        self.successes
+            .retain(|name, _| context.view.member(name).is_some());
         let mut is_another_delivering = false;
         for (name, standing) in context.backlogs.present() {
-            let known = self.successes.entry(name.clone());
-            let (successes, changed) = known.or_insert((standing.successes, None));
+            let known = self.successes.entry(name.clone()).or_insert(Successes {
+                count: standing.successes,
+                watched_since: now,
+                grown_at: None,
+            });
             // After a restart the count begins anew.
-            if std::mem::replace(successes, standing.successes) < standing.successes {
-                *changed = Some(context.now);
+            let has_grown =
+                std::mem::replace(&mut known.count, standing.successes) < standing.successes;
+            if has_grown && now >= known.watched_since + FIRST_REPORT_MAX {
+                known.grown_at = Some(now);
             }
-            let is_recent = changed.is_some_and(|at| context.now < at + SUCCESS_AGE_MAX);
+            let is_recent = known.grown_at.is_some_and(|at| now < at + SUCCESS_AGE_MAX);
             is_another_delivering |= standing.is_able && is_recent;
         }
         is_another_delivering

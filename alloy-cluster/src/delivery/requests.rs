@@ -131,6 +131,10 @@ impl Requests {
         let Some(request) = self.in_flight.take_if(|_| id == self.last_id) else {
             return;
         };
+        // A destination may refuse only probes, so these do not put off the records.
+        if request.records.is_none() && !is_taken {
+            return dispatcher.handle_probed(now, false);
+        }
         self.progress.is_failing = !is_taken;
         self.retry_wait = match is_taken {
             true => Duration::ZERO,
