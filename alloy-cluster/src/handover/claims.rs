@@ -6,8 +6,8 @@
 //!
 //! The new owner asks all members if no previous owner is known, because this node or the key is new. It also
 //! does so if the previous owner answers that it does not act on the key, because that member may have passed the
-//! key on in a view that this node has not seen, and if the successor has no copy or one from a member that is alive.
-//! Members without the key answer at once, so asking all members takes one round trip.
+//! key on in a view that this node has not seen, and if the successor has no copy, one from its disk, or one from a
+//! member that is alive. Members without the key answer at once, so asking all members takes one round trip.
 
 use std::time::{Duration, Instant};
 
@@ -179,7 +179,8 @@ impl Handover {
             && !self
                 .members
                 .was_interrupted_within(now, self.options.claim_patience)
-            && !self.has_living_writer(key);
+            && !self.has_living_writer(key)
+            && !self.is_from_disk(key);
         if let Some(successor) = before.successor
             && owner != *self.members.me()
             && trusts_copy
@@ -201,6 +202,12 @@ impl Handover {
         self.table
             .copy(key)
             .is_some_and(|copy| self.members.is_other(&copy.writer))
+    }
+
+    /// Returns true if the key's state was saved before a restart. The owner may have gone on since then.
+    fn is_from_disk(&self, key: Key) -> bool {
+        let held = self.table.get(key).and_then(|entry| entry.copy.as_ref());
+        held.is_some_and(|held| held.source == Source::Saved)
     }
 
     fn ask_everybody(&mut self, now: Instant, key: Key) {
@@ -252,13 +259,16 @@ impl Handover {
     /// Continues a claim if no answers are missing.
     fn conclude(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
         let may_run_elsewhere = self.has_living_writer(key) || self.table.copy(key).is_none();
+        let may_be_outdated = self.is_from_disk(key);
         let Some(claim) = self.table.claim_mut(key) else {
             return;
         };
         match claim.asked {
             _ if !claim.waiting.is_empty() => {}
             Asked::OwnerBefore => self.ask_everybody(now, key),
-            Asked::Successor if may_run_elsewhere => self.ask_everybody(now, key),
+            Asked::Successor if may_run_elsewhere || may_be_outdated => {
+                self.ask_everybody(now, key)
+            }
             Asked::Successor | Asked::Everybody => self.start(now, key, knowledge),
         }
     }
@@ -316,9 +326,7 @@ impl Handover {
 
     /// Returns how this node tells a member that it does not act on the key.
     fn idle_answer(&self, to: &NodeName, key: Key) -> AnswerKind {
-        let held = self.table.get(key).and_then(|entry| entry.copy.as_ref());
-        let is_saved = held.is_some_and(|held| held.source == Source::Saved);
-        if is_saved && self.members.view().understands(to, SAVED_VERSION) {
+        if self.is_from_disk(key) && self.members.view().understands(to, SAVED_VERSION) {
             AnswerKind::Saved
         } else {
             AnswerKind::Idle
