@@ -444,13 +444,8 @@ impl Backlogs {
         else {
             return;
         };
-        let name = member.name.as_str();
-        let start = (0..=SUPERSEDED_NAME_BYTES)
-            .rev()
-            .find_map(|end| name.get(..end));
-        let name = start.unwrap_or_default();
         let earlier = Absent {
-            name: format!("{name}#{}", member.revision.incarnation).into(),
+            name: superseded_name(&member.name, member.revision),
             kept_for: member.awaited_for,
             ..member
         };
@@ -513,7 +508,11 @@ impl Backlogs {
             kept_for,
             backlog,
         } = member;
-        let until = now + awaited_for.min(self.wait);
+        let mut until = now + awaited_for.min(self.wait);
+        if self.is_overtaken(now, &name, revision) {
+            until = now;
+            self.report_by(now);
+        }
         match self.others.get_mut(&name) {
             Some(known) if known.revision >= revision => {
                 if let Presence::Absent { awaited_until, .. } = &mut known.presence
@@ -548,6 +547,17 @@ impl Backlogs {
                 self.changes += 1;
             }
         }
+    }
+
+    /// Returns true if this node first hears of the backlog of its own earlier process when it has long been delivering.
+    /// Such a report comes from the disk of a member that was down, and a wait for it would save nothing.
+    fn is_overtaken(&self, now: Instant, name: &NodeName, revision: Revision) -> bool {
+        let has_delivered = self
+            .delivering_since
+            .is_some_and(|since| now >= since + START_PATIENCE);
+        has_delivered
+            && !self.others.contains_key(name)
+            && *name == superseded_name(&self.me, revision)
     }
 
     fn as_absent(&self, now: Instant, name: &NodeName, other: &Other) -> Absent {
@@ -675,4 +685,13 @@ impl Backlogs {
                 },
         )
     }
+}
+
+/// Returns the name under which the backlog of a member's earlier process is kept.
+fn superseded_name(name: &NodeName, revision: Revision) -> NodeName {
+    let name = name.as_str();
+    let start = (0..=SUPERSEDED_NAME_BYTES)
+        .rev()
+        .find_map(|end| name.get(..end));
+    format!("{}#{}", start.unwrap_or_default(), revision.incarnation).into()
 }

@@ -200,15 +200,13 @@ pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
 pub(crate) fn delays(hit: &Hit, run: &Run) -> Vec<Delay> {
     let all = &run.hits;
     let (at, end) = (hit.fault.at, hit.fault.end());
-    let own = Some(hit.keys.clone());
+    let own = Some(keys_with_backlog(hit, run));
     let has_backlog = backlog_since(hit, all).is_some();
     let (keys, until) = match hit.fault.kind {
         // A backlog and its copy are both out of reach, so the others wait for them, for up to a minute.
-        Kind::Split if has_backlog && hit.processes.len() > 1 => {
-            (Some(keys_with_backlog(hit, run)), end + TAKEOVER_MS)
-        }
+        Kind::Split if has_backlog && hit.processes.len() > 1 => (own, end + TAKEOVER_MS),
         // Two members that cannot exchange reports wait for the last ones that they have.
-        Kind::OneWayLink if has_backlog => (Some(keys_with_backlog(hit, run)), end + TAKEOVER_MS),
+        Kind::OneWayLink if has_backlog => (own, end + TAKEOVER_MS),
         Kind::KillAll => (None, end_of_restart(hit, all) + TAKEOVER_MS),
         Kind::Outage => (None, end + TAKEOVER_MS),
         Kind::SlowEndpoint => return delays_of_slow_endpoint(hit, run),

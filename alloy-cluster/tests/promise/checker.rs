@@ -202,7 +202,9 @@ impl Checker {
                 };
                 let limit = deadline(next.due(), key, &delays, rules);
                 let stored = life.stored[0].at;
-                if stored > limit {
+                // Nothing overtakes an end marker. So one that counts as lost with its member arrives when that is back.
+                let is_marker = run.history.marker(key) == Some(*item);
+                if stored > limit && !(is_marker && self.take(Harm::Lost, *item, &life.accepted)) {
                     let late = format!(
                         "Late: key {key} has nothing after {} until {stored}, instead of {limit}",
                         before.due()

@@ -8,11 +8,15 @@ use crate::{Backlog, NodeName};
 
 impl Backlogs {
     /// Sets this node's standing. Its numbers are reported only now and then, and only if another member needs them.
-    pub(crate) fn set_standing(&mut self, now: Instant, standing: Standing) {
+    pub(crate) fn set_standing(&mut self, now: Instant, mut standing: Standing) {
+        let is_wanted = self.present().any(|(_, other)| !other.is_able);
+        // Earlier successes are reported as soon as a member fails. In a later report they would pass for new ones.
+        if !is_wanted && let Some(old) = &self.standing {
+            standing.successes = old.successes;
+        }
         let due = match &self.standing {
             Some(old) if old.differs_only_in_numbers(&standing) => {
-                let is_wanted = self.present().any(|(_, other)| !other.is_able);
-                let has_news = is_wanted && old.successes != standing.successes;
+                let has_news = old.successes != standing.successes;
                 (has_news || old.logs != standing.logs).then(|| now + COUNTS_INTERVAL)
             }
             // The first standing has to reach the members together with the first backlog.
