@@ -100,7 +100,7 @@ impl State {
     }
 
     /// Returns true if continuing from this state repeats fewer lines than from the other: the other is an earlier
-    /// copy of this one, or both descend from one period and more lines were delivered under this one.
+    /// copy of this one, or more lines were delivered under this one.
     /// Batches that the other one repeats with their times do not count.
     pub(crate) fn is_further_than(&self, other: &State) -> bool {
         let (Some(own), Some(others)) = (self.progress(), other.progress()) else {
@@ -117,7 +117,12 @@ impl State {
             .batches
             .iter()
             .any(|(base_ns, _)| *base_ns == own.delivered_ns);
-        has_common_period && own.delivered_ns > others.delivered_ns && !is_repeated
+        // A state without a common period may have begun at the start of the file, and give late times to early lines.
+        let first_periods = self.periods.first().zip(other.periods.first());
+        let has_begun_earlier = first_periods.is_some_and(|(own, others)| own.id < others.id);
+        (has_common_period || has_begun_earlier)
+            && own.delivered_ns > others.delivered_ns
+            && !is_repeated
     }
 
     fn has_period(&self, id: u64) -> bool {

@@ -44,6 +44,8 @@ pub(super) struct SavedStates {
 struct Entry {
     version: Version,
     state: Bytes,
+    /// The last period of the state.
+    period: Option<u64>,
     source: u64,
     needed: Instant,
 }
@@ -67,9 +69,12 @@ impl SavedStates {
         let mut source = decoded
             .as_ref()
             .and_then(|decoded| Some(decoded.lineage.as_ref()?.source));
+        let period = decoded.as_ref().map(State::last_period);
         if let Some(known) = self.entries.get_mut(&key) {
-            // Within a term, each state continues the one before it.
-            let is_next = known.version.term == version.term && known.version < version;
+            // Within a period, each state continues the one before it. Both sides of a split can have the same term.
+            let is_next = known.period == period
+                && known.version.term == version.term
+                && known.version < version;
             if !is_next
                 && let (Some(old), Some(new)) = (State::decode(known.state.clone()), &decoded)
                 && old.is_further_than(new)
@@ -88,6 +93,7 @@ impl SavedStates {
             Entry {
                 version,
                 state,
+                period,
                 source,
                 needed: now,
             },

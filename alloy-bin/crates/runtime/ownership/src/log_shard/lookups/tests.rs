@@ -342,3 +342,21 @@ fn a_message_that_is_cut_is_refused_or_has_fewer_entries() {
         }
     }
 }
+
+#[test]
+fn a_state_that_is_further_outlasts_several_states_of_a_later_term() {
+    let mut world = World::new(0, &[&[(1, "job=a")]]);
+    let common = read(1, "job=a", None, 10, "common");
+    let behind = read(1, "job=a", Some(&common), 20, "behind");
+    world.save(0, 1, 1, &read(1, "job=a", Some(&common), 30, "further"));
+    for sequence in 1..=2 {
+        let record = Record {
+            key: 1,
+            version: Version { term: 2, sequence },
+            state: behind.clone(),
+        };
+        world.nodes[0].saved.put(world.now, record);
+    }
+    world.start(0, 1, Some(&behind));
+    check(world.run(100), &[(1, "further")]);
+}

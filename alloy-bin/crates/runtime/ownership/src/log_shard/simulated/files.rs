@@ -14,11 +14,11 @@ use super::promise::jobs::{Jobs, Parts};
 use super::promise::member::Time;
 use super::promise::schedule::SOURCES_END;
 use super::reader::{Reader, decode_record, encode_record};
-use crate::Turn;
 use crate::intents::fence::{self, Waiting, put, waits_for_contact};
 use crate::intents::{Intents, Lineage, Verdict};
 use crate::log_shard::lookups::{Lookups, Member, Target};
 use crate::log_shard::saved_states::{Record, SavedStates};
+use crate::{Origin, Turn};
 use alloy_formats::telemetry::Origin as Lines;
 
 /// The keys of the files. Their lines are written like the rows of feeds.
@@ -80,6 +80,23 @@ impl Files {
                         .handover
                         .handle_stopped(now, key, self.intents.end(key));
                 }
+            }
+        }
+    }
+
+    /// An agent keeps the records of its files when its copy is adopted, but an outbox gives all away. So a file whose
+    /// next batch is not in the request is read again.
+    fn restart_after_gaps(&mut self, now: Instant, request: &Request) {
+        let mut seen = BTreeSet::new();
+        for lines in request.records.iter().map(decode_record) {
+            let key = lines.key;
+            if self.intents.is_current(&lines)
+                && seen.insert(key)
+                && self.readers[&key].has_gap_before(&lines)
+            {
+                self.readers.remove(&key);
+                self.lookups
+                    .handle_start(now, key, key, self.intents.end(key), Origin::Handed);
             }
         }
     }
@@ -267,6 +284,7 @@ impl Jobs for Files {
     fn poll_request(&mut self, time: Time, parts: &mut Parts) -> Option<Request> {
         let now = time.now();
         if let Some(request) = parts.outbox.poll_request(now) {
+            self.restart_after_gaps(now, &request);
             self.held = Some((request, now));
         }
         let (request, since) = self.held.as_mut()?;
@@ -304,6 +322,9 @@ impl Jobs for Files {
             return;
         };
         for lines in batches {
+            if let Some(reader) = self.readers.get_mut(&lines.key) {
+                reader.handle_delivered(&lines);
+            }
             self.intents.handle_delivered(ENDPOINT, &lines);
             put(
                 &mut parts.handover,
@@ -334,6 +355,7 @@ impl Jobs for Files {
     }
 }
 
+/// Returns the time of day. No two processes read the same nanosecond.
 fn wall_ns(parts: &Parts) -> i64 {
-    parts.wall_ms as i64 * 1_000_000
+    parts.wall_ms as i64 * 1_000_000 + parts.process as i64 * 1000
 }

@@ -24,7 +24,9 @@ pub(super) struct Position {
 pub(super) struct Reader {
     key: Key,
     period: u64,
+    /// The numbers of accepted and of delivered batches.
     sequence: u64,
+    delivered: u64,
     position: Position,
     /// The inherited batches that follow the position.
     repeats: VecDeque<Position>,
@@ -61,6 +63,7 @@ impl Reader {
             key,
             period,
             sequence: 0,
+            delivered: 0,
             position: repeats.pop_front().or(accepted).unwrap_or_default(),
             repeats,
         }
@@ -81,6 +84,16 @@ impl Reader {
             sequence: self.sequence,
             base_ns,
             batch: self.position.encode(),
+        }
+    }
+
+    pub(super) fn has_gap_before(&self, lines: &Lines) -> bool {
+        lines.sequence > self.delivered
+    }
+
+    pub(super) fn handle_delivered(&mut self, lines: &Lines) {
+        if lines.tenure == self.period {
+            self.delivered = self.delivered.max(lines.sequence + 1);
         }
     }
 
