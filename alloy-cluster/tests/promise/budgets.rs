@@ -305,6 +305,12 @@ fn keys_with_backlog(hit: &Hit, run: &Run) -> BTreeSet<Key> {
             keys.insert(item.key);
         }
     }
+    if hit.has_adopted_logs {
+        keys.extend(moved_keys(
+            &run.history,
+            times.start() - SLOT_MS..=at + RELIEF_MS,
+        ));
+    }
     keys
 }
 

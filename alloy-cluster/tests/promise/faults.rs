@@ -118,6 +118,8 @@ impl World {
             fault,
             processes: members().map(|member| member.parts.process).collect(),
             keys: members().flat_map(|member| member.keys()).collect(),
+            has_adopted_logs: members()
+                .any(|member| member.parts.outbox.dispatcher().status().adopted_records > 0),
         };
         self.run.hits.push(hit);
     }

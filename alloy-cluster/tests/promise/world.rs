@@ -40,6 +40,7 @@ pub(crate) struct Hit {
     pub(crate) fault: Fault,
     pub(crate) processes: BTreeSet<Process>,
     pub(crate) keys: BTreeSet<Key>,
+    pub(crate) has_adopted_logs: bool,
 }
 
 pub(crate) struct Machine {
