@@ -1,5 +1,8 @@
 //! [`Entry`]: what a handover knows about one key. Only the table (`table.rs`) changes an entry.
 
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -10,7 +13,10 @@ use super::types::{Origin, Version};
 use super::wire::StateCopy;
 use crate::NodeName;
 
-/// The data about one key.
+/// The most seats in a [`SeatsPool`]: all pairs of 64 members.
+const POOLED_MAX: usize = 4096;
+
+/// The data about one key. Every member has an entry for every key, so what only some keys need is boxed.
 pub(super) struct Entry {
     pub(super) wanted: bool,
     /// The time at which the key came into the set.
@@ -19,10 +25,10 @@ pub(super) struct Entry {
     pub(super) is_in_doubt: bool,
     /// True if a member that may have a state of the key is gone, until the key starts.
     pub(super) may_lack_state: bool,
-    pub(super) seats: Seats,
+    pub(super) seats: SharedSeats,
     pub(super) role: Role,
     pub(super) since: Instant,
-    pub(super) copy: Option<Held>,
+    pub(super) copy: Option<Box<Held>>,
     /// A newer state from another node that also acted on the key. This node takes it over once it has stopped.
     pub(super) incoming: Option<Box<Held>>,
     /// The member that claimed the key before it was the owner in this node's view.
@@ -81,6 +87,46 @@ pub(super) enum Source {
     Replica { heard: Option<Instant> },
 }
 
+/// Seats whose memory is shared by the keys with the same owner and successor.
+#[derive(Clone, Default)]
+pub(super) struct SharedSeats(Option<Arc<Seats>>);
+
+impl Deref for SharedSeats {
+    type Target = Seats;
+
+    fn deref(&self) -> &Seats {
+        self.0.as_deref().unwrap_or(&Seats {
+            owner: None,
+            successor: None,
+        })
+    }
+}
+
+impl PartialEq<Seats> for SharedSeats {
+    fn eq(&self, other: &Seats) -> bool {
+        **self == *other
+    }
+}
+
+/// The seats that keys got lately, by the hashes of their names.
+#[derive(Default)]
+pub(super) struct SeatsPool(BTreeMap<[u64; 2], SharedSeats>);
+
+impl SeatsPool {
+    pub(super) fn share(&mut self, seats: Seats) -> SharedSeats {
+        if self.0.len() >= POOLED_MAX {
+            self.0.clear();
+        }
+        let hash = |name: &Option<NodeName>| name.as_ref().map_or(0, NodeName::hash);
+        let hashes = [hash(&seats.owner), hash(&seats.successor)];
+        let shared = self.0.entry(hashes).or_default();
+        if *shared != seats {
+            *shared = SharedSeats(Some(Arc::new(seats)));
+        }
+        shared.clone()
+    }
+}
+
 impl Held {
     pub(super) fn own(me: &NodeName, version: Version, state: Option<Bytes>) -> Self {
         let writer = me.clone();
@@ -118,7 +164,7 @@ impl Entry {
             wanted_at: now,
             is_in_doubt: false,
             may_lack_state: false,
-            seats: Seats::default(),
+            seats: SharedSeats::default(),
             role: Role::Idle,
             since: now,
             copy: None,
@@ -176,6 +222,6 @@ impl Entry {
     pub(super) fn write(&mut self, me: &NodeName, state: Bytes) {
         let mut version = self.version().unwrap_or_default();
         version.sequence += 1;
-        self.copy = Some(Held::own(me, version, Some(state)));
+        self.copy = Some(Box::new(Held::own(me, version, Some(state))));
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::entry::{Claim, Entry, Held, Role, Source};
+use super::entry::{Claim, Entry, Held, Role, SeatsPool, Source};
 use super::outbox::Outbox;
 use super::placement::{Moved, Placer, Seats};
 use super::replicas::Replicas;
@@ -33,6 +33,7 @@ pub(super) enum Knowledge {
 pub(super) struct Table {
     me: NodeName,
     entries: Entries,
+    seats: SeatsPool,
     claiming: BTreeSet<Key>,
     misplaced: BTreeSet<Key>,
     /// The number of entries whose keys are not in the set.
@@ -51,6 +52,7 @@ impl Table {
         Table {
             me,
             entries: Entries::new(),
+            seats: SeatsPool::default(),
             claiming: BTreeSet::new(),
             misplaced: BTreeSet::new(),
             unknown: 0,
@@ -192,7 +194,11 @@ impl Table {
     /// Stores the owner and the successor, and returns the previous ones. A new keeper gets the state of an acting key.
     pub(super) fn set_seats(&mut self, now: Instant, key: Key, seats: Seats) -> Seats {
         let entry = known(&mut self.entries, key);
-        let before = std::mem::replace(&mut entry.seats, seats);
+        if entry.seats == seats {
+            return seats;
+        }
+        let before = Seats::clone(&entry.seats);
+        entry.seats = self.seats.share(seats);
         if matches!(entry.role, Role::Acting)
             && entry.seats.keeper(&self.me) != before.keeper(&self.me)
         {
@@ -278,11 +284,8 @@ impl Table {
             origin = held.origin(&self.me);
             state = held.copy.state;
         }
-        entry.copy = Some(Held::own(
-            &self.me,
-            Version { term, sequence: 0 },
-            state.clone(),
-        ));
+        let version = Version { term, sequence: 0 };
+        entry.copy = Some(Box::new(Held::own(&self.me, version, state.clone())));
         match &origin {
             Origin::Fresh => self.stats.started_fresh += 1,
             Origin::Replica { .. } => self.stats.started_replica += 1,
@@ -323,7 +326,7 @@ impl Table {
         if let Some(incoming) = entry.incoming.take()
             && entry.is_outranked_by(&incoming, history)
         {
-            entry.copy = Some(*incoming);
+            entry.copy = Some(incoming);
         } else if entry.is_in_doubt
             && let Some(held) = entry.copy.as_mut().filter(|held| held.copy.state.is_some())
         {
@@ -366,7 +369,7 @@ impl Table {
     pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held, history: History) {
         let entry = self.insert(now, key);
         if entry.is_outranked_by(&held, history) {
-            entry.copy = Some(held);
+            entry.copy = Some(Box::new(held));
             self.note_unsaved(key);
         }
         self.schedule_forgetting(now);
