@@ -6,7 +6,7 @@ use std::ops::{Range, RangeInclusive};
 
 use alloy_cluster::Key;
 
-use super::history::{History, KEYS, Ms, Process, ROW_MS, SLOT_MS, TARGETS};
+use super::history::{History, KEYS, Ms, Process, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::schedule::Kind;
 use super::world::{Hit, Run, SLOW_ANSWER_MS};
 
@@ -200,7 +200,7 @@ pub(crate) fn budgets(hit: &Hit, all: &[Hit]) -> Vec<Budget> {
 pub(crate) fn delays(hit: &Hit, run: &Run) -> Vec<Delay> {
     let all = &run.hits;
     let (at, end) = (hit.fault.at, hit.fault.end());
-    let own = Some(keys_with_backlog(hit, run));
+    let own = Some(touched_keys(hit, run));
     let has_backlog = backlog_since(hit, all).is_some();
     let (keys, until) = match hit.fault.kind {
         // A backlog and its copy are both out of reach, so the others wait for them, for up to a minute.
@@ -211,12 +211,6 @@ pub(crate) fn delays(hit: &Hit, run: &Run) -> Vec<Delay> {
         Kind::Outage => (None, end + TAKEOVER_MS),
         Kind::SlowEndpoint => return delays_of_slow_endpoint(hit, run),
         Kind::LostAnswers => return vec![Delay::of_requests(hit, None, BACKOFF_MS)],
-        // The new member sends nothing while it expects a report of the dead one.
-        Kind::LostNode if hit.fault.lasts < DETECTION_MS => {
-            let mut keys = moved_keys(&run.history, at - SLOT_MS..=at + TAKEOVER_MS);
-            keys.extend(&hit.keys);
-            (Some(keys), at + TAKEOVER_MS)
-        }
         Kind::Kill | Kind::PowerFailure | Kind::Damage | Kind::LostDisk | Kind::LostNode => {
             (own, at + TAKEOVER_MS)
         }
@@ -293,15 +287,24 @@ fn backlog_since(hit: &Hit, all: &[Hit]) -> Option<Ms> {
 }
 
 /// Returns the keys that the processes own, and those of which their backlogs have records: as an earlier owner, or in
-/// an adopted log.
-fn keys_with_backlog(hit: &Hit, run: &Run) -> BTreeSet<Key> {
+/// an adopted log. The keys of a member that starts meanwhile count, too, because it waits for the reports of all.
+fn touched_keys(hit: &Hit, run: &Run) -> BTreeSet<Key> {
     let at = hit.fault.at;
-    let times = backlog_since(hit, &run.hits).unwrap_or(at)..=at;
+    // A member without the endpoint can still get keys.
+    let until = if hit.fault.kind == Kind::NoEndpoint {
+        hit.fault.end()
+    } else {
+        at
+    };
+    let times = backlog_since(hit, &run.hits).unwrap_or(at)..=until;
+    let is_of_newcomer =
+        |step: &Step| step.by > hit.newest_process && step.at <= at + DETECTION_MS + DELAY_MS;
     let mut keys = hit.keys.clone();
     for (item, life) in &run.history.items {
         let is_of_backlog = life.accepted.iter().any(|step| times.contains(&step.at));
         let mut steps = life.accepted.iter().chain(&life.stored);
-        if is_of_backlog && steps.any(|step| hit.processes.contains(&step.by)) {
+        let is_own = is_of_backlog && steps.any(|step| hit.processes.contains(&step.by));
+        if is_own || life.accepted.iter().any(is_of_newcomer) {
             keys.insert(item.key);
         }
     }

@@ -118,6 +118,7 @@ impl World {
             fault,
             processes: members().map(|member| member.parts.process).collect(),
             keys: members().flat_map(|member| member.keys()).collect(),
+            newest_process: self.processes,
             has_adopted_logs: members()
                 .any(|member| member.parts.outbox.dispatcher().status().adopted_records > 0),
         };

@@ -41,6 +41,8 @@ pub(crate) struct Hit {
     pub(crate) processes: BTreeSet<Process>,
     pub(crate) keys: BTreeSet<Key>,
     pub(crate) has_adopted_logs: bool,
+    /// The last process that has started before the fault.
+    pub(crate) newest_process: Process,
 }
 
 pub(crate) struct Machine {
@@ -99,7 +101,7 @@ pub(crate) struct World {
     random: StdRng,
     events: BTreeMap<(Ms, u64), Event>,
     sequence: u64,
-    processes: usize,
+    pub(crate) processes: usize,
     options: DeliveryOptions,
     timeout_ms: Ms,
     new_jobs: NewJobs,
