@@ -301,6 +301,17 @@ impl Log {
         std::future::poll_fn(|context| self.poll_watermarks(context, seen)).await
     }
 
+    /// Does the same as [`Wal::poll_watermarks`], but an append does not wake the task. Use it to wait for a write or
+    /// a sync: otherwise each of many appending tasks wakes all those that wait already.
+    pub fn poll_progress(&self, context: &mut Context<'_>, seen: &Watermarks) -> Poll<Watermarks> {
+        let mut state = self.lock();
+        if state.watermarks != *seen || state.check().is_err() {
+            return Poll::Ready(state.watermarks);
+        }
+        state.wakers.register_for_progress(context);
+        Poll::Pending
+    }
+
     #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
@@ -369,10 +380,10 @@ impl Wal for Log {
         state.watermarks.staged = end;
         state.stats.appended_records += batch.len() as u64;
         state.stats.appended_bytes += batch.iter().map(|record| record.len() as u64).sum::<u64>();
-        if state.wakers.is_empty() {
+        if !state.wakers.waits_for_append() {
             return Ok(first..end);
         }
-        let woken = state.wakers.take();
+        let woken = state.wakers.take_after_append();
         drop(state);
         wakers::wake(woken);
         Ok(first..end)

@@ -314,7 +314,7 @@ mod tests {
             let woken = reader.wait_changed(Duration::MAX);
             (woken, reader.next_batch())
         });
-        while log.lock().wakers.is_empty() {
+        while !log.lock().wakers.waits_for_append() {
             thread::yield_now();
         }
         log.append(&[b"staged, and kept"], 0).expect("room");
