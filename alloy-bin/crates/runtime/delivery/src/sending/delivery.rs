@@ -216,7 +216,12 @@ impl Delivery {
     }
 
     fn all_done(&self, batch: &[Pending]) {
-        batch.iter().for_each(|pending| self.done(pending));
+        if self.files.is_some() {
+            return batch.iter().for_each(|pending| self.done(pending));
+        }
+        let positions = batch.iter().filter_map(|pending| pending.position);
+        self.endpoint_log
+            .acknowledge_ranges(positions.map(|position| position..position + 1));
     }
 
     /// Acknowledges the record, or a part of it: there is nothing more to do for it.

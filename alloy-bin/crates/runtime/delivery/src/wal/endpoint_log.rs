@@ -84,6 +84,8 @@ pub(crate) struct EndpointLog {
     note: AsyncMutex<Option<tokio::task::JoinHandle<()>>>,
     flusher: Flusher,
     flusher_thread: Mutex<Option<JoinHandle<()>>>,
+    /// The same thread, to wake it.
+    writer: std::thread::Thread,
     /// Locked while another thread writes in place of that one.
     late_write: Arc<AsyncMutex<()>>,
     /// Cancelled when the thread has ended: records that are only staged will then never be
@@ -219,6 +221,7 @@ impl EndpointLog {
             is_optional: AtomicBool::new(false),
             dropped_before,
             flusher,
+            writer: handle.thread().clone(),
             flusher_thread: Mutex::new(Some(handle)),
             late_write: Arc::default(),
             ended,
@@ -303,7 +306,7 @@ impl EndpointLog {
     async fn reached(&self, position: Position, watermark: fn(&Watermarks) -> Position) -> bool {
         let mut seen = self.wal.watermarks();
         while watermark(&seen) < position {
-            let now = poll_fn(|context| self.wal.poll_watermarks(context, &seen)).await;
+            let now = poll_fn(|context| self.wal.poll_progress(context, &seen)).await;
             if now == seen {
                 return false;
             }
@@ -376,8 +379,15 @@ impl EndpointLog {
     }
 
     pub(crate) fn acknowledge_all(&self, positions: Range<Position>) {
-        if let Err(error) = self.wal.acknowledge(self.consumer, positions.clone()) {
-            tracing::error!(endpoint = self.flusher.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
+        self.acknowledge_ranges(std::iter::once(positions));
+    }
+
+    /// Acknowledges the ranges, and then frees their bases and wakes the waiting tasks once.
+    pub(crate) fn acknowledge_ranges(&self, ranges: impl Iterator<Item = Range<Position>>) {
+        for positions in ranges {
+            if let Err(error) = self.wal.acknowledge(self.consumer, positions.clone()) {
+                tracing::error!(endpoint = self.flusher.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
+            }
         }
         // The bases must not keep the only segment of a full disk.
         if self.wal.lacks_space() {

@@ -115,7 +115,7 @@ impl Flusher {
         self.round.lock().expect("no code panics while holding it")
     }
 
-    /// The main loop of the thread.
+    /// The main loop of the thread. A task that stages records has to unpark it.
     pub(crate) fn run(&self, log: &Log) {
         let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
         let mut context = Context::from_waker(&waker);
@@ -157,7 +157,7 @@ impl Flusher {
                 (false, true) => self.sync_interval.saturating_sub(synced.elapsed()),
                 (false, false) => TIDY_INTERVAL.saturating_sub(tidied.elapsed()),
             };
-            if failed || log.poll_watermarks(&mut context, &seen) == Poll::Pending {
+            if failed || log.poll_progress(&mut context, &seen) == Poll::Pending {
                 std::thread::park_timeout(wait);
             }
         }

@@ -10,7 +10,7 @@ use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
 use crate::metrics::add;
-use crate::wal::account::{LOG_FULL, LOG_FULL_LOST, WalAccount};
+use crate::wal::account::{LOG_FULL, LOG_FULL_LOST};
 use crate::wal::flusher::Round;
 use crate::{Error, Piece, WhenFull};
 use alloy_component::Attempt;
@@ -20,6 +20,8 @@ use alloy_component::Attempt;
 const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
 /// The time for which staged records wait for a sync that is running.
 const WRITE_PATIENCE: Duration = Duration::from_millis(50);
+/// The size from which a batch is written without waiting for those of other tasks. It has some 1,500 samples.
+const LARGE_BYTES: usize = 32 << 10;
 /// The part of a log's limit that is its reserve, which has at least one segment. Of 4 GiB these are 64 MiB.
 const RESERVE_PART: u64 = 64;
 /// The error text of a log that has failed.
@@ -36,9 +38,15 @@ impl EndpointLog {
         while !rest.is_empty() {
             let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
             let accepted = async {
-                let (end, round) = self.append(group)?;
+                let stamp_ms = self.stamp_ms();
+                let (end, round) =
+                    self.append_quietly(|round| self.stage(group, round, stamp_ms))?;
+                if group.iter().map(|piece| piece.body.len()).sum::<usize>() >= LARGE_BYTES {
+                    self.writer.unpark();
+                }
                 let mut staged = Staged {
-                    account: &self.account,
+                    log: self,
+                    end,
                     items: items(group),
                 };
                 self.written(end, &round)
@@ -196,6 +204,14 @@ impl EndpointLog {
         &self,
         stage: impl FnOnce(&Arc<Round>) -> alloy_wal::Result<Range<Position>>,
     ) -> Result<(Position, Arc<Round>), Error> {
+        self.append_quietly(stage).inspect(|_| self.writer.unpark())
+    }
+
+    /// Stages records without waking the log's thread. [`written`](EndpointLog::written) wakes it.
+    fn append_quietly(
+        &self,
+        stage: impl FnOnce(&Arc<Round>) -> alloy_wal::Result<Range<Position>>,
+    ) -> Result<(Position, Arc<Round>), Error> {
         if self.ended.is_cancelled() {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
@@ -224,7 +240,7 @@ impl EndpointLog {
                 true => Ok(()),
                 false => Err(Error::Failed(FAILED.to_owned())),
             },
-            never = self.write_if_late() => match never {},
+            never = self.urge_write(end) => match never {},
             () = self.ended.cancelled() => match self.wal.watermarks().written {
                 written if written >= end => Ok(()),
                 _ => Err(Error::Failed(CLOSED.to_owned())),
@@ -236,8 +252,18 @@ impl EndpointLog {
             .map_or(written, |reason| Err(Error::Full(reason)))
     }
 
-    /// Writes the staged records on another thread while the log's own one waits for a sync.
-    async fn write_if_late(&self) -> Infallible {
+    /// Wakes the log's thread, unless the records before `end` are in the file.
+    fn wake_writer(&self, end: Position) {
+        if self.written_end() < end {
+            self.writer.unpark();
+        }
+    }
+
+    /// Has the staged records written: by the log's thread, or by another one while that waits for a sync.
+    async fn urge_write(&self, end: Position) -> Infallible {
+        // The other tasks that are ready stage their records first, so that one write serves all.
+        tokio::task::yield_now().await;
+        self.wake_writer(end);
         loop {
             tokio::time::sleep(WRITE_PATIENCE).await;
             let Ok(turn) = self.late_write.clone().try_lock_owned() else {
@@ -254,13 +280,15 @@ impl EndpointLog {
 
 /// Enters items in the account when it is dropped: staged records are written even if their sender stops waiting.
 struct Staged<'a> {
-    account: &'a WalAccount,
+    log: &'a EndpointLog,
+    end: Position,
     items: u64,
 }
 
 impl Drop for Staged<'_> {
     fn drop(&mut self) {
-        self.account.store(self.items);
+        self.log.account.store(self.items);
+        self.log.wake_writer(self.end);
     }
 }
 
