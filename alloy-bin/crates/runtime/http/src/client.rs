@@ -92,7 +92,7 @@ impl HttpClient {
             .or_insert_with(|| USER_AGENT.clone());
         let first = parts.uri.clone();
         for redirects in 0..=REDIRECTS_MAX {
-            let is_trusted = is_same_origin(&first, &parts.uri);
+            let is_trusted = redirects == 0 || is_same_origin(&first, &parts.uri);
             let credentials = if is_trusted {
                 client.authorizer.value().await?
             } else {

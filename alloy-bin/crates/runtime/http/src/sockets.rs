@@ -17,7 +17,7 @@ use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::Connection;
+use hyper::client::conn::http1::{Connection, SendRequest};
 use hyper::rt::{Read, ReadBuf};
 
 use super::lenient::http1_client;
@@ -83,7 +83,7 @@ impl Sockets {
     pub(super) async fn send<E: Into<BoxError>>(
         &self,
         uri: Uri,
-        make: impl Fn() -> Request<Full<Bytes>>,
+        mut make: impl FnMut() -> Request<Full<Bytes>>,
         connect: impl AsyncFnOnce(Uri) -> Result<Stream, E>,
     ) -> anyhow::Result<Response<Incoming>> {
         let server = uri.authority().context("the URL has no host")?;
@@ -123,31 +123,28 @@ impl Sockets {
             .await
         };
         let response = response.context("the connection was closed before the answer")??;
-        let (sockets, server) = (self.clone(), server.clone());
-        alloy_system::spawn(async move {
-            let is_free = poll_fn(|turn| match connection.poll_without_shutdown(turn) {
-                Poll::Ready(_) => Poll::Ready(false),
-                Poll::Pending => sender.poll_ready(turn).map(|ready| ready.is_ok()),
-            });
-            if is_free.await {
-                sockets.keep(server, connection);
+        // A short response has come with its head, and needs no task that reads the rest.
+        let mut turn = Turn::from_waker(Waker::noop());
+        match poll_free(&mut connection, &mut sender, &mut turn) {
+            Poll::Ready(true) => self.keep(server.clone(), connection),
+            Poll::Ready(false) => {}
+            Poll::Pending => {
+                let (sockets, server) = (self.clone(), server.clone());
+                alloy_system::spawn(async move {
+                    if poll_fn(|turn| poll_free(&mut connection, &mut sender, turn)).await {
+                        sockets.keep(server, connection);
+                    }
+                });
             }
-        });
+        }
         Ok(response)
     }
 
     /// Removes and returns a socket that the server has not closed.
     fn take(&self, server: &Authority) -> Option<Stream> {
         loop {
-            let mut socket = {
-                let mut waiting = self.lock();
-                let sockets = waiting.sockets.get_mut(server)?;
-                let socket = sockets.pop();
-                if sockets.is_empty() {
-                    waiting.sockets.remove(server);
-                }
-                socket?
-            };
+            // An empty list stays for the socket's return, or until unused sockets are closed.
+            let mut socket = self.lock().sockets.get_mut(server)?.pop()?;
             if is_quiet(&mut socket.stream) {
                 return Some(socket.stream);
             }
@@ -178,6 +175,18 @@ impl Sockets {
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reads the rest of a response. The result is true if the connection can take another request.
+fn poll_free(
+    connection: &mut Connection<Stream, Full<Bytes>>,
+    sender: &mut SendRequest<Full<Bytes>>,
+    turn: &mut Turn<'_>,
+) -> Poll<bool> {
+    match connection.poll_without_shutdown(turn) {
+        Poll::Ready(_) => Poll::Ready(false),
+        Poll::Pending => sender.poll_ready(turn).map(|ready| ready.is_ok()),
     }
 }
 

@@ -86,15 +86,17 @@ impl Transport {
         repeat: Repeat,
         make: impl Fn() -> Request<Full<Bytes>>,
     ) -> anyhow::Result<Response<Incoming>> {
-        let uri = make().uri().clone();
+        let first = make();
+        let uri = first.uri().clone();
+        let mut first = Some(first);
         let proxy = self.proxy.as_ref().and_then(|proxy| proxy.intercept(&uri));
         let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
         let is_plain = !is_secure
             && proxy
                 .as_ref()
                 .is_none_or(|proxy| proxy.uri().scheme() != Some(&Scheme::HTTPS));
-        let make = || {
-            let mut request = make();
+        let mut make = || {
+            let mut request = first.take().unwrap_or_else(&make);
             if let Some(auth) = proxy
                 .as_ref()
                 .filter(|_| !is_secure)
