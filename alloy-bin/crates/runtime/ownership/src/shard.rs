@@ -403,8 +403,16 @@ impl std::fmt::Debug for Keeper {
 impl Keeper {
     /// Updates the state of a key that runs here, for its successor.
     pub fn update_state(&self, key: u64, state: Bytes) {
-        self.core
-            .change(|handover, now| handover.update_state(now, key, state));
+        let mut inner = self.core.lock();
+        let deadline = inner.handover.poll_deadline();
+        inner.handover.update_state(Instant::now(), key, state);
+        // States are sent in batches, so only the first update of a batch has to wake the driver.
+        let has_new_deadline = inner.handover.poll_deadline() != deadline;
+        drop(inner);
+        if has_new_deadline {
+            self.core.work.notify_one();
+        }
+        self.core.changed.notify_waiters();
     }
 
     /// Returns the version of the key's newest state, to be saved with it for [`Shard::restore`].
