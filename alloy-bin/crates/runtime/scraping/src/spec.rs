@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::Uri;
 
 use super::target_labels::TargetLabels;
@@ -103,11 +104,11 @@ impl Spec {
             "{scheme}://{address}{slash}{}{mark}{query}",
             escape_url_part(path)
         );
+        let shown: Arc<str> = hide_passwords(&name).into();
         let url = check_scheme(scheme)
             .and_then(|()| check_address(address, credentials))
             .and_then(|()| {
-                name.parse()
-                    .map_err(|reason| format!("invalid URL {name:?}: {reason}"))
+                parse_url(&name, &shown).map_err(|reason| format!("invalid URL {name:?}: {reason}"))
             });
         let own_labels = target
             .public_labels()
@@ -127,11 +128,19 @@ impl Spec {
         };
         Ok(Spec {
             key: target.key_without(&excluded),
-            name: hide_passwords(&name).into(),
+            name: shown,
             url: url.map_err(|reason: String| UrlError(reason.into())),
             labels: TargetLabels::new(own_labels.chain(added)).with_lane_of(counts),
         })
     }
+}
+
+/// Parses a URL. Unless it has a password, it shares the memory of the text that is shown.
+fn parse_url(url: &str, shown: &Arc<str>) -> Result<Uri, http::uri::InvalidUri> {
+    if url != &**shown {
+        return url.parse();
+    }
+    Uri::from_maybe_shared(Bytes::from_owner(Arc::<[u8]>::from(shown.clone())))
 }
 
 /// The query string, in the order that Prometheus uses.

@@ -57,6 +57,14 @@ impl Member {
         })
     }
 
+    fn all(route: &Route) -> Vec<Self> {
+        let member = |(name, incarnation): (&str, u64)| Member {
+            name: name.into(),
+            incarnation,
+        };
+        route.others().map(member).collect()
+    }
+
     fn is_in(&self, route: &Route) -> bool {
         route
             .others()

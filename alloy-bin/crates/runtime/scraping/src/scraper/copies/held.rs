@@ -1,7 +1,7 @@
 //! Keeps the series of targets that other members scrape, and finds the targets that have ended with their owner.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -28,6 +28,14 @@ pub(super) struct Held {
 struct State {
     copies: HashMap<u64, HeldCopy>,
     series: SharedValues<HeldSeries>,
+    /// Set if the last check found the target and the owner of every copy, and no copy has come since.
+    settled: Option<Settled>,
+}
+
+/// The plan and the members with which no copy has to be checked again.
+struct Settled {
+    plan: Weak<Plan>,
+    owners: Vec<Member>,
 }
 
 struct HeldCopy {
@@ -69,9 +77,21 @@ impl Held {
     }
 
     /// Removes the copies that are no longer needed, and returns those whose target and owner are both gone.
-    pub(super) fn take_orphans(&self, plan: &Plan, keeper: &Keeper, now: Instant) -> Vec<Orphan> {
+    pub(super) fn take_orphans(
+        &self,
+        plan: &Arc<Plan>,
+        keeper: &Keeper,
+        now: Instant,
+    ) -> Vec<Orphan> {
         let (route, mut orphans) = (self.relay.route(), Vec::new());
-        self.state().copies.retain(|key, copy| {
+        let mut state = self.state();
+        if let Some(settled) = &state.settled
+            && settled.plan.as_ptr() == Arc::as_ptr(plan)
+            && settled.owners.iter().all(|owner| owner.is_in(&route))
+        {
+            return orphans;
+        }
+        state.copies.retain(|key, copy| {
             let listed = plan.targets.get(key);
             if listed.is_some() {
                 copy.target = listed.cloned();
@@ -93,6 +113,14 @@ impl Held {
             }
             copy.doubted_since
                 .is_none_or(|since| now < since + DOUBT_MAX)
+        });
+        let has_doubts = state
+            .copies
+            .values()
+            .any(|copy| copy.doubted_since.is_some());
+        state.settled = (!has_doubts).then(|| Settled {
+            plan: Arc::downgrade(plan),
+            owners: Member::all(&route),
         });
         orphans
     }
@@ -146,6 +174,7 @@ impl Recipient for Held {
             message::decode(content).ok_or("the copies of series have an unknown format")?;
         let owner = Member::find(&self.relay.route(), &sender).ok_or("the sender is no member")?;
         let mut state = self.state();
+        state.settled = None;
         for entry in entries {
             let series = (!entry.series.is_empty()).then(|| state.share(&entry.series));
             for key in entry.keys {
