@@ -1,6 +1,7 @@
 //! `otelcol.processor.batch`: combines many small messages into a few large ones. The senders get
 //! their answer only when the consumers have accepted the large message, so a crash cannot lose
-//! acknowledged data. Therefore a message waits for others only a moment.
+//! acknowledged data. No message waits for others, because many clients send one request at a time:
+//! a batch has the messages that arrived while the last one was being passed on.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,7 +9,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
@@ -27,8 +27,7 @@ pub struct Arguments {
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Sizes {
-    /// The time for which a message waits for others.
-    wait: Duration,
+    /// The number of items from which no further message is added.
     send: u32,
     /// Largest number of items in a message. Zero means that there is no limit.
     max: u32,
@@ -41,8 +40,7 @@ impl Decode for Arguments {
         alloy_config::ignore_with_warning(body, &[("metadata_cardinality_limit", headers)]);
         alloy_config::refused(body, &[("metadata_keys", headers)]);
         let timeout: Duration = body.optional("timeout", Duration::from_millis(200));
-        let sizes = Sizes {
-            wait: timeout.min(WAIT_MAX),
+        let mut sizes = Sizes {
             send: body.optional("send_batch_size", 2000),
             max: body.optional("send_batch_max_size", 3000),
         };
@@ -52,6 +50,10 @@ impl Decode for Arguments {
                 "must be zero or at least send_batch_size",
             );
         }
+        if timeout.is_zero() {
+            // As in the Collector, messages are not combined then.
+            sizes.send = 0;
+        }
         Arguments {
             sizes,
             output: body.required_block("output"),
@@ -59,11 +61,7 @@ impl Decode for Arguments {
     }
 }
 
-/// The longest time for which a message and its sender wait for other messages. Many clients send one
-/// request at a time: with a wait of 2 s, as in common configurations, an SDK could send only 256 spans a
-/// second, and would drop the rest.
-const WAIT_MAX: Duration = Duration::from_millis(10);
-/// Largest number of messages that wait while a large message is being filled. Each of them is part
+/// Largest number of messages that wait while a large message is being passed on. Each of them is part
 /// of its receiver's memory limit.
 const WAITING_MAX: usize = 1024;
 /// Size in bytes at which a message is sent, whatever its number of items.
@@ -229,27 +227,18 @@ async fn fill(
             }
         };
         let Some(first) = first else { return };
-        let deadline = Instant::now() + sizes.wait;
         let (mut items, mut bytes) = (first.batch.items, first.batch.body.len());
         let mut all = vec![first];
         let is_full = loop {
-            // Without a wait, messages are not combined.
-            if (sizes.wait.is_zero() || items >= sizes.send) || bytes >= BYTES_MAX {
+            if items >= sizes.send || bytes >= BYTES_MAX {
                 break true;
             }
-            tokio::select! {
-                biased;
-                next = inbox.recv() => match next {
-                    Some(next) => {
-                        items = items.saturating_add(next.batch.items);
-                        bytes += next.batch.body.len();
-                        all.push(next);
-                    }
-                    None => break false,
-                },
-                () = tokio::time::sleep_until(deadline) => break false,
-                () = stop.cancelled(), if !inbox.is_closed() => inbox.close(),
-            }
+            let Ok(next) = inbox.try_recv() else {
+                break false;
+            };
+            items = items.saturating_add(next.batch.items);
+            bytes += next.batch.body.len();
+            all.push(next);
         };
         let sent = if is_full {
             &shared.sent_full

@@ -1,6 +1,7 @@
 //! Tests with senders that wait for an answer, and of the answers that they receive.
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::*;
 use alloy_formats::telemetry::{Dropped, Histogram, Signal};
@@ -51,21 +52,13 @@ fn shared(script: &Arc<Script>) -> (Arc<Shared>, mpsc::Receiver<Waiting>) {
     )
 }
 
-const SIZES: Sizes = Sizes {
-    wait: Duration::from_secs(3600),
-    send: 10,
-    max: 6,
-};
+const SIZES: Sizes = Sizes { send: 10, max: 6 };
 
 #[tokio::test(start_paused = true)]
 async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then() {
     let script = Arc::new(Script::default());
     let (shared, inbox) = shared(&script);
     let stop = CancellationToken::new();
-    let filling = tokio::spawn({
-        let (shared, stop) = (shared.clone(), stop.clone());
-        async move { fill(SIZES, &shared, inbox, stop).await }
-    });
     let sender = |lines| {
         let (shared, batch) = (shared.clone(), logs(lines));
         tokio::spawn(async move {
@@ -75,13 +68,16 @@ async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then()
                 .map(|()| batch.dropped.so_far())
         })
     };
-    let (one, two) = (sender(4), sender(4));
+    let (one, two, three) = (sender(4), sender(4), sender(5));
     tokio::task::yield_now().await;
     assert!(
         !one.is_finished() && !two.is_finished(),
-        "eight are not enough"
+        "no consumer has taken their messages"
     );
-    let three = sender(5);
+    let filling = tokio::spawn({
+        let (shared, stop) = (shared.clone(), stop.clone());
+        async move { fill(SIZES, &shared, inbox, stop).await }
+    });
     let told: Vec<_> = [one.await, two.await, three.await]
         .into_iter()
         .map(|told| told.unwrap().unwrap())
@@ -108,10 +104,9 @@ async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then()
     assert_eq!((told[0].0, told[0].1.as_str()), (3, "odd"));
 
     // Messages that wait when the processor stops are sent. Later messages are refused.
-    let last = sender(1);
-    tokio::task::yield_now().await;
-    stop.cancel();
-    assert!(last.await.unwrap().is_ok());
+    let last = logs(1);
+    let (answer, ()) = tokio::join!(biased; shared.consume(&last), async { stop.cancel() });
+    assert!(answer.is_ok());
     filling.await.unwrap();
     assert!(matches!(
         shared.consume(&logs(1)).await,
@@ -120,16 +115,12 @@ async fn small_messages_are_sent_as_large_ones_and_their_senders_are_told_then()
 }
 
 #[tokio::test(start_paused = true)]
-async fn senders_hear_that_nobody_took_it_and_time_is_enough() {
+async fn senders_hear_that_nobody_took_it_and_wait_for_no_other_sender() {
     let script = Arc::new(Script::default());
     let (shared, inbox) = shared(&script);
-    let sizes = Sizes {
-        wait: Duration::from_millis(200),
-        ..SIZES
-    };
     let filling = {
         let shared = shared.clone();
-        tokio::spawn(async move { fill(sizes, &shared, inbox, CancellationToken::new()).await })
+        tokio::spawn(async move { fill(SIZES, &shared, inbox, CancellationToken::new()).await })
     };
     *script.refuses.lock().unwrap() = true;
     assert!(matches!(
@@ -139,7 +130,7 @@ async fn senders_hear_that_nobody_took_it_and_time_is_enough() {
     *script.refuses.lock().unwrap() = false;
     let start = Instant::now();
     assert!(shared.consume(&logs(1)).await.is_ok());
-    assert_eq!(start.elapsed().as_millis() / 10, 20);
+    assert_eq!(start.elapsed(), Duration::ZERO);
     // An empty message is accepted like any other.
     let empty = OtlpBatch {
         dropped: Arc::new(Dropped::default()),
