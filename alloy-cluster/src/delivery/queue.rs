@@ -71,8 +71,14 @@ impl Queue {
         lost
     }
 
-    /// Returns the records of the next request.
-    pub(super) fn request(&self) -> Vec<Outgoing> {
+    /// Returns the records for the next request, or none if they have no room beside those of other logs.
+    pub(super) fn request_after(&self, others: &[Outgoing]) -> Vec<Outgoing> {
+        let other_bytes: usize = others.iter().map(|record| record.bytes.len()).sum();
+        let has_room = others.len() + self.records.len() <= REQUEST_RECORDS_MAX
+            && other_bytes + self.bytes <= REQUEST_BYTES_MAX;
+        if !others.is_empty() && !has_room {
+            return Vec::new();
+        }
         let records = self.records.iter();
         records.map(|(_, record)| record.clone()).collect()
     }

@@ -30,7 +30,7 @@ pub struct Request {
 #[derive(Default)]
 pub(super) struct Requests {
     queues: BTreeMap<LogName, Queue>,
-    /// The log of the last request. The next one in the order of names has the next turn.
+    /// The first log of the last request. The next one in the order of names has the next turn.
     last_log: Option<LogName>,
     last_id: u64,
     in_flight: Option<InFlight>,
@@ -42,9 +42,10 @@ pub(super) struct Requests {
 }
 
 struct InFlight {
-    /// The log and the number of its records, or `None` for a probe.
-    records: Option<(LogName, usize)>,
-    is_pausing: bool,
+    /// The number of records from each log. A probe has none.
+    counts: BTreeMap<LogName, usize>,
+    /// The logs that pause after the answer.
+    pausing: Vec<LogName>,
     give_up_at: Option<Instant>,
 }
 
@@ -69,9 +70,11 @@ impl Requests {
         dispatcher: &mut Dispatcher,
     ) {
         match &mut self.in_flight {
-            Some(request) if request.records.is_some_and(|(name, _)| name == log) => {
-                request.is_pausing = true;
-                request.give_up_at = is_urgent.then(|| now + URGENT_PATIENCE);
+            Some(request) if request.counts.contains_key(&log) => {
+                request.pausing.push(log);
+                if is_urgent {
+                    request.give_up_at.get_or_insert(now + URGENT_PATIENCE);
+                }
             }
             _ => {
                 self.queues.remove(&log);
@@ -101,23 +104,30 @@ impl Requests {
             return None;
         }
         if std::mem::take(&mut self.wants_probe) {
-            return Some(self.begin(None, Vec::new()));
+            return Some(self.begin(BTreeMap::new(), Vec::new()));
         }
         if self.retry_at.is_some_and(|at| now < at) {
             return None;
         }
         let mut names: Vec<LogName> = self.queues.keys().copied().collect();
         names.sort_by_key(|name| Some(*name) <= self.last_log);
+        // Small logs share a request, so that a slow destination does not take them one by one.
+        let mut counts = BTreeMap::new();
+        let mut records = Vec::new();
         for name in names {
             let queue = self.queues.get_mut(&name)?;
             self.lost_records += queue.fill(name, logs.find(name.into())?, dispatcher);
-            let records = queue.request();
-            if !records.is_empty() {
-                self.last_log = Some(name);
-                return Some(self.begin(Some((name, records.len())), records));
+            let more = queue.request_after(&records);
+            if more.is_empty() {
+                continue;
             }
+            if records.is_empty() {
+                self.last_log = Some(name);
+            }
+            counts.insert(name, more.len());
+            records.extend(more);
         }
-        None
+        (!records.is_empty()).then(|| self.begin(counts, records))
     }
 
     pub(super) fn handle_answer(
@@ -132,7 +142,7 @@ impl Requests {
             return;
         };
         // A destination may refuse only probes, so these do not put off the records.
-        if request.records.is_none() && !is_taken {
+        if request.counts.is_empty() && !is_taken {
             return dispatcher.handle_probed(now, false);
         }
         self.progress.is_failing = !is_taken;
@@ -141,25 +151,28 @@ impl Requests {
             false => (self.retry_wait * 2).clamp(RETRY_WAIT_MIN, RETRY_WAIT_MAX),
         };
         self.retry_at = Some(now + self.retry_wait);
-        let Some((name, count)) = request.records else {
-            return dispatcher.handle_probed(now, is_taken);
-        };
-        if is_taken
-            && let (Some(queue), Some(log)) = (self.queues.get_mut(&name), logs.find(name.into()))
-        {
-            queue.handle_taken(log, count);
-            self.progress.answers += 1;
+        if request.counts.is_empty() {
+            return dispatcher.handle_probed(now, true);
         }
-        if request.is_pausing {
+        for (name, count) in request.counts {
+            if is_taken
+                && let (Some(queue), Some(log)) =
+                    (self.queues.get_mut(&name), logs.find(name.into()))
+            {
+                queue.handle_taken(log, count);
+                self.progress.answers += 1;
+            }
+        }
+        for name in request.pausing {
             self.pause(now, name, false, dispatcher);
         }
     }
 
-    fn begin(&mut self, of_log: Option<(LogName, usize)>, records: Vec<Outgoing>) -> Request {
+    fn begin(&mut self, counts: BTreeMap<LogName, usize>, records: Vec<Outgoing>) -> Request {
         self.last_id += 1;
         self.in_flight = Some(InFlight {
-            records: of_log,
-            is_pausing: false,
+            counts,
+            pausing: Vec::new(),
             give_up_at: None,
         });
         Request {
