@@ -77,6 +77,7 @@ pub struct Backlogs {
     recovery: Option<Recovery>,
     cut_off: CutOff,
     delivering_since: Option<Instant>,
+    first_delivered_at: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
 }
 
@@ -157,6 +158,7 @@ impl Backlogs {
             recovery: None,
             cut_off: CutOff::default(),
             delivering_since: None,
+            first_delivered_at: None,
             outgoing: VecDeque::new(),
         }
     }
@@ -220,6 +222,7 @@ impl Backlogs {
     /// Sets whether the destination has taken this node's last request.
     pub fn set_delivering(&mut self, now: Instant, is_delivering: bool) {
         self.delivering_since = is_delivering.then(|| self.delivering_since.unwrap_or(now));
+        self.first_delivered_at = self.first_delivered_at.or(self.delivering_since);
     }
 
     /// Sends this node's backlog without delay to the members that lack it.
@@ -514,6 +517,14 @@ impl Backlogs {
             self.report_by(now);
         }
         match self.others.get_mut(&name) {
+            // The sender waits for a backlog of which this node has the later report.
+            Some(Other {
+                revision: known,
+                presence: Presence::Absent { .. },
+                ..
+            }) if *known > revision && until > now && !backlog.is_empty() => {
+                self.report_by(self.peers.next_report);
+            }
             Some(known) if known.revision >= revision => {
                 if let Presence::Absent { awaited_until, .. } = &mut known.presence
                     && known.revision == revision
@@ -549,12 +560,12 @@ impl Backlogs {
         }
     }
 
-    /// Returns true if this node first hears of the backlog of its own earlier process when it has long been delivering.
+    /// Returns true if this node first hears of the backlog of its own earlier process long after its first delivery.
     /// Such a report comes from the disk of a member that was down, and a wait for it would save nothing.
     fn is_overtaken(&self, now: Instant, name: &NodeName, revision: Revision) -> bool {
         let has_delivered = self
-            .delivering_since
-            .is_some_and(|since| now >= since + START_PATIENCE);
+            .first_delivered_at
+            .is_some_and(|at| now >= at + START_PATIENCE);
         has_delivered
             && !self.others.contains_key(name)
             && *name == superseded_name(&self.me, revision)
