@@ -207,6 +207,15 @@ pub(crate) fn delays(hit: &Hit, run: &Run) -> Vec<Delay> {
         Kind::Split if has_backlog && hit.processes.len() > 1 => (own, end + TAKEOVER_MS),
         // Two members that cannot exchange reports wait for the last ones that they have.
         Kind::OneWayLink if has_backlog => (own, end + TAKEOVER_MS),
+        // With a few lost packets besides, one of the two can be taken for dead.
+        Kind::OneWayLink => {
+            return vec![Delay {
+                keys: own,
+                times: at..=end + DETECTION_MS,
+                longest: TAKEOVER_MS,
+                is_of_requests: false,
+            }];
+        }
         Kind::KillAll => (None, end_of_restart(hit, all) + TAKEOVER_MS),
         Kind::Outage => (None, end + TAKEOVER_MS),
         Kind::SlowEndpoint => return delays_of_slow_endpoint(hit, run),
