@@ -14,6 +14,7 @@ use crate::Rejection;
 use crate::sending::backoff::Tries;
 use crate::sending::delivery::{Closing, Delivery, Failure, Refused, Sent};
 use crate::sending::lane::{Lane, Pending};
+use alloy_formats::telemetry::is_shared_lane;
 
 /// The most requests of one search at the same time.
 const REQUESTS_MAX: usize = 8;
@@ -232,7 +233,10 @@ impl<'a> Search<'a> {
 
     async fn handle_refused(&mut self, part: Part, refused: &Refused) -> Result<(), Closing> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
-        if !refused.is_worth_splitting() || part.is_known() && !is_too_large {
+        if part.is_known() && self.may_have_other_slots(&part, refused) {
+            let halves = self.halves_by(&part.ids, |item| item.time_ms as u64);
+            self.halve(part, halves);
+        } else if !refused.is_worth_splitting() || part.is_known() && !is_too_large {
             self.give_up(&part.ids, refused).await;
         } else if part.ids.len() == 1 {
             self.give_up_culprit(part.ids[0], refused).await;
@@ -246,6 +250,15 @@ impl<'a> Search<'a> {
             self.halve(part, halves);
         }
         Ok(())
+    }
+
+    /// Returns true if the part may be refused for one slot that another member has scraped, too, and has other slots.
+    fn may_have_other_slots(&self, part: &Part, refused: &Refused) -> bool {
+        let items = || part.ids.iter().map(|id| &self.items.all[*id]);
+        let first_ms = items().next().map(|item| item.time_ms);
+        refused.reason == Rejection::Duplicate
+            && items().any(|item| is_shared_lane(item.source))
+            && items().any(|item| Some(item.time_ms) != first_ms)
     }
 
     async fn handle_failed(&mut self, mut part: Part, failure: Failure) -> Result<(), Closing> {

@@ -139,6 +139,19 @@ async fn a_target_that_was_late_for_a_while_loses_no_later_scrape() {
 }
 
 #[tokio::test]
+async fn slots_that_another_member_has_scraped_too_cost_no_later_sample() {
+    let setup = Setup::new().await;
+    let scrape = |time| page(shared_lane(7), time, &METRICS, 2);
+    setup.store.refuse(|sample| {
+        (sample.metric == "a" && sample.time < 4).then_some((400, "duplicate sample for timestamp"))
+    });
+    setup.deliver(&[scrape(1)]).await;
+    setup.deliver(&[scrape(2)]).await;
+    assert_eq!(setup.deliver(&[3, 4, 5].map(scrape)).await.1, 3 * 8 - 2);
+    setup.store.assert_order();
+}
+
+#[tokio::test]
 async fn a_scrape_that_another_member_has_overtaken_is_not_searched() {
     let setup = Setup::new().await;
     let scrape = |time| {
