@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use alloy_cluster::Phase;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
@@ -65,6 +66,10 @@ impl Ownership {
             ..
         } = self.leaving();
         tasks.close();
+        // A member that saw no other one is still active. It would get keys from those that it meets meanwhile.
+        if !tasks.is_empty() {
+            self.membership().set_phase(Phase::Leaving).await;
+        }
         tasks.wait().await;
         undelivered_records.load(Ordering::Relaxed)
     }

@@ -156,6 +156,10 @@ async fn an_agent_that_is_alone_keeps_its_keys_when_it_stops() {
         tokio::time::timeout(PATIENCE, ownership.hand_over(Duration::from_secs(3600))).await;
     assert!(handed.expect("there is nobody to wait for"));
     assert_eq!(ownership.peers()[0].state, "participant");
+    // It takes no new ones from members that it meets while it sends its logs.
+    ownership.finish_logs(async { 0 });
+    ownership.logs_finished().await;
+    assert_eq!(ownership.peers()[0].state, "terminating");
 }
 
 #[tokio::test]
