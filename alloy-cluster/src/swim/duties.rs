@@ -90,8 +90,8 @@ impl Swim {
         self.send(PacketKind::Beat, to, &tags);
     }
 
-    /// Asks a watched member whether it lives.
-    fn send_watch(&mut self, to: &Identity) {
+    /// Asks a member whether it lives.
+    pub(super) fn send_watch(&mut self, to: &Identity) {
         let mut payload = Vec::new();
         codec::put_identity(&mut payload, to);
         codec::put_identity(&mut payload, self.foca.identity());

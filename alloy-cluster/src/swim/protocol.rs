@@ -101,7 +101,7 @@ pub struct Swim {
     pub(super) is_joined: bool,
     pub(super) stats: SwimStats,
     pub(super) other_versions: u64,
-    random: StdRng,
+    pub(super) random: StdRng,
 }
 
 impl std::fmt::Debug for Swim {
@@ -348,6 +348,7 @@ impl Swim {
                 }
                 Alarm::Watch => {
                     self.watch_others(now);
+                    self.seek_contact(now);
                     self.alarms
                         .push(now + self.timing.watch_interval / TICKS, Alarm::Watch);
                 }

@@ -356,10 +356,11 @@ impl Swim {
         };
         // If the sender does not know this life of the node yet, its heartbeat is ignored. The
         // sender is probed later, when its heartbeats are missing.
-        if to == self.foca.identity().tag()
-            && let Some(source) = self.watch.heard_tag(now, source)
-        {
-            self.hear(now);
+        if to != self.foca.identity().tag() {
+            return;
+        }
+        self.hear(now);
+        if let Some(source) = self.watch.heard_tag(now, source) {
             self.compare(now, digest, &source);
         }
     }

@@ -4,15 +4,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rand::seq::IteratorRandom;
+
 use super::isolation::OTHERS_MIN;
 use super::protocol::Swim;
-use super::watch::silence_max;
+use super::watch::{heartbeat_patience, silence_max};
 use crate::{Lease, Phase, View};
 
 /// Longest time that a node counts as cut off from several members. They rarely die together.
 const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
 /// Longest time that a node counts as cut off from its only other member, which has more likely died.
 const CUT_OFF_FROM_ONE_MAX: Duration = Duration::from_secs(60);
+/// Number of members that a node asks at each check while it hears nobody. It makes four checks before it counts as cut
+/// off, so it misses a living half of the cluster in one of 65,000 cases.
+const SOUGHT_MEMBERS: usize = 4;
 
 pub(super) struct Renewal {
     renewed: Instant,
@@ -80,6 +85,20 @@ impl Swim {
             self.interrupt();
         }
         self.renewal.renewed = now.max(lease.renewed);
+    }
+
+    /// Asks further members for a sign of life if nobody is heard. Only two members send heartbeats to this node, and
+    /// both may have failed, for example with their zone.
+    pub(super) fn seek_contact(&mut self, now: Instant) {
+        let patience = heartbeat_patience(self.timing.watch_interval);
+        if self.renewal.cut_off.is_some() || now <= self.isolation.heard + patience {
+            return;
+        }
+        let members = self.foca.iter_members().map(foca::Member::id);
+        let unwatched = members.filter(|identity| !self.watch.is_watched(identity));
+        for identity in unwatched.cloned().sample(&mut self.random, SOUGHT_MEMBERS) {
+            self.send_watch(&identity);
+        }
     }
 
     /// Notes that the node is cut off if all members are silent. The time of a stall does not count as silence.

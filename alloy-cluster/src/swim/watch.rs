@@ -95,6 +95,12 @@ impl Watch {
         if self.ticks == 0 { &self.watchers } else { &[] }
     }
 
+    pub(super) fn is_watched(&self, identity: &Identity) -> bool {
+        self.targets
+            .iter()
+            .any(|target| target.identity == *identity)
+    }
+
     /// Notes a sign of life from a member.
     pub(super) fn heard(&mut self, now: Instant, from: &Identity) {
         for target in self
@@ -129,12 +135,17 @@ impl Watch {
             let identity = target.identity.clone();
             match () {
                 () if silent > silence_max(interval) => Some(Silence::Suspect(identity)),
-                () if silent > interval * 3 / 2 => Some(Silence::Doubt(identity)),
+                () if silent > heartbeat_patience(interval) => Some(Silence::Doubt(identity)),
                 () => None,
             }
         };
         self.targets.iter().filter_map(silence).collect()
     }
+}
+
+/// Returns the longest time that a watched node may be silent before it is probed.
+pub(super) fn heartbeat_patience(interval: Duration) -> Duration {
+    interval * 3 / 2
 }
 
 /// Returns the longest time that a watched node may be silent before it is suspected.

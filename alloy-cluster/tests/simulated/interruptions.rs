@@ -148,6 +148,22 @@ fn a_node_knows_that_it_is_cut_off_before_it_is_replaced_and_until_it_is_back() 
 }
 
 #[test]
+fn the_crash_of_half_the_members_interrupts_none_of_the_others() {
+    for seed in 0..10 {
+        let mut network = cluster(seed, 12);
+        let name = |index: u64| format!("node-{}", (index + seed) % 12);
+        (0..6).for_each(|index| network.crash(&name(index)));
+        network.run_for(ms(4000), |network| {
+            for survivor in (6..12).map(name) {
+                let lease = network.swim(&survivor).lease();
+                let since = lease.cut_off_since(network.now());
+                assert_eq!(since, None, "seed {seed}: {survivor}");
+            }
+        });
+    }
+}
+
+#[test]
 fn members_that_stay_silent_are_assumed_dead() {
     for (count, bound) in [(2, 60_000), (3, 900_000)] {
         let mut network = cluster(1, count);
