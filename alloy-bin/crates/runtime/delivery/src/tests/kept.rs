@@ -81,8 +81,11 @@ async fn the_store_is_bounded_and_gives_its_space_to_the_log() {
     assert_eq!(pieces.last().unwrap().newest_ms, 39, "the oldest went");
 
     world.receiver.down().await;
-    while outbox.accept(&[large_record(40)]).await.is_ok() {}
-    let is_empty = async || entries(&folder).is_empty().then_some(());
+    // The log has room again when the segments of the refused records are removed.
+    let is_empty = async || {
+        while outbox.accept(&[large_record(40)]).await.is_ok() {}
+        entries(&folder).is_empty().then_some(())
+    };
     eventually("the store is empty", is_empty).await;
     sending.crash().await;
 }
