@@ -186,6 +186,15 @@ impl Destination {
         self.ownership.dispatch(&self.core, change);
     }
 
+    /// Returns true if this process was stalled within the last `time`.
+    #[doc(hidden)]
+    pub fn was_stalled_within(&self, time: Duration) -> bool {
+        let now = Instant::now();
+        let since = now.checked_sub(time).unwrap_or(now);
+        let peers = self.ownership.network();
+        peers.is_some_and(|peers| peers.cluster.lease().was_stalled(since, now))
+    }
+
     /// Returns the dispatcher, for calls that need no view and cause no message.
     #[doc(hidden)]
     pub fn dispatcher(&self) -> MutexGuard<'_, Dispatcher> {

@@ -132,7 +132,7 @@ impl Dispatching {
         match action {
             Action::Resume(name) => {
                 if let Some(log) = logs.find(name) {
-                    log.gate.connect(&link, name);
+                    log.delivery.gate.connect(&link, name);
                     self.sending.insert(name, log.start());
                 }
             }

@@ -1,6 +1,7 @@
 //! [`Gate`]: asks the dispatcher about the records of one log.
 
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use alloy_wal::{Position, Record};
 
@@ -8,7 +9,10 @@ use super::link::Link;
 use super::reading::head;
 use alloy_ownership::internal::delivery::{Admission, LogName};
 
-/// The connection of a log's reader to the dispatcher. Without one, all records pass.
+/// The time after a stall in which the dispatcher learns of it. It looks every 100 ms.
+const STALL_NOTICE: Duration = Duration::from_millis(250);
+
+/// The connection of a log to the dispatcher. Without one, all records pass.
 #[derive(Default)]
 pub(crate) struct Gate(OnceLock<(Link, LogName)>);
 
@@ -34,6 +38,16 @@ impl Gate {
     pub(crate) fn release(&self) -> Vec<Position> {
         let release = |(link, name): &(Link, LogName)| link.lock().release(*name);
         self.0.get().map(release).unwrap_or_default()
+    }
+
+    /// After a stall of this process, gives the dispatcher the time to pause the log. Another member may have delivered
+    /// the records that have passed before.
+    pub(crate) async fn wait_after_stall(&self) {
+        if let Some((Link::Cluster(destination), _)) = self.0.get()
+            && destination.was_stalled_within(STALL_NOTICE)
+        {
+            tokio::time::sleep(STALL_NOTICE).await;
+        }
     }
 
     pub(crate) fn is_holding(&self) -> bool {

@@ -17,6 +17,7 @@ use super::request::{self, Request};
 use super::request_size::RequestSize;
 pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
+use crate::cluster::gate::Gate;
 use crate::metrics::add;
 use crate::refusals::answer::Obstacle;
 use crate::refusals::search::Search;
@@ -40,6 +41,7 @@ pub(crate) struct Delivery {
     pub(crate) client: Arc<Client>,
     pub(crate) options: Arc<Options>,
     pub(crate) policy: Policy,
+    pub(crate) gate: Gate,
     /// The records of shared files, if the log can have some.
     pub(crate) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
@@ -68,6 +70,7 @@ impl Delivery {
             client,
             options,
             policy,
+            gate: Gate::default(),
             closing: Pause::default(),
         }
     }
@@ -409,6 +412,7 @@ impl Delivery {
 
     /// Sends a request that begins with this piece.
     async fn post(&self, request: &Request, piece: &Piece) -> Result<Outcome, Closing> {
+        self.gate.wait_after_stall().await;
         let _permit = self
             .closing
             .run_until_cancelled(self.requests.acquire())

@@ -66,7 +66,9 @@ impl Reader {
     pub(crate) async fn run(mut self) {
         let log = self.log.clone();
         let Sender {
-            endpoint_log, gate, ..
+            endpoint_log,
+            delivery,
+            ..
         } = &*log;
         let mut next: Position = 0;
         let mut checked = Instant::now();
@@ -84,7 +86,10 @@ impl Reader {
             let stored = endpoint_log.account.stored();
             let items = endpoint_log.read(next).await;
             if items.is_empty() {
-                if next >= endpoint_log.written_end() && !self.has_deferred && !gate.is_holding() {
+                if next >= endpoint_log.written_end()
+                    && !self.has_deferred
+                    && !delivery.gate.is_holding()
+                {
                     endpoint_log.caught_up(stored);
                 }
                 self.wait_for(next).await;
@@ -109,7 +114,7 @@ impl Reader {
     async fn wait_for(&mut self, position: Position) {
         let written = self.log.endpoint_log.written_behind(position);
         // Errors mean that the time is over.
-        if self.has_deferred || self.log.gate.is_holding() {
+        if self.has_deferred || self.log.delivery.gate.is_holding() {
             let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
             return;
         }
@@ -144,7 +149,7 @@ impl Reader {
             .tenants
             .get(&flow.tenant)
             .and_then(|tenant| tenant.last(flow.lane));
-        match self.log.gate.admit(&record, after) {
+        match self.log.delivery.gate.admit(&record, after) {
             Admission::Send => self.push(record).await,
             Admission::Hold => {}
             Admission::HandedOver => self.log.release(&record),
@@ -155,7 +160,7 @@ impl Reader {
     /// be waiting for them in turn.
     async fn read_released(&mut self) {
         let endpoint_log = self.log.endpoint_log.clone();
-        let released = self.log.gate.release();
+        let released = self.log.delivery.gate.release();
         let mut positions = released.as_slice();
         while let Some(first) = positions.first() {
             for item in endpoint_log.read(*first).await {

@@ -13,7 +13,6 @@ use super::client::{Client, TENANT};
 use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
 use super::reader::Reader;
-use crate::cluster::gate::Gate;
 use crate::refusals::store::Store;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::{Clearance, Options, Piece, Policy};
@@ -25,7 +24,6 @@ pub(crate) struct Sender {
     pub(crate) options: Arc<Options>,
     /// True if the log has the records of a member that has left.
     pub(crate) is_adopted: bool,
-    pub(crate) gate: Gate,
     pub(crate) delivery: Delivery,
     /// The number of callers that wait until everything is delivered.
     pub(crate) flushes: watch::Sender<usize>,
@@ -80,7 +78,6 @@ impl Sender {
         Sender {
             endpoint_log,
             is_adopted: false,
-            gate: Gate::default(),
             delivery,
             flushes: watch::Sender::new(0),
             hurry: Notify::new(),
