@@ -330,7 +330,8 @@ fn take_message(bytes: &mut impl Buf) -> Result<Message<Identity>, CodecError> {
 
 /// Writes one length byte and the text. The caller has checked that the text has at most 255 bytes.
 pub(crate) fn put_text(out: &mut impl BufMut, text: &str) {
-    debug_assert!(text.len() <= 255);
+    #[cfg(any(debug_assertions, feature = "testing"))]
+    assert!(text.len() <= 255);
     out.put_u8(text.len() as u8);
     out.put_slice(text.as_bytes());
 }
