@@ -8,6 +8,7 @@ mod leaving;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -189,7 +190,17 @@ impl Driver {
 
     /// Runs the node until it has left or all handles are dropped. If the future is dropped, the
     /// node stops without telling the other members.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        self.run_boxed().await;
+    }
+
+    /// The box keeps the driver from being compiled again in each crate that awaits it.
+    #[inline(never)]
+    fn run_boxed(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.run_until_left())
+    }
+
+    async fn run_until_left(mut self) {
         let mut buffer = vec![0; PACKET_BYTES_MAX + 1];
         let mut rejoin_at = Instant::now();
         self.started = rejoin_at;

@@ -158,9 +158,14 @@ impl Place {
     }
 }
 
+/// The box keeps the resolver from being compiled again in each crate that binds a node.
 #[cfg(feature = "dns")]
-async fn service(name: &str, server: Option<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-    timeout(RESOLVE_TIMEOUT, crate::net::dns::service(name, server)).await?
+#[inline(never)]
+fn service(
+    name: &str,
+    server: Option<SocketAddr>,
+) -> std::pin::Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send + '_>> {
+    Box::pin(async move { timeout(RESOLVE_TIMEOUT, crate::net::dns::service(name, server)).await? })
 }
 
 #[cfg(not(feature = "dns"))]
