@@ -544,6 +544,13 @@ impl Network {
             })
     }
 
+    /// Returns true if a node has given up a key, and the new owner has not confirmed the state yet.
+    #[doc(hidden)]
+    pub fn is_handing_over(&self) -> bool {
+        let mut handovers = self.nodes.values().map(|node| &node.handover);
+        handovers.any(|handover| handover.keys_left() > handover.stats(self.now).acting)
+    }
+
     /// Returns the state of all nodes, for the message of a failed test.
     pub fn describe(&self) -> String {
         let mut text = String::new();

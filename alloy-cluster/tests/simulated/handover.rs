@@ -311,7 +311,10 @@ fn after_any_chaos_every_key_has_one_owner() {
             }
         }
         let took = network.run_until("all in order", ms(40_000), |network| {
-            network.agrees() && network.is_settled() && successors_follow_owners(network)
+            network.agrees()
+                && network.is_settled()
+                && !network.is_handing_over()
+                && successors_follow_owners(network)
         });
         assert!(
             took < ms(20_000),
