@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use alloy_wal::Position;
 
 use super::context::Context;
+use super::parcel::Message;
 use super::stream::{Broken, Purpose, Stream};
 use super::types::{Copied, HandedOver, LogName, OpenLog, RecordHead, Scope};
 use crate::NodeName;
@@ -70,6 +71,12 @@ pub(super) enum Need {
     Heir,
 }
 
+impl Made {
+    fn is_undecided(&self, context: &Context) -> bool {
+        self.stage == Stage::Earlier && context.backlogs.outcome(self.id).is_none()
+    }
+}
+
 impl Copier {
     /// Creates the copier of a log whose copies an earlier process has saved.
     pub(super) fn restored(made: VecDeque<Made>) -> Self {
@@ -118,9 +125,7 @@ impl Copier {
 
     /// Returns true if a member may be about to adopt a copy that an earlier process has made.
     pub(super) fn awaits_outcome(&self, context: &Context) -> bool {
-        self.made
-            .iter()
-            .any(|made| made.stage == Stage::Earlier && context.backlogs.outcome(made.id).is_none())
+        self.made.iter().any(|made| made.is_undecided(context))
     }
 
     /// Returns true if another member sends this record.
@@ -159,6 +164,9 @@ impl Copier {
             && context.backlogs.outcome(stream.id()).is_some()
         {
             self.stream = None;
+        }
+        if is_informed && self.earlier_until.is_none() {
+            self.inquire(context);
         }
         let delivered = log.next_undelivered(0);
         let backlogs = &mut context.backlogs;
@@ -282,6 +290,16 @@ impl Copier {
                 self.stream = None;
             }
             _ => self.forget_stream(),
+        }
+    }
+
+    /// Asks the holders for the outcomes of an earlier process's copies. A disk that was full can list a copy that was
+    /// deleted long ago, and that no report names.
+    fn inquire(&self, context: &mut Context) {
+        for made in &self.made {
+            if made.is_undecided(context) {
+                context.send(&made.holder, &Message::Inquiry { id: made.id });
+            }
         }
     }
 

@@ -202,6 +202,7 @@ impl Dispatcher {
                     log.copier.handle_refused(context, id, &reason);
                 }
             }
+            Some(Message::Inquiry { id }) => self.cancel_if_unknown(id),
             None => {}
         }
     }
@@ -705,10 +706,17 @@ impl Dispatcher {
             !is_announced
         });
         for id in backlogs.expected_copies() {
-            let is_adopted = self.adoptions.iter().any(|(_, adopted, _)| *adopted == id);
-            if is_informed && !is_adopted && !self.copies.contains(id) {
-                backlogs.publish(now, id, Outcome::Cancelled);
-            }
+            self.cancel_if_unknown(id);
+        }
+    }
+
+    /// Tells the members not to wait for a copy that this member is said to hold, but does not have.
+    fn cancel_if_unknown(&mut self, id: CopyId) {
+        let is_adopted = self.adoptions.iter().any(|(_, adopted, _)| *adopted == id);
+        let is_known = is_adopted || self.copies.contains(id);
+        if self.has_log(LogName::Own) && self.is_informed() && !is_known {
+            let now = self.context.now;
+            self.context.backlogs.publish(now, id, Outcome::Cancelled);
         }
     }
 

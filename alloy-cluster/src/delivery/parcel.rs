@@ -6,6 +6,7 @@
 //!              | ranges (u32) | start (u64) | end (u64) ... | entry ... |
 //!   17 stored  | sequence (u64) |
 //!   18 refused | reason |
+//!   19 inquiry |
 //! entry: | 0 | for a position without a record, or | 1 | stamp (u64 ms) | length (u32) | bytes |
 //! ```
 //! The kinds below 16 are reports about backlogs, which use the same channel.
@@ -22,6 +23,7 @@ const VERSION: u8 = 1;
 const PARCEL: u8 = 16;
 const STORED: u8 = 17;
 const REFUSED: u8 = 18;
+const INQUIRY: u8 = 19;
 
 /// The most positions in a parcel.
 pub(super) const POSITIONS_MAX: usize = 65_536;
@@ -29,8 +31,18 @@ pub(super) const POSITIONS_MAX: usize = 65_536;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
     Parcel(Parcel),
-    Stored { id: CopyId, sequence: u64 },
-    Refused { id: CopyId, reason: String },
+    Stored {
+        id: CopyId,
+        sequence: u64,
+    },
+    Refused {
+        id: CopyId,
+        reason: String,
+    },
+    /// An owner that has restarted waits for the outcome of this copy.
+    Inquiry {
+        id: CopyId,
+    },
 }
 
 /// The next records of a log, and the progress of its delivery. Positions are those of the original.
@@ -64,7 +76,7 @@ pub(super) enum Intent {
 impl Message {
     /// Returns true if the bytes are no report about backlogs.
     pub(super) fn is_in(bytes: &[u8]) -> bool {
-        matches!(bytes, [VERSION, PARCEL..=REFUSED, ..])
+        matches!(bytes, [VERSION, PARCEL..=INQUIRY, ..])
     }
 
     pub(super) fn encode(&self) -> Bytes {
@@ -73,6 +85,7 @@ impl Message {
             Message::Parcel(parcel) => (PARCEL, parcel.id),
             Message::Stored { id, .. } => (STORED, *id),
             Message::Refused { id, .. } => (REFUSED, *id),
+            Message::Inquiry { id } => (INQUIRY, *id),
         };
         out.put_slice(&[VERSION, kind]);
         out.put_u64_le(id);
@@ -80,6 +93,7 @@ impl Message {
             Message::Parcel(parcel) => parcel.encode(&mut out),
             Message::Stored { sequence, .. } => out.put_u64_le(*sequence),
             Message::Refused { reason, .. } => out.put_slice(reason.as_bytes()),
+            Message::Inquiry { .. } => {}
         }
         out.freeze()
     }
@@ -94,6 +108,7 @@ impl Message {
                 let reason = String::from_utf8_lossy(&bytes).into_owned();
                 Some(Message::Refused { id, reason })
             }
+            INQUIRY => Some(Message::Inquiry { id }),
             _ => None,
         }
     }
@@ -202,6 +217,7 @@ mod tests {
             Message::Parcel(parcel),
             Message::Stored { id: 1, sequence: 2 },
             Message::Refused { id: 1, reason },
+            Message::Inquiry { id: 1 },
         ] {
             let bytes = message.encode();
             assert!(Message::is_in(&bytes));
