@@ -14,10 +14,15 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const BYTES_PER_SECOND: f64 = 4e6;
 /// The wait for an answer. It doubles three times.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest absence from the view after which a member's last answer still counts. The member has not noticed such an
+/// absence, so it does not answer again.
+const SHORT_ABSENCE: Duration = Duration::from_secs(2);
 
 /// The other members that understand reports.
 pub(super) struct Peers {
     by_name: BTreeMap<NodeName, Peer>,
+    /// The members that have just vanished from the view, with the time of that.
+    vanished: BTreeMap<NodeName, (Peer, Instant)>,
     /// The earliest time for a changed report.
     pub(super) next_report: Instant,
 }
@@ -43,6 +48,7 @@ impl Peers {
     pub(super) fn new(now: Instant) -> Self {
         Peers {
             by_name: BTreeMap::new(),
+            vanished: BTreeMap::new(),
             next_report: now,
         }
     }
@@ -56,10 +62,15 @@ impl Peers {
 
     /// Follows the view. A new or restarted member gets a report at once.
     pub(super) fn follow(&mut self, now: Instant, view: &View, me: &NodeName) {
-        self.by_name.retain(|name, peer| {
-            view.member(name)
-                .is_some_and(|now| now.node.incarnation == peer.incarnation)
-        });
+        self.vanished.retain(|_, (_, at)| now < *at + SHORT_ABSENCE);
+        for (name, peer) in std::mem::take(&mut self.by_name) {
+            let incarnation = view.member(&name).map(|member| member.node.incarnation);
+            if incarnation == Some(peer.incarnation) {
+                self.by_name.insert(name, peer);
+            } else if peer.answer == Answer::Backlog {
+                self.vanished.insert(name, (peer, now));
+            }
+        }
         for node in view.members().iter().map(|member| &member.node) {
             if node.name != *me && view.understands(&node.name, SINCE_VERSION) {
                 self.peer(now, node);
@@ -170,12 +181,16 @@ impl Peers {
     }
 
     fn peer(&mut self, now: Instant, node: &Node) -> &mut Peer {
+        let answer = match self.vanished.remove(&node.name) {
+            Some((peer, _)) if peer.incarnation == node.incarnation => peer.answer,
+            _ => Answer::Nothing,
+        };
         self.by_name.entry(node.name.clone()).or_insert(Peer {
             incarnation: node.incarnation,
             received: 0,
             send_at: Some(now),
             unanswered: 0,
-            answer: Answer::Nothing,
+            answer,
         })
     }
 }
