@@ -197,8 +197,8 @@ impl Health {
         }
     }
 
-    /// Returns true if all that this member has may wait for one that cannot deliver. That one gives up only if it hears
-    /// of a success.
+    /// Returns true if this member's records may all be waiting for a member that cannot deliver. That member hands over
+    /// its backlog only if another one reports a success, so this one has to probe the destination.
     fn is_blocked(&self, context: &Context) -> bool {
         let has_waited = self
             .held_since

@@ -141,7 +141,7 @@ impl Requests {
         let Some(request) = self.in_flight.take_if(|_| id == self.last_id) else {
             return;
         };
-        // A destination may refuse only probes, so these do not put off the records.
+        // A destination may refuse probes and still take records, so a failed probe causes no back-off.
         if request.counts.is_empty() && !is_taken {
             return dispatcher.handle_probed(now, false);
         }

@@ -9,7 +9,7 @@ use super::link::Link;
 use super::reading::head;
 use alloy_ownership::internal::delivery::{Admission, LogName};
 
-/// The time after a stall in which the dispatcher learns of it. It looks every 100 ms.
+/// The time that the dispatcher needs to notice a stall. It runs every 100 ms.
 const STALL_NOTICE: Duration = Duration::from_millis(250);
 
 /// The connection of a log to the dispatcher. Without one, all records pass.

@@ -84,7 +84,7 @@ pub(crate) struct EndpointLog {
     note: AsyncMutex<Option<tokio::task::JoinHandle<()>>>,
     flusher: Flusher,
     flusher_thread: Mutex<Option<JoinHandle<()>>>,
-    /// The same thread, to wake it.
+    /// The handle with which tasks wake the flusher's thread when they have staged records.
     writer: std::thread::Thread,
     /// Locked while another thread writes in place of that one.
     late_write: Arc<AsyncMutex<()>>,

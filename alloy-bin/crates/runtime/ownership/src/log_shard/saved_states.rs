@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{SavedState, Version};
+use alloy_cluster::{Handover, SavedState, Version};
 use bytes::Bytes;
 
 use crate::intents::State;
@@ -23,6 +23,20 @@ pub(super) struct Record {
 }
 
 impl Record {
+    /// Returns the next state that has changed in the handover.
+    pub(super) fn poll_changed(handover: &mut Handover) -> Option<Record> {
+        loop {
+            let key = handover.poll_changed_state()?;
+            if let Some((version, state)) = handover.state(key) {
+                return Some(Record {
+                    key,
+                    version,
+                    state,
+                });
+            }
+        }
+    }
+
     pub(super) fn to_saved(&self) -> SavedState {
         (self.key, self.version, self.state.clone())
     }

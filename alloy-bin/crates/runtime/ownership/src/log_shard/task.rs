@@ -246,17 +246,8 @@ impl Task {
         // IMPORTANT: one lock covers both, so that the last state of a key that no longer runs is among the states.
         let handover = &mut self.shard.core.lock().handover;
         let now = Instant::now();
-        while let Some(key) = handover.poll_changed_state() {
-            if let Some((version, state)) = handover.state(key) {
-                self.saved.put(
-                    now,
-                    Record {
-                        key,
-                        version,
-                        state,
-                    },
-                );
-            }
+        while let Some(record) = Record::poll_changed(handover) {
+            self.saved.put(now, record);
         }
         let is_running = |key| {
             let activity = handover.status(key).map(|status| status.activity);

@@ -26,7 +26,7 @@ pub(super) const FILES: Range<Key> = TARGETS..KEYS;
 const ENDPOINT: usize = 0;
 /// The wait of a member that has found no other, as in the library's driver.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
-/// The first byte of a message.
+/// The first byte of a message names its channel.
 const PERIODS: u8 = 0;
 const LOOKUPS: u8 = 1;
 
@@ -102,18 +102,9 @@ impl Files {
     }
 
     fn save(&mut self, now: Instant, parts: &mut Parts) {
-        while let Some(key) = parts.handover.poll_changed_state() {
-            if let Some((version, state)) = parts.handover.state(key) {
-                self.saved.put(
-                    now,
-                    Record {
-                        key,
-                        version,
-                        state,
-                    },
-                );
-                self.intents.handle_saved(key, version);
-            }
+        while let Some(record) = Record::poll_changed(&mut parts.handover) {
+            self.intents.handle_saved(record.key, record.version);
+            self.saved.put(now, record);
         }
     }
 
