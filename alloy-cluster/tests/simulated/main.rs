@@ -13,6 +13,7 @@ mod isolation;
 mod loans;
 mod names;
 mod saved;
+mod scale;
 mod sealed;
 mod sharders;
 mod swim;

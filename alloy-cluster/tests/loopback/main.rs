@@ -1,5 +1,5 @@
-//! Three real nodes over UDP and TCP on the loopback address: they find each other, one leaves, and
-//! one is dropped without notice.
+//! Real nodes over UDP and TCP, in real time. The tests of this file are about membership: nodes
+//! find each other, leave, are dropped without notice, and report what blocks them.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -14,21 +14,17 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-#[path = "loopback/balance.rs"]
 mod balance;
-#[path = "loopback/installations.rs"]
+mod contracts;
+mod embedding;
 mod installations;
-#[path = "loopback/jobs.rs"]
 mod jobs;
-#[path = "loopback/members.rs"]
 mod members;
-#[path = "loopback/reports.rs"]
+mod namespaces;
+mod released;
 mod reports;
-#[path = "loopback/several_workers.rs"]
 mod several_workers;
-#[path = "loopback/stores.rs"]
 mod stores;
-#[path = "loopback/worker.rs"]
 mod worker;
 
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -3,15 +3,9 @@
 //! are never changed; a release that adds something adds a program.
 #![allow(dead_code)]
 
-#[path = "released/api.rs"]
 mod api;
-#[path = "released/cluster_only.rs"]
 mod cluster_only;
-#[path = "released/guide.rs"]
 mod guide;
-#[path = "released/own_transport.rs"]
 mod own_transport;
-#[path = "released/readme.rs"]
 mod readme;
-#[path = "released/sharded_worker.rs"]
 mod sharded_worker;

@@ -207,7 +207,7 @@ impl Lab {
             let mut child = command
                 .args(["netns", "exec", &format!("{}n{index}", self.prefix)])
                 .arg(&program)
-                .args(["--exact", "node_of_a_namespace", "--nocapture"])
+                .args(["--exact", "namespaces::node_of_a_namespace", "--nocapture"])
                 .env(NODE_VARIABLE, index.to_string())
                 .stdout(Stdio::piped())
                 .spawn()
