@@ -1,5 +1,7 @@
 //! Reads blocks into structs. A component reads its arguments from a [`Body`], which collects all
 //! errors, so that they are reported at once.
+//!
+//! The generic methods are compiled for hundreds of types, so they leave most work to plain ones.
 
 use super::asked::{Asked, AskedBody, What};
 use super::eval::evaluate;
@@ -273,7 +275,7 @@ impl<'a> Body<'a> {
     /// Reports an error for attributes and blocks that Alloy supports but this agent does not.
     pub fn unsupported(&mut self, names: &[&str]) {
         for name in names {
-            self.note(|_| Asked {
+            self.note(|| Asked {
                 name: (*name).to_owned(),
                 what: What::Unsupported,
                 is_refused: true,
@@ -301,7 +303,7 @@ impl<'a> Body<'a> {
 
     /// Accepts an attribute or a block of Alloy that has no effect here, with a warning.
     pub(super) fn ignored(&mut self, name: &str, why: &str) {
-        self.note(|_| Asked {
+        self.note(|| Asked {
             name: name.to_owned(),
             what: What::Ignored,
             is_refused: true,
@@ -413,45 +415,47 @@ impl<'a> Body<'a> {
         }
     }
 
-    fn note(&mut self, asked: impl FnOnce(&mut Survey) -> Asked) {
-        if let Some(mut survey) = self.survey.take() {
-            let asked = asked(&mut survey);
-            survey.asked.push(asked);
-            self.survey = Some(survey);
+    fn note(&mut self, asked: impl FnOnce() -> Asked) {
+        if let Some(survey) = &mut self.survey {
+            survey.asked.push(asked());
         }
     }
 
     fn note_attribute<T: FromValue>(&mut self, name: &str, default: Option<&T>) {
-        self.note(|_| Asked::attribute(name, default));
+        self.note(|| Asked::attribute(name, default));
     }
 
     /// During a survey, decodes an empty block of this name to record its arguments.
     fn note_block<T>(&mut self, name: &str, decode: impl FnOnce(&mut Body<'a>) -> T) -> Option<T> {
-        let mut decoded = None;
-        let (header, scope) = (self.header, self.scope);
-        self.note(|survey| {
-            let mut inner = Body::new(&[], header, None, scope);
-            let is_inside_itself = survey.around.iter().any(|around| around == name);
-            let around = survey
-                .around
-                .iter()
-                .cloned()
-                .chain([name.to_owned()])
-                .collect();
-            inner.survey = Some(Survey {
-                asked: Vec::new(),
-                around,
-            });
-            if !is_inside_itself {
-                decoded = Some(decode(&mut inner));
-            }
-            Asked {
-                name: name.to_owned(),
-                what: What::Block(inner.surveyed()),
-                is_refused: false,
-            }
-        });
+        let (mut inner, is_inside_itself) = self.begin_survey(name)?;
+        let decoded = if is_inside_itself {
+            None
+        } else {
+            Some(decode(&mut inner))
+        };
+        self.end_survey(name, inner);
         decoded
+    }
+
+    /// During a survey, returns an empty body for a block, and whether a block of this name surrounds it.
+    fn begin_survey(&self, name: &str) -> Option<(Body<'a>, bool)> {
+        let mut around = self.survey.as_ref()?.around.clone();
+        let is_inside_itself = around.iter().any(|outer| outer == name);
+        around.push(name.to_owned());
+        let mut inner = Body::new(&[], self.header, None, self.scope);
+        inner.survey = Some(Survey {
+            asked: Vec::new(),
+            around,
+        });
+        Some((inner, is_inside_itself))
+    }
+
+    fn end_survey(&mut self, name: &str, inner: Body<'a>) {
+        self.note(|| Asked {
+            name: name.to_owned(),
+            what: What::Block(inner.surveyed()),
+            is_refused: false,
+        });
     }
 
     fn surveyed(self) -> AskedBody {
@@ -472,6 +476,34 @@ impl<'a> Body<'a> {
 
     /// Returns the value of an attribute if it is set and fits.
     fn attribute<T: FromValue>(&mut self, name: &str) -> Option<T> {
+        let (expression, value) = self.evaluate_attribute(name)?;
+        match T::from_value(&value) {
+            Ok(converted) => {
+                let shown = if T::IS_SECRET {
+                    Value::Secret(Secret::default())
+                } else {
+                    value
+                };
+                self.show_attribute(name, shown);
+                Some(converted)
+            }
+            Err(_) if matches!(value, Value::Null) => {
+                if self.null_is == NullIs::NotSet {
+                    return None;
+                }
+                let zero = zero();
+                self.has_zeros |= zero.is_some();
+                zero
+            }
+            Err(error) => {
+                self.handle_misfit(name, expression, &value, error);
+                None
+            }
+        }
+    }
+
+    /// Returns the expression of an attribute and its value, if it is set and has no error.
+    fn evaluate_attribute(&mut self, name: &str) -> Option<(&'a Expr, Value)> {
         self.known_attributes.push(name.to_owned());
         let mut found = attributes(self.statements, name);
         let first = found.next()?;
@@ -480,43 +512,38 @@ impl<'a> Body<'a> {
             self.diagnostics.error(again.name.span, message);
         }
         match evaluate(&first.value, self.scope) {
+            Ok(value) => Some((&first.value, value)),
             Err(diagnostic) => {
                 self.diagnostics.push(diagnostic);
                 None
             }
-            Ok(value) => match T::from_value(&value) {
-                Ok(converted) => {
-                    let shown = if T::IS_SECRET {
-                        Value::Secret(Secret::default())
-                    } else {
-                        value
-                    };
-                    let content = Content::Value(shown);
-                    self.arguments.push(Argument {
-                        name: name.to_owned(),
-                        label: None,
-                        content,
-                    });
-                    Some(converted)
-                }
-                Err(_) if value == Value::Null => {
-                    let zero = zero().filter(|_| self.null_is == NullIs::Zero);
-                    self.has_zeros |= zero.is_some();
-                    zero
-                }
-                Err(error) if error.unknown => {
-                    self.unknown.push(name.to_owned());
-                    self.is_doubtful |= !matches!(
-                        value,
-                        Value::Array(_) | Value::Object(_) | Value::Unknown("array")
-                    );
-                    None
-                }
-                Err(error) => {
-                    self.diagnostics.push(locate(name, error, &first.value));
-                    None
-                }
-            },
+        }
+    }
+
+    fn show_attribute(&mut self, name: &str, value: Value) {
+        self.arguments.push(Argument {
+            name: name.to_owned(),
+            label: None,
+            content: Content::Value(value),
+        });
+    }
+
+    /// Reports a value that does not fit its attribute, unless the value is not known yet.
+    fn handle_misfit(
+        &mut self,
+        name: &str,
+        expression: &Expr,
+        value: &Value,
+        error: ConversionError,
+    ) {
+        if error.unknown {
+            self.unknown.push(name.to_owned());
+            self.is_doubtful |= !matches!(
+                value,
+                Value::Array(_) | Value::Object(_) | Value::Unknown("array")
+            );
+        } else {
+            self.diagnostics.push(locate(name, error, expression));
         }
     }
 
@@ -536,6 +563,13 @@ impl<'a> Body<'a> {
     }
 
     fn nested<T>(&mut self, block: &'a Block, decode: impl FnOnce(&mut Body<'a>) -> T) -> T {
+        let mut body = self.begin_block(block);
+        let decoded = decode(&mut body);
+        self.end_block(block, body);
+        decoded
+    }
+
+    fn begin_block(&self, block: &'a Block) -> Body<'a> {
         let mut body = Body::new(
             &block.statements,
             block.header(),
@@ -543,7 +577,10 @@ impl<'a> Body<'a> {
             self.scope,
         );
         body.null_is = self.null_is;
-        let decoded = decode(&mut body);
+        body
+    }
+
+    fn end_block(&mut self, block: &'a Block, mut body: Body<'a>) {
         if let Some(label) = body.label.filter(|_| !body.label_is_known) {
             body.diagnostics.error(
                 label.span,
@@ -558,7 +595,6 @@ impl<'a> Body<'a> {
             content: Content::Body(std::mem::take(&mut body.arguments)),
         });
         self.diagnostics.extend(body.finish());
-        decoded
     }
 
     /// Reports all attributes and blocks that the struct did not ask for.

@@ -43,15 +43,18 @@ pub(super) fn assign<T: FromValue>(value: &Value) -> Result<T, ConversionError> 
 
 /// Returns the zero value of a type, if it has one.
 pub(super) fn zero<T: FromValue>() -> Option<T> {
+    zeros().iter().find_map(|zero| T::from_value(zero).ok())
+}
+
+fn zeros() -> [Value; 5] {
     let no_fields: [(&str, Value); 0] = [];
-    let zeros = [
+    [
         "".into(),
         Number::Int(0).into(),
         false.into(),
         Value::array([]),
         Value::object(no_fields),
-    ];
-    zeros.iter().find_map(|zero| T::from_value(zero).ok())
+    ]
 }
 
 /// The reason why a value does not fit.
