@@ -1,5 +1,6 @@
 //! The start, the supervision and the results of tasks. All tasks of the agent start here, so each has an [`Account`].
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
@@ -22,6 +23,8 @@ const ENDED: Fault = Fault::error(
 
 /// Starts a task with the current account. Use it for work that ends, such as a request.
 pub fn spawn<F: Future<Output: Send + 'static> + Send + 'static>(work: F) -> JoinHandle<F::Output> {
+    // With `dyn`, tokio's code for a task is compiled once for each type of result, not for each caller.
+    let work: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(work);
     tokio::spawn(inherit(work))
 }
 
@@ -29,6 +32,10 @@ pub fn spawn<F: Future<Output: Send + 'static> + Send + 'static>(work: F) -> Joi
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
+    spawn_boxed(Box::new(work))
+}
+
+fn spawn_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     let account = Account::current();
     tokio::task::spawn_blocking(move || account.enter(work))
 }
