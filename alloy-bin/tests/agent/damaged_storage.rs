@@ -114,14 +114,24 @@ impl Damage {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn after_any_damage_to_any_file_the_agent_starts_and_delivers() {
+#[test]
+fn after_any_damage_to_any_file_the_agent_starts_and_delivers() {
+    // An agent mostly waits, so several run at the same time.
+    std::thread::scope(|threads| {
+        for damages in Damage::ALL.chunks(2) {
+            threads.spawn(|| check_each_file(damages));
+        }
+    });
+}
+
+#[tokio::main]
+async fn check_each_file(damages: &[Damage]) {
     let mut world = World::new().await;
     world.receiver.down().await;
     let older = world.collect_backlog().await;
     let intact = world.collect_backlog().await;
     world.receiver.up().await.expect("its port is reserved");
-    for damage in Damage::ALL {
+    for &damage in damages {
         for paths in rounds(&intact) {
             let mut files = intact.clone();
             for path in &paths {
