@@ -67,10 +67,13 @@ async fn keys_that_their_owner_lacks_are_taken_over_and_keys_that_most_have_drop
     let b = counts.run(Member::start("b", &[&a]).await.worker("w"));
     let c = counts.run(Member::start("c", &[&a]).await.worker("w"));
     wait_until_shared(&[&knows_all, &b, &c]).await;
-    // The members compare their keys every 2 s. A key counts as dropped only if it was there at a comparison.
-    tokio::time::sleep(Duration::from_secs(5)).await;
     let dropped = b.jobs() + c.jobs();
     knows_all.handle.set_keys(0..2 * KEYS as u64);
+    // A key counts as dropped only if it was there when the members compared their keys. This shows that they have.
+    wait_until("all new keys run", || {
+        knows_all.jobs() == 2 * KEYS - dropped
+    })
+    .await;
     [&b, &c]
         .iter()
         .for_each(|worker| worker.handle.set_keys([u64::MAX]));
@@ -83,7 +86,7 @@ async fn keys_that_their_owner_lacks_are_taken_over_and_keys_that_most_have_drop
         knows_all.handle.job_stats().keys_without_owner == dropped
     })
     .await;
-    wait_until("all new keys run", || {
+    wait_until("no dropped key runs", || {
         knows_all.jobs() == 2 * KEYS - dropped
     })
     .await;
