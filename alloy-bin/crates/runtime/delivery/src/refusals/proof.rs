@@ -15,8 +15,10 @@ use crate::sending::delivery::{Closing, Failure, Sent};
 /// The tries of the item before a probe, by the number of rounds in which the endpoint has taken other data. They differ,
 /// so that the probes cannot keep step with a rate limit.
 const TRIES: [u32; 4] = [1, 3, 6, 12];
+/// The most tries that an item makes up for after probes have failed, too. An outage may have had thousands of them.
+const SKIPPED_TRIES_MAX: u32 = 256;
 /// The points at which an item is given up: four probes. An endpoint that fails at random gives them in less than one of
-/// 700 cases, whatever its rate of failures is.
+/// 700 cases, as long as it takes one of 50 requests.
 const POINTS: u32 = 4 * POINTS_OF_PROBE;
 /// The points beyond the retry limit, or if the last item of the kind has failed in the same way.
 const FEWER_POINTS: u32 = 3 * POINTS_OF_PROBE;
@@ -42,10 +44,19 @@ pub(super) struct Proof {
     id: Option<usize>,
     points: u32,
     rounds: u32,
+    /// True if there are enough points, and only the skipped tries are left.
+    is_complete: bool,
     /// The rounds that have given points.
     good_rounds: usize,
     /// The failures of the item since the last probe.
     failures: u32,
+    /// The tries that were left out between probes while the endpoint took nothing. Unless the item makes up for them,
+    /// the probes would have the better chances at an endpoint that takes few requests.
+    skipped_tries: u32,
+    /// The status of the item's last failure.
+    status: String,
+    /// True if that status has changed since the first points, so that it may be the one of a rate limit.
+    has_several_statuses: bool,
     /// The time of the last probe.
     probed: Option<Instant>,
     /// True if the endpoint has taken other data in the last round.
@@ -76,7 +87,10 @@ impl Search<'_> {
             return Ok(true);
         }
         let is_limited = failure.asks_for_pause();
-        self.proof.failures += 1;
+        self.note_failure(failure.status());
+        if self.proof.is_complete {
+            return Ok(self.conclude(failure));
+        }
         let tries = TRIES[self.proof.good_rounds.min(TRIES.len() - 1)];
         if self.proof.endpoint_works && !is_limited && self.proof.failures < tries {
             return Ok(false);
@@ -94,6 +108,10 @@ impl Search<'_> {
             (false, false) => self.points_of_other_lanes(),
         };
         let proof = &mut self.proof;
+        if answer.is_some() && !is_limited {
+            let skipped = tries.saturating_sub(proof.failures);
+            proof.skipped_tries = (proof.skipped_tries + skipped).min(SKIPPED_TRIES_MAX);
+        }
         proof.points += points;
         proof.rounds += 1;
         proof.good_rounds += usize::from(points > 0);
@@ -104,7 +122,9 @@ impl Search<'_> {
         proof.misses += u32::from(answer.is_some() && !is_taken);
         let is_hurried = is_familiar && streak > 0 || self.tries.is_beyond_limit();
         if proof.points >= if is_hurried { FEWER_POINTS } else { POINTS } {
-            return Ok(true);
+            proof.is_complete = true;
+            proof.is_idle = false;
+            return Ok(self.conclude(failure));
         }
         // A probe that fails while the endpoint works is probably a bad item too.
         let is_missed =
@@ -113,6 +133,37 @@ impl Search<'_> {
             self.delivery.back_off(self.tries, failure);
         }
         Ok(false)
+    }
+
+    /// Counts a failure of the item. If a rate limit seems to answer some tries, it gets time to recover.
+    fn note_failure(&mut self, status: &str) {
+        let proof = &mut self.proof;
+        proof.failures += 1;
+        if proof.status == status {
+            return;
+        }
+        proof.status = status.to_owned();
+        if proof.points > 0 {
+            proof.has_several_statuses = true;
+            self.tries.pause();
+        }
+    }
+
+    /// Returns true once an item with enough points has made up for its skipped tries. The lane then remembers its status.
+    fn conclude(&mut self, failure: &Failure) -> bool {
+        if self.proof.skipped_tries > 0 {
+            self.proof.skipped_tries -= 1;
+            if failure.asks_for_pause() {
+                // A back-off can take minutes, so the next try stands for many.
+                self.proof.skipped_tries /= 2;
+                self.delivery.back_off(self.tries, failure);
+            }
+            return false;
+        }
+        if !self.proof.has_several_statuses {
+            self.lane.quarantine().set_proven(failure.status());
+        }
+        true
     }
 
     /// Returns true if there is new evidence to be had before the back-off is over.

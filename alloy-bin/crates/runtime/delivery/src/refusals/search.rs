@@ -271,7 +271,6 @@ impl<'a> Search<'a> {
         part.failures += 1;
         if part.ids.len() == 1 && self.delivery.may_blame_item(&failure) {
             if self.is_proven(part.ids[0], &failure).await? {
-                self.lane.quarantine().set_proven(failure.status());
                 self.give_up_culprit(part.ids[0], &failure.into_refusal())
                     .await;
                 self.delivery.client.endpoint_status.takes();

@@ -35,6 +35,11 @@ impl Tries {
         self.wait = self.wait.max(self.backoff.next(after));
     }
 
+    /// Sets the shortest back-off before the next try. Later ones do not become longer.
+    pub(crate) fn pause(&mut self) {
+        self.wait = self.wait.max(self.backoff.retry.min_backoff);
+    }
+
     /// Begins again with the shortest back-off. A wait that is set already is still observed.
     pub(crate) fn reset(&mut self) {
         self.backoff = Backoff::new(self.backoff.retry, self.backoff.policy);

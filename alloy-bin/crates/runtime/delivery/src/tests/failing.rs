@@ -1,12 +1,18 @@
 //! Tests of the retry limit: an item that always fails is given up, and an outage drops nothing.
 
+use alloy_testing::Random;
+
 use super::store::{Store, page};
 use super::*;
 
 /// One lane whose requests do not wait.
 async fn start(limit: RetryLimit) -> (World, Store, Outbox) {
+    start_with(Policy::default().with_limit(limit)).await
+}
+
+async fn start_with(policy: Policy) -> (World, Store, Outbox) {
     let mut world = World::new().await;
-    world.policy = Policy::default().with_limit(limit);
+    world.policy = policy;
     world.options.batching.deadline = Duration::ZERO;
     let store = Store::of(&mut world).await;
     let outbox = world.open().await;
@@ -109,6 +115,53 @@ async fn a_rate_limit_with_any_period_drops_nothing() {
         sending.stop().await;
         assert_eq!(store.stored().len(), 16, "{period}");
     }
+}
+
+/// A bad item sometimes gets the status of the rate limit. That must not make this status a sign of bad items.
+#[tokio::test]
+async fn a_rate_limit_drops_no_good_item_after_a_run_of_bad_ones() {
+    for seed in 0..8 {
+        let (_world, store, outbox) = start_with(Policy::default().with_series()).await;
+        let mut random = Random::new(seed);
+        let mut tries_of_good_item = 0;
+        store.refuse(move |sample| match (sample.metric.as_str(), sample.time) {
+            ("a", ..6) => Some((random.pick(&[500, 503]), "")),
+            ("a", 6) => {
+                tries_of_good_item += 1;
+                (tries_of_good_item <= 8).then_some((503, ""))
+            }
+            _ => None,
+        });
+        let mut pieces: Vec<Piece> = (0..9).map(|time| page(7, time, &["a"], 1)).collect();
+        pieces.extend((0..40).map(|time| page(7, time, &["b"], 1)));
+        outbox.accept(&pieces).await.unwrap();
+        let sending = send(&outbox);
+        bounded(outbox.flush(PATIENCE)).await;
+        sending.stop().await;
+        assert_eq!(store.stored().len(), 3 + 40, "seed {seed}");
+    }
+}
+
+/// The endpoint takes one of 8 probes. So 59 failures of an item do not show that it is bad.
+#[tokio::test]
+async fn an_item_gets_more_tries_if_many_probes_fail_too() {
+    let (_world, store, outbox) = start(RetryLimit::Unset).await;
+    let (mut tries, mut probes) = (0, 0);
+    store.refuse(move |sample| {
+        let is_taken = if sample.index == 0 {
+            tries += 1;
+            tries >= 60
+        } else {
+            probes += 1;
+            tries >= 60 || probes % 8 == 0
+        };
+        (!is_taken).then_some((503, ""))
+    });
+    outbox.accept(&[page(7, 0, &["a"], 5)]).await.unwrap();
+    let sending = send(&outbox);
+    bounded(outbox.flush(PATIENCE)).await;
+    sending.stop().await;
+    assert_eq!(store.stored().len(), 5);
 }
 
 /// The item that was sent ahead is repeated after a crash, because its record was not acknowledged.
