@@ -17,6 +17,8 @@ use crate::sending::delivery::{Closing, Failure, Sent};
 const TRIES: [u32; 4] = [1, 3, 6, 12];
 /// The most tries that an item makes up for after probes have failed, too. An outage may have had thousands of them.
 const SKIPPED_TRIES_MAX: u32 = 256;
+/// The tries that wait for the shortest back-off after the item's status has changed.
+const PAUSED_TRIES: u32 = 6;
 /// The points at which an item is given up: four probes. An endpoint that fails at random gives them in less than one of
 /// 700 cases, as long as it takes one of 50 requests.
 const POINTS: u32 = 4 * POINTS_OF_PROBE;
@@ -55,8 +57,8 @@ pub(super) struct Proof {
     skipped_tries: u32,
     /// The status of the item's last failure.
     status: String,
-    /// True if that status has changed since the first points, so that it may be the one of a rate limit.
-    has_several_statuses: bool,
+    /// The tries with that status, if it has changed since the first points. It may then be the one of a rate limit.
+    tries_since_change: Option<u32>,
     /// The time of the last probe.
     probed: Option<Instant>,
     /// True if the endpoint has taken other data in the last round.
@@ -139,13 +141,15 @@ impl Search<'_> {
     fn note_failure(&mut self, status: &str) {
         let proof = &mut self.proof;
         proof.failures += 1;
-        if proof.status == status {
-            return;
+        if proof.status != status {
+            proof.status = status.to_owned();
+            proof.tries_since_change = (proof.points > 0).then_some(0);
         }
-        proof.status = status.to_owned();
-        if proof.points > 0 {
-            proof.has_several_statuses = true;
-            self.tries.pause();
+        if let Some(tries) = &mut proof.tries_since_change {
+            *tries = tries.saturating_add(1);
+            if *tries <= PAUSED_TRIES {
+                self.tries.pause();
+            }
         }
     }
 
@@ -160,7 +164,7 @@ impl Search<'_> {
             }
             return false;
         }
-        if !self.proof.has_several_statuses {
+        if self.proof.tries_since_change.is_none() {
             self.lane.quarantine().set_proven(failure.status());
         }
         true
