@@ -25,6 +25,7 @@ const USED_MAX: usize = 2;
 
 /// The number of bytes that are compared with zero at once.
 const ZEROS_BYTES: usize = 4096;
+static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
 
 /// The result of one step through a segment.
 #[derive(Debug)]
@@ -254,11 +255,10 @@ impl<'a> SegmentReader<'a> {
         while let Some(start) = self.fetch(offset, FRAME_HEADER as u64)? {
             let rest = &self.window[start..];
             // Check whole blocks first: they are compared with vector instructions, five times as
-            // fast as word by word.
+            // fast as word by word. In a damaged part this runs for each word, so the comparison
+            // must end at the first difference.
             let blocks = rest.chunks_exact(ZEROS_BYTES);
-            let empty = blocks
-                .take_while(|block| block.iter().fold(0, |all, byte| all | byte) == 0)
-                .count();
+            let empty = blocks.take_while(|block| **block == ZEROS).count();
             if empty > 0 {
                 offset += (empty * ZEROS_BYTES) as u64;
                 continue;
