@@ -16,6 +16,7 @@ use crate::{Common, Compression, Limits, Policy, SeriesRules};
 use alloy_component::{ConsumeError, Consumer};
 use alloy_formats::{Escaping, Protocol, accept_header};
 use alloy_http::{HttpClient, HttpClientOptions};
+use alloy_testing::wait::until_async;
 use alloy_testing::{Behaviour, Targets};
 
 /// The longest wait in a test. An operation that takes longer has hung.
@@ -516,58 +517,55 @@ async fn a_scraper_that_takes_no_slot_hands_on_what_it_was_given() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
     const HANGING: usize = 1_000;
+    const LARGE: usize = 2;
     const HEALTHY: usize = 20;
     const SLOTS: usize = 3;
-    let targets = Targets::start(HANGING + HEALTHY, 2_000).await.unwrap();
+    // A page has 25 KB, and 16 KiB are free. Larger pages would make this a test of the machine's speed.
+    let targets = Targets::start(HANGING + HEALTHY, 600).await.unwrap();
     (0..HANGING).for_each(|index| targets.behave(index, Behaviour::Stall(8 << 10)));
-    (0..2).for_each(|index| targets.behave(index, Behaviour::Stall(64 << 10)));
+    (0..LARGE).for_each(|index| targets.behave(index, Behaviour::Stall(64 << 10)));
     let interval = Duration::from_secs(3);
-    let limits = Limits {
-        timeout: interval,
-        ..World::new().await.settings.limits
+    let with_timeout = async |timeout| {
+        let mut settings = World::new().await.settings;
+        (settings.interval, settings.limits.timeout) = (interval, timeout);
+        Arc::new(settings)
     };
-    let settings = Settings {
-        interval,
-        limits,
-        ..World::new().await.settings
-    };
-    let fetcher = Fetcher::within(HttpClient::new(&settings.http), Budget::new(0));
-    let settings = Arc::new(settings);
+    let usual = with_timeout(interval).await;
+    // With the usual timeout, a large page that hangs would end before those that wait for it anyway.
+    let patient = with_timeout(PATIENCE).await;
+    let fetcher = Fetcher::within(HttpClient::new(&usual.http), Budget::new(0));
     let (hanging, healthy) = (
         Arc::<ScrapeMetrics>::default(),
         Arc::<ScrapeMetrics>::default(),
     );
-    let recorder = Arc::<Recorder>::default();
     let stop = CancellationToken::new();
     let tasks: Vec<_> = (0..HANGING + HEALTHY)
         .map(|index| {
             let spec = Spec::new(&targets.target(index), &common(Vec::new(), "test")).unwrap();
             let is_healthy = index >= HANGING;
-            let receivers: Vec<Arc<dyn Consumer<SampleBatch>>> = if is_healthy {
-                vec![recorder.clone()]
-            } else {
-                Vec::new()
+            let print_failure = move |_, outcome: Outcome| {
+                if let Some(error) = outcome.error.filter(|_| is_healthy) {
+                    println!("healthy target {index}: {error}");
+                }
             };
             let metrics = if is_healthy { &healthy } else { &hanging };
-            let shared = (fetcher.clone(), Fanout::new(receivers), metrics.clone());
+            let shared = (fetcher.clone(), Fanout::new(Vec::new()), metrics.clone());
+            let settings = if index < LARGE { &patient } else { &usual };
             let (spec, settings) = (Arc::new(spec), settings.clone());
             tokio::spawn(live(
                 spec,
                 settings,
                 shared,
                 Before::default(),
-                |_, _| {},
+                print_failure,
                 stop.clone(),
             ))
         })
         .collect();
-    let mut samples = recorder.samples.subscribe();
-    let slots_taken = |all: &Vec<Seen>| all.iter().filter(|seen| seen.name == "up").count();
-    let reached = samples.wait_for(|all| slots_taken(all) >= HEALTHY * SLOTS);
-    tokio::time::timeout(PATIENCE, reached)
-        .await
-        .expect("in time")
-        .unwrap();
+    until_async("the healthy targets have had their slots", [], || {
+        count(&healthy.scrapes) + count(&healthy.failures) >= (HEALTHY * SLOTS) as u64
+    })
+    .await;
     stop.cancel();
     for task in tasks {
         task.await.unwrap();
