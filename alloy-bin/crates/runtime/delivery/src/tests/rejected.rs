@@ -1,6 +1,9 @@
 //! Data that is not delivered is counted by its reason, and does not delay other data.
 
+use alloy_system::{Account, Flow};
+
 use super::*;
+use crate::wal::account::TOO_OLD;
 
 fn by_reason(outbox: &Outbox, reason: Rejection) -> u64 {
     count(&outbox.figures().rejected_by_reason[reason as usize])
@@ -352,33 +355,98 @@ async fn what_grows_too_old_on_the_way_is_dropped_and_counted() {
     assert_eq!(outbox.log().lag_records, 0);
 }
 
-/// Nothing is sent while the log drops whole segments by itself.
+/// An outbox whose log drops whole segments after 100 ms, and the account of its component.
+struct AgingLog {
+    world: World,
+    outbox: Outbox,
+    account: Account,
+}
+
+impl AgingLog {
+    async fn new() -> Self {
+        let mut world = World::new().await;
+        world.options.log.max_age = Some(Duration::from_millis(100));
+        world.options.batching.deadline = Duration::from_millis(10);
+        // Fewer than 300 large records fit into the sender's memory.
+        world.options.batching.in_flight_bytes = 1 << 20;
+        let account = Account::new("test".into(), Flow::Stores);
+        let outbox = account.scope(world.open()).await;
+        AgingLog {
+            world,
+            outbox,
+            account,
+        }
+    }
+
+    fn accepted(&self) -> u64 {
+        count(&self.outbox.figures().accepted_items)
+    }
+
+    async fn accept(&self, records: u64) {
+        for _ in 0..records {
+            let record = large_record(self.accepted() as i64);
+            self.outbox.accept(&[record]).await.unwrap();
+        }
+    }
+
+    /// Waits until the log has dropped this many records. Nothing has been delivered so far.
+    async fn wait_for_dropped(&self, records: u64) {
+        eventually("each record waits or counts as dropped", async || {
+            let log = self.outbox.log();
+            let is_complete = log.lag_records + log.dropped_records == self.accepted();
+            (is_complete && log.dropped_records >= records).then_some(())
+        })
+        .await;
+    }
+
+    /// Checks that exactly the missing samples count as lost. Returns those that have arrived.
+    async fn check_losses(&self, sending: Sending) -> Vec<i64> {
+        eventually("each item is delivered or counted", async || {
+            (self.account.balance().waiting == 0).then_some(())
+        })
+        .await;
+        sending.stop().await;
+        let arrived = arrived(&self.world.receiver, 7);
+        let missing = self.accepted() - arrived.len() as u64;
+        assert!(missing > 0);
+        assert_eq!(self.account.count(&TOO_OLD), missing);
+        arrived
+    }
+}
+
 #[tokio::test]
 async fn what_is_kept_too_long_leaves_the_log_and_is_counted() {
-    let mut world = World::new().await;
-    world.options.log.max_age = Some(Duration::from_millis(100));
-    let outbox = world.open().await;
-    for number in 0..600 {
-        outbox.accept(&[large_record(number)]).await.unwrap();
-    }
-    let dropped = || outbox.log().dropped_records;
-    eventually("old segments go", async || (dropped() > 0).then_some(())).await;
-    eventually("they leave the disk", async || {
-        (outbox.log().disk_bytes <= 4 * world.options.log.segment_bytes).then_some(())
+    let aging = AgingLog::new().await;
+    aging.accept(600).await;
+    aging.wait_for_dropped(1).await;
+    let bytes_max = 4 * aging.world.options.log.segment_bytes;
+    eventually("old segments leave the disk", async || {
+        (aging.outbox.log().disk_bytes <= bytes_max).then_some(())
     })
     .await;
-    let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
-    sending.stop().await;
-    let arrived = arrived(&world.receiver, 7);
-    assert_eq!(
-        arrived.len() as u64 + dropped(),
-        600,
-        "delivered or counted"
-    );
+    let dropped = aging.outbox.log().dropped_records as i64;
+    let arrived = aging.check_losses(send(&aging.outbox)).await;
     assert!(
-        arrived.is_empty() || arrived.last() == Some(&599),
-        "the oldest went: {:?}",
-        arrived.first()
+        arrived.iter().all(|number| *number >= dropped),
+        "the oldest {dropped} went: {arrived:?}"
     );
+}
+
+/// The sender delivers the records that it has in memory, even if the log has dropped them.
+#[tokio::test]
+async fn what_leaves_the_log_while_it_is_being_sent_does_not_count_as_lost() {
+    let aging = AgingLog::new().await;
+    aging.world.receiver.answer(Answer::Refuse(503));
+    let sending = send(&aging.outbox);
+    eventually("the sender has a record", async || {
+        aging.accept(1).await;
+        (count(&aging.outbox.figures().retried_items) > 0).then_some(())
+    })
+    .await;
+    aging.accept(1200).await;
+    // The newest segment, with fewer than 300 records, always stays.
+    aging.wait_for_dropped(900).await;
+    aging.world.receiver.answer(Answer::Accept);
+    let arrived = aging.check_losses(sending).await;
+    assert!(!arrived.is_empty());
 }
