@@ -173,7 +173,9 @@ fn labels_are_copied_from_any_distance_and_have_any_length() {
         point: (NOW, number as f64),
         exemplars: Vec::new(),
     };
-    let lengths = [50, 51, 52, 53, 250, 260, 2100, 70_000, 50, 51, 3, 70_000];
+    let lengths = [
+        50, 51, 52, 53, 250, 260, 2100, 70_000, 50, 51, 3, 70_000, 300_000,
+    ];
     let all: Vec<_> = lengths.into_iter().enumerate().map(series).collect();
     check(&all, &all, &[]);
 }

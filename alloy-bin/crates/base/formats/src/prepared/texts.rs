@@ -29,6 +29,31 @@ pub(super) struct Repeat {
     pub(super) offset: u16,
 }
 
+impl Repeat {
+    /// Returns a repeat of no bytes, or `None` if a number is too large for it.
+    fn empty(after: usize, back: usize, offset: usize) -> Option<Repeat> {
+        Some(Repeat {
+            after: after.try_into().ok()?,
+            length: 0,
+            back: back.try_into().ok()?,
+            offset: offset.try_into().ok()?,
+        })
+    }
+
+    /// Extends the repeat over the common start of two slices. Returns `None` if that is too short to be worth a copy.
+    ///
+    /// A long comparison always gives a repeat. Otherwise the search would compare the same bytes again from each position.
+    fn extended(self, earlier: &[u8], own: &[u8]) -> Option<Repeat> {
+        let own = &own[..own.len().min(u16::MAX.into())];
+        let pairs = earlier.iter().zip(own);
+        let length = pairs.take_while(|(earlier, own)| earlier == own).count();
+        (length >= REPEAT_MIN).then_some(Repeat {
+            length: length as u16,
+            ..self
+        })
+    }
+}
+
 impl Texts {
     /// Creates a list of the texts in `bytes` that have these ends.
     pub(super) fn new(bytes: &[u8], ends: &[usize]) -> Self {
@@ -104,26 +129,15 @@ impl Search<'_> {
             let (from, other) =
                 std::mem::replace(&mut self.known[slot as usize], (at as u32, number as u32));
             let (from, other) = (from as usize, other as usize);
-            let repeat = (from < at && self.bytes[from..].starts_with(next)).then(|| {
+            let repeat = if from < at && self.bytes[from..].starts_with(next) {
                 let source = self.range(other);
-                let pairs = self.bytes[from..source.end.max(from)]
-                    .iter()
-                    .zip(&self.bytes[at..end]);
-                let length = pairs.take_while(|(earlier, own)| earlier == own).count();
-                let [after, length, back, offset] =
-                    [at - done, length, number - other, from - source.start]
-                        .map(|number| u16::try_from(number).ok());
-                Some(Repeat {
-                    after: after?,
-                    length: length?,
-                    back: back?,
-                    offset: offset?,
-                })
-            });
-            match repeat
-                .flatten()
-                .filter(|repeat| usize::from(repeat.length) >= REPEAT_MIN)
-            {
+                let earlier = &self.bytes[from..source.end.max(from)];
+                Repeat::empty(at - done, number - other, from - source.start)
+                    .and_then(|repeat| repeat.extended(earlier, &self.bytes[at..end]))
+            } else {
+                None
+            };
+            match repeat {
                 Some(repeat) => {
                     self.repeats.push(repeat);
                     at += usize::from(repeat.length);
@@ -137,5 +151,18 @@ impl Search<'_> {
 
     fn range(&self, number: usize) -> Range<usize> {
         number.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[number]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeat_that_is_too_long_is_cut_and_not_searched_again() {
+        let texts = Texts::new(&vec![b'a'; 66_000], &[66_000]);
+        let (_, repeats) = texts.get(0);
+        let found: Vec<_> = repeats.iter().map(|one| (one.after, one.length)).collect();
+        assert_eq!(found, [(1, 65_535), (0, 464)]);
     }
 }
