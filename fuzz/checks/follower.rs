@@ -1,7 +1,7 @@
 //! A file that grows, shrinks and is read by a follower that crashes: lines come in order, each as often as it was accepted, and a
 //! batch that was under way comes again as it was.
 
-use alloy_bin::tailing::{Chunk, Encoding, Ending, Follower, Limits, Position};
+use alloy_tailing::{Chunk, Encoding, Ending, Follower, Limits, Position};
 use bytes::Bytes;
 
 const ENCODINGS: [&str; 5] = ["", "utf-8", "utf-16le", "utf-16", "windows-1252"];

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use alloy_bin::formats::{
-    RemoteWriteVersion, ThriftProtocol, check_otlp, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp,
-    jaeger_thrift_within, otlp_from_json, read_remote_write, zipkin_json_to_otlp,
-    zipkin_protobuf_to_otlp,
+use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_formats::{RemoteWriteVersion, read_remote_write};
+use alloy_otlp::{
+    ThriftProtocol, check_otlp, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp,
+    jaeger_thrift_within, otlp_from_json, zipkin_json_to_otlp, zipkin_protobuf_to_otlp,
 };
-use alloy_bin::telemetry::{OtlpBatch, Signal};
 use alloy_ottl::{Conditions, ErrorMode, Statements, filter, transform};
 use alloy_template::Template;
 

@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|text: &str| alloy_bin::testing::stages::check_stages(text));
+fuzz_target!(|text: &str| checks::stages::check_stages(text));

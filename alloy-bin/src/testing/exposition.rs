@@ -3,12 +3,11 @@
 
 use std::sync::LazyLock;
 
-use regex::Regex;
-
-use crate::formats::{
+use alloy_formats::{
     Histograms, Item, Outline, PagePart, PageSink, ProtobufParser, Statement, TextFormat,
     TextParser, parse_protobuf, parse_text,
 };
+use regex::Regex;
 
 /// Reads the bytes as a page in every text format, with the parser and with the grammar. The grammar
 /// reads only UTF-8; for other bytes the parser just has to end.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::{Body, ByteSize, Decode, Scope, Secret, Value};
-use crate::config::{decode_statements, evaluate, references, stdlib};
-use crate::syntax::ast::{File, Statement};
-use crate::syntax::{Diagnostics, Sources, Span, format, parse};
+use alloy_config::syntax::ast::{File, Statement};
+use alloy_config::syntax::{Diagnostics, Sources, Span, format, parse};
+use alloy_config::{Body, ByteSize, Decode, Scope, Secret, Value};
+use alloy_config::{decode_statements, evaluate, references, stdlib};
 
 /// A secret that must not appear in any output.
 pub const PLANTED: &str = "pl4nted-s3cret";

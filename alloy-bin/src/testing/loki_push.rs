@@ -1,9 +1,8 @@
 //! Properties that must hold for any pushed bytes.
 
+use alloy_formats::telemetry::{Labels, LogBatch, LogStream};
+use alloy_formats::{LokiPushEncoder, PushedStream, read_loki_json, read_loki_push};
 use bytes::Bytes;
-
-use crate::formats::{LokiPushEncoder, PushedStream, read_loki_json, read_loki_push};
-use crate::telemetry::{Labels, LogBatch, LogStream};
 
 /// The limit for streams and entries together. It is far below the number that the bytes could
 /// claim to contain.

@@ -8,6 +8,8 @@
 //! | `loki_push.rs` | properties of all pushed bytes |
 //! | `otlp.rs` | properties of all bytes that are read as OTLP |
 //! | `stages.rs` | properties of every line that passes through stages |
+//!
+//! The fuzz targets compile these files too, so the files use nothing of this crate.
 
 pub mod exposition;
 pub mod language;

@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
-
-use crate::formats::{
-    Compression, Deltas, Packing, PrometheusOptions, Resource, check_otlp, join_otlp, join_packed,
-    otlp_from_json, otlp_part, otlp_to_loki, packed_plain_bytes, print_otlp, split_packed, unpack,
+use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_formats::{Compression, unpack};
+use alloy_otlp::{
+    Deltas, Packing, PrometheusOptions, Resource, check_otlp, join_otlp, join_packed,
+    otlp_from_json, otlp_part, otlp_to_loki, packed_plain_bytes, print_otlp, split_packed,
 };
-use crate::telemetry::{OtlpBatch, Signal};
+use bytes::Bytes;
 
 /// Checks that the bytes are accepted or refused. An accepted message can be printed, compressed,
 /// split and joined, and every part is accepted too. It can also be translated, with each item

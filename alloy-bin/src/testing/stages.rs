@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::stages::{
+use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_process::stages::{
     Cri, Json, LabelSource, Logfmt, Mapping, Match, Multiline, OnDuplicate, OnFailure, Pipeline,
     Regex, Replace, Selector, Stage, TimeFormat, Timestamp,
 };
-use crate::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 
 /// Returns pipelines that together contain every stage that reads a line.
 fn pipelines() -> Vec<Pipeline> {
