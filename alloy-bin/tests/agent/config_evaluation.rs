@@ -374,8 +374,9 @@ fn deprecated_names_are_the_same_functions() {
 #[ignore = "very large inputs, which take long"]
 fn an_expression_makes_no_more_than_its_share_of_memory() {
     const LARGE: &str = "the result is too large: an expression may make 128 MiB";
-    let doubled = (0..60).fold("\"a\"".to_owned(), |text, _| {
-        format!("replace({text}, \"a\", \"aa\")")
+    let word = "abcdefghijklmnopqrstuvwxyz";
+    let doubled = (0..60).fold(format!("`{word}`"), |text, _| {
+        format!("replace({text}, `{word}`, `{word}{word}`)")
     });
     assert!(result(&doubled).ends_with(LARGE), "{}", result(&doubled));
     let escaped = (0..60).fold("`\\`".to_owned(), |text, _| {

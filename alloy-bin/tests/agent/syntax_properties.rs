@@ -270,23 +270,18 @@ fn time_grows_with_the_length_of_the_text() {
     for (name, trap) in traps {
         let took = |n: usize| {
             let text = trap(n);
-            // The best of a few, since other tests take turns with this one in the processor's caches.
-            (0..3)
-                .map(|_| {
-                    let start = worked();
-                    check(&text);
-                    check_evaluation(&text);
-                    worked() - start
-                })
-                .min()
-                .expect("three runs")
+            let start = worked();
+            check(&text);
+            check_evaluation(&text);
+            worked() - start
         };
-        let (short, long) = (took(2_000), took(32_000));
+        // The best of three runs counts, since other tests take turns with this one in the processor's caches.
+        let short = (0..3).map(|_| took(2_000)).min().expect("three runs");
         // 16 times the text: 16 times the time if it is linear, 256 times if it is quadratic.
         let allowed = short * 80 + std::time::Duration::from_millis(50);
         assert!(
-            long < allowed,
-            "{name}: {short:?} for 2,000 and {long:?} for 32,000"
+            (0..3).any(|_| took(32_000) < allowed),
+            "{name}: {short:?} for 2,000 and more than {allowed:?} for 32,000"
         );
     }
 }
