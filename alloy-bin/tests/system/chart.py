@@ -189,7 +189,7 @@ def render(values: pathlib.Path, name: str = "helm4", chart: pathlib.Path = CHAR
 
 
 def documents(text: str) -> list[Json]:
-    return [thing for thing in yaml.safe_load_all(text) if thing]
+    return [thing for thing in yaml.load_all(text, yaml.CSafeLoader) if thing]
 
 
 def expect(what: str, holds: object, details: object = "") -> None:
@@ -593,6 +593,13 @@ def schema_problems(thing: Json) -> list[str]:
             if validator
             else []
         )
+    return kubernetes_problems(json.dumps(thing, sort_keys=True))
+
+
+@functools.cache
+def kubernetes_problems(text: str) -> list[str]:
+    """Validates an object in JSON. This is slow, and many releases have the same objects."""
+    thing = json.loads(text)
     problems = []
     for version in KUBERNETES_VERSIONS if thing["kind"] != "VerticalPodAutoscaler" else ():
         try:
