@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -53,8 +53,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/ready.yaml
@@ -79,7 +79,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: alloy:0.3.0
+      image: alloy:0.4.0
       imagePullPolicy: IfNotPresent
       args:
         - tools
@@ -118,7 +118,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: doctor
-      image: alloy:0.3.0
+      image: alloy:0.4.0
       imagePullPolicy: IfNotPresent
       terminationMessagePolicy: FallbackToLogsOnError
       securityContext:
@@ -151,8 +151,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -174,8 +174,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -203,7 +203,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: alloy
-          image: alloy:0.3.0
+          image: alloy:0.4.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
@@ -257,8 +257,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   minReadySeconds: 10
   revisionHistoryLimit: 10
@@ -289,7 +289,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.3.0
+          image: alloy:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - run

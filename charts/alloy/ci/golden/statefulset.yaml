@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 data:
   "config.alloy": |2
     logging {
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   selector:
     matchLabels:
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -77,8 +77,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -101,8 +101,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/ready.yaml
@@ -127,7 +127,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: alloy:0.3.0
+      image: alloy:0.4.0
       imagePullPolicy: IfNotPresent
       args:
         - tools
@@ -166,7 +166,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: doctor
-      image: alloy:0.3.0
+      image: alloy:0.4.0
       imagePullPolicy: IfNotPresent
       terminationMessagePolicy: FallbackToLogsOnError
       securityContext:
@@ -199,8 +199,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -222,8 +222,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -251,7 +251,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: alloy
-          image: alloy:0.3.0
+          image: alloy:0.4.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
@@ -307,8 +307,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: alloy-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
 spec:
   replicas: 3
   serviceName: r-alloy-cluster
@@ -342,7 +342,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.3.0
+          image: alloy:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - run
