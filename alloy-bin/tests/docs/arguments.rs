@@ -5,8 +5,7 @@
 //! its own section has a link to: the block of the same name, or the one that the link's anchor names.
 
 use alloy_bin::config::{AskedBody, ByteSize, Fallback, What, parse_duration};
-
-use super::pages::{Page, quoted};
+use tidy::{Page, quoted, resolve};
 
 /// Accepted for the sake of Alloy's configurations, without an effect: its content needs no words.
 const WITHOUT_EFFECT: &[&str] = &["debug_metrics"];
@@ -354,22 +353,4 @@ fn cells(text: &str) -> Vec<String> {
 
 fn at(cells: &[String], title: &str) -> Option<usize> {
     cells.iter().position(|cell| cell == title)
-}
-
-/// The page and the anchor that a link on a page leads to.
-pub(super) fn resolve(page: &str, target: &str) -> (String, String) {
-    let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-    if path.is_empty() {
-        return (page.to_owned(), anchor.to_owned());
-    }
-    let mut parts: Vec<&str> = page.split('/').collect();
-    parts.pop();
-    for part in path.split('/') {
-        match part {
-            "." | "" => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    (parts.join("/"), anchor.to_owned())
 }

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use alloy_bin::components::registrations;
 use alloy_bin::graph::check;
 use regex::Regex;
-
-use super::pages::{Code, root};
+use tidy::{Code, root};
 
 /// What a fragment may refer to without having it: a block of this kind is put behind it.
 const NEIGHBOURS: &[(&str, &str)] = &[

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use serde_json::Value;
+use tidy::root;
 
-use super::text::{root, rust_files};
+use super::text::rust_files;
 use super::{component_files, report};
 
 /// The dependencies that break a rule, each with the released path that forces it.
@@ -103,7 +104,7 @@ fn the_helpers_of_tests_are_no_dependency_of_the_agent() {
     let output = Command::new(env!("CARGO"))
         .args([
             "tree",
-            "--offline",
+            "--locked",
             "--package=alloy-bin",
             "--edges=no-dev",
             "--prefix=none",

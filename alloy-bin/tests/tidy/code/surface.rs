@@ -12,7 +12,7 @@ use super::report;
 use super::text::{File, rust_files};
 
 /// One line for each documented item: its crate's folder, and its name.
-const DOCUMENTED: &str = include_str!("../fixtures/api/documented.txt");
+const DOCUMENTED: &str = include_str!("../../fixtures/api/documented.txt");
 
 static ITEM: LazyLock<Regex> = LazyLock::new(|| {
     pattern(

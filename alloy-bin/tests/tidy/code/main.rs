@@ -4,18 +4,16 @@
 //! Text is read, not parsed: comments are cut off, and unit tests (the last part of a file, or a file `tests.rs`) may
 //! name what they like.
 
-#[path = "tidy/accounts.rs"]
 mod accounts;
-#[path = "tidy/layers.rs"]
 mod layers;
-#[path = "tidy/surface.rs"]
 mod surface;
-#[path = "tidy/text.rs"]
 mod text;
 
 use std::fmt::Write as _;
 
-use self::text::{File, lines_with, pages, root, rust_files};
+use tidy::root;
+
+use self::text::{File, lines_with, pages, rust_files};
 
 /// The folders whose code keeps the rules; the crates of the agent lie below `alloy-bin/crates`.
 const CRATES: [&str; 3] = ["alloy-cluster", "alloy-wal", "alloy-bin"];

@@ -1,40 +1,46 @@
 //! Pages as the tests read them: lines with what they are in, headings and their anchors, links, blocks of code.
+#![forbid(unsafe_code)]
 
 use std::path::Path;
 
 /// A page in Markdown.
-pub(super) struct Page {
+pub struct Page {
     /// From the repository's root.
-    pub(super) path: String,
-    pub(super) lines: Vec<Line>,
+    pub path: String,
+    /// All lines, in their order.
+    pub lines: Vec<Line>,
 }
 
 /// A line, and where it stands.
-pub(super) struct Line {
-    pub(super) text: String,
+pub struct Line {
+    /// The line without its line break.
+    pub text: String,
     /// Inside a block of code, or one of its fences.
-    pub(super) is_code: bool,
+    pub is_code: bool,
 }
 
 /// A fenced block.
-pub(super) struct Code {
+pub struct Code {
     /// What stands behind the fence: `sh`, `alloy`.
-    pub(super) language: String,
-    pub(super) text: String,
+    pub language: String,
+    /// The lines between the fences.
+    pub text: String,
     /// Of the fence, from 1 on.
-    pub(super) line: usize,
+    pub line: usize,
     /// What the comment in front of it says to the tests: `<!-- test: WORDS -->`.
-    pub(super) mark: String,
+    pub mark: String,
 }
 
-pub(super) fn root() -> &'static Path {
+/// Returns the top folder of the repository.
+pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
+        .ancestors()
+        .nth(3)
         .expect("the crate lies in the workspace")
 }
 
 /// The README and everything below `docs`.
-pub(super) fn pages() -> Vec<Page> {
+pub fn pages() -> Vec<Page> {
     let mut files = vec![root().join("README.md")];
     let mut folders = vec![root().join("docs")];
     while let Some(folder) = folders.pop() {
@@ -67,7 +73,8 @@ impl Page {
         Page::new(&relative, &text)
     }
 
-    pub(super) fn new(path: &str, text: &str) -> Page {
+    /// Parses the text of a page.
+    pub fn new(path: &str, text: &str) -> Page {
         let mut is_inside = false;
         let lines = text.lines().map(|line| {
             let is_fence = line.trim_start().starts_with("```");
@@ -84,7 +91,8 @@ impl Page {
         }
     }
 
-    pub(super) fn prose(&self) -> impl Iterator<Item = (usize, &str)> {
+    /// Returns the lines outside of code blocks, with their numbers.
+    pub fn prose(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = self
             .lines
             .iter()
@@ -94,7 +102,7 @@ impl Page {
     }
 
     /// Level and text of each heading.
-    pub(super) fn headings(&self) -> impl Iterator<Item = (usize, usize, &str)> {
+    pub fn headings(&self) -> impl Iterator<Item = (usize, usize, &str)> {
         self.prose().filter_map(|(line, text)| {
             let level = text.bytes().take_while(|byte| *byte == b'#').count();
             Some((line, level, text[level..].strip_prefix(' ')?)).filter(|_| level > 0)
@@ -102,7 +110,7 @@ impl Page {
     }
 
     /// As GitHub and mdBook make them.
-    pub(super) fn anchors(&self) -> Vec<String> {
+    pub fn anchors(&self) -> Vec<String> {
         let anchor = |text: &str| {
             let kept = text
                 .chars()
@@ -113,7 +121,7 @@ impl Page {
     }
 
     /// Line and target of each `[text](target)`.
-    pub(super) fn links(&self) -> Vec<(usize, String)> {
+    pub fn links(&self) -> Vec<(usize, String)> {
         let mut links = Vec::new();
         for (line, text) in self.prose() {
             for (at, _) in text.match_indices("](") {
@@ -124,7 +132,8 @@ impl Page {
         links
     }
 
-    pub(super) fn code(&self) -> Vec<Code> {
+    /// Returns the fenced blocks.
+    pub fn code(&self) -> Vec<Code> {
         let mut blocks: Vec<Code> = Vec::new();
         let mut is_open = false;
         let mut before = "";
@@ -163,7 +172,7 @@ impl Page {
 }
 
 /// What stands between backticks.
-pub(super) fn quoted(text: &str) -> Vec<String> {
+pub fn quoted(text: &str) -> Vec<String> {
     text.split('`')
         .skip(1)
         .step_by(2)
@@ -171,7 +180,33 @@ pub(super) fn quoted(text: &str) -> Vec<String> {
         .collect()
 }
 
-pub(super) fn report(findings: &[String]) {
+/// The page and the anchor that a link on a page leads to.
+pub fn resolve(page: &str, target: &str) -> (String, String) {
+    let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+    if path.is_empty() {
+        return (page.to_owned(), anchor.to_owned());
+    }
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in path.split('/') {
+        match part {
+            "." | "" => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    (parts.join("/"), anchor.to_owned())
+}
+
+/// The commands of these pages are run one after the other.
+pub fn is_walked_through(page: &Page) -> bool {
+    let runner = std::fs::read_to_string(root().join("alloy-bin/tests/system/walkthrough.py"))
+        .expect("readable");
+    runner.contains(&format!("\"{}\"", page.path))
+}
+
+/// Fails the test if there are findings, and prints them.
+pub fn report(findings: &[String]) {
     assert!(
         findings.is_empty(),
         "{} faults of the pages:\n{}\n",

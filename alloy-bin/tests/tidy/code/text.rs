@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use tidy::root;
+
 use super::CRATES;
 
 /// A file of the workspace.
@@ -37,12 +39,6 @@ impl File {
     pub(super) fn finding(&self, line: usize, what: &str) -> String {
         format!("{}:{line}: {what}", self.path)
     }
-}
-
-pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the crate lies in the workspace")
 }
 
 fn read(path: &Path) -> File {

@@ -1,0 +1,209 @@
+//! The checks of the documentation that only read text: links lead somewhere, the book has every page, examples are
+//! well-formed, and the code has the quoted messages. `alloy-bin/tests/docs.rs` has the checks that need the agent.
+
+use std::collections::BTreeSet;
+
+use tidy::{is_walked_through, pages, quoted, report, resolve, root};
+
+/// Pages for people who change the code. They are read in the repository; the book is for users.
+const FOR_DEVELOPERS: &[&str] = &[
+    "docs/ARCHITECTURE.md",
+    "docs/STYLE.md",
+    "docs/TESTING.md",
+    "docs/releasing.md",
+];
+
+/// JSON and YAML are JSON and YAML, and what is to be depended on has this version.
+#[test]
+fn other_examples_on_a_page_are_what_they_say() {
+    let doctests = std::fs::read_to_string(root().join("examples/src/lib.rs")).expect("readable");
+    let mut findings = Vec::new();
+    for page in pages() {
+        for code in page.code().iter().filter(|code| code.mark.is_empty()) {
+            let fault = match code.language.as_str() {
+                "json" => serde_json::from_str::<serde_json::Value>(&code.text)
+                    .err()
+                    .map(|error| error.to_string()),
+                "yaml" => serde_saphyr::from_str::<serde_json::Value>(&code.text)
+                    .err()
+                    .map(|error| error.to_string()),
+                "toml" => {
+                    let own = code.text.lines().filter(|line| line.starts_with("alloy-"));
+                    let version =
+                        |line: &str| line.split('"').nth(1).unwrap_or_default().to_owned();
+                    let is_old =
+                        |line: &&str| !env!("CARGO_PKG_VERSION").starts_with(&version(line));
+                    own.into_iter()
+                        .find(is_old)
+                        .map(|line| format!("{line}: this is {}", env!("CARGO_PKG_VERSION")))
+                }
+                "alloy" | "sh" | "console" | "text" | "mermaid" | "rust" => None,
+                other => Some(format!("nothing looks at {other:?}")),
+            };
+            findings.extend(fault.map(|fault| format!("{}:{}: {fault}", page.path, code.line)));
+            let is_doctest = page.path.starts_with("docs/guides/")
+                || code
+                    .text
+                    .lines()
+                    .all(|line| doctests.contains(&format!("/// {line}\n")));
+            if code.language == "rust" && !is_doctest {
+                findings.push(format!(
+                    "{}:{}: no crate has this page among its doctests",
+                    page.path, code.line
+                ));
+            }
+        }
+    }
+    report(&findings);
+}
+
+/// Who marks a block says why.
+#[test]
+fn every_block_that_is_left_out_says_why() {
+    let mut findings = Vec::new();
+    for page in pages() {
+        for code in page.code().iter().filter(|code| !code.mark.is_empty()) {
+            let has_reason = code
+                .mark
+                .strip_prefix("not run, ")
+                .is_some_and(|reason| reason.len() > 10);
+            let is_fine = has_reason
+                || code.mark == "run"
+                || (code.mark == "output" && is_walked_through(&page));
+            if !is_fine {
+                findings.push(format!(
+                    "{}:{}: what is {:?}?",
+                    page.path, code.line, code.mark
+                ));
+            }
+        }
+    }
+    report(&findings);
+}
+
+#[test]
+fn every_link_on_a_page_leads_somewhere() {
+    let pages = pages();
+    let mut findings = Vec::new();
+    for page in &pages {
+        for (line, target) in page.links() {
+            if target.contains("://") || target.starts_with("mailto:") {
+                continue;
+            }
+            let (path, anchor) = resolve(&page.path, &target);
+            if !root().join(&path).exists() {
+                findings.push(format!(
+                    "{}:{line}: {target}: there is no {path}",
+                    page.path
+                ));
+            }
+            let leads = pages
+                .iter()
+                .find(|page| page.path == path)
+                .is_none_or(|page| page.anchors().contains(&anchor));
+            if !anchor.is_empty() && !leads {
+                findings.push(format!(
+                    "{}:{line}: {path} has no heading #{anchor}",
+                    page.path
+                ));
+            }
+        }
+    }
+    report(&findings);
+}
+
+#[test]
+fn the_books_summary_has_every_page_once() {
+    let pages = pages();
+    let summary = pages
+        .iter()
+        .find(|page| page.path == "docs/SUMMARY.md")
+        .expect("docs/SUMMARY.md");
+    let mut listed: Vec<String> = summary
+        .links()
+        .into_iter()
+        .map(|(_, target)| format!("docs/{target}"))
+        .collect();
+    listed.sort();
+    let wanted: Vec<&str> = pages.iter().map(|page| page.path.as_str()).collect();
+    let is_in_the_book = |path: &&str| {
+        path.starts_with("docs/") && *path != "docs/SUMMARY.md" && !FOR_DEVELOPERS.contains(path)
+    };
+    let wanted: Vec<&str> = wanted.into_iter().filter(is_in_the_book).collect();
+    assert_eq!(listed, wanted);
+    for page in pages
+        .iter()
+        .filter(|page| is_in_the_book(&page.path.as_str()))
+    {
+        let targets = page
+            .links()
+            .into_iter()
+            .map(|(_, target)| resolve(&page.path, &target).0);
+        let dead: Vec<String> = targets
+            .filter(|path| FOR_DEVELOPERS.contains(&path.as_str()))
+            .collect();
+        assert_eq!(
+            dead,
+            Vec::<String>::new(),
+            "{}: links out of the book",
+            page.path
+        );
+    }
+}
+
+/// A message in the first column of the troubleshooting page's tables is one that the code has.
+#[test]
+fn messages_that_the_troubleshooting_page_quotes_are_said() {
+    let pages = pages();
+    let page = pages
+        .iter()
+        .find(|page| page.path == "docs/troubleshooting.md")
+        .expect("docs/troubleshooting.md");
+    let mut sources = String::new();
+    let mut folders = [
+        "alloy-bin/src",
+        "alloy-bin/crates",
+        "alloy-wal/src",
+        "alloy-cluster/src",
+    ]
+    .map(|name| root().join(name))
+    .to_vec();
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder).expect("readable") {
+            let path = entry.expect("readable").path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                let text = std::fs::read_to_string(path).expect("text");
+                let code = text
+                    .lines()
+                    .filter(|line| !line.trim_start().starts_with("//"));
+                sources.extend(code.flat_map(|line| [line, "\n"]));
+            }
+        }
+    }
+    // Long texts go over several lines in the code.
+    let sources: String = sources
+        .replace("\\\n", " ")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    let mut quotes = BTreeSet::new();
+    for (line, text) in page.prose().filter(|(_, text)| text.starts_with("| ")) {
+        let cell = text.split(" | ").next().unwrap_or_default();
+        quotes.extend(quoted(cell).into_iter().map(|quote| (line, quote)));
+    }
+    assert!(quotes.len() > 15, "{quotes:?}");
+    // What stands between `...` is one piece of a text.
+    let is_said = |quote: &str| {
+        quote
+            .split("...")
+            .all(|piece| sources.contains(piece.trim()))
+    };
+    let missing = quotes.iter().filter(|(_, quote)| !is_said(quote));
+    report(
+        &missing
+            .map(|(line, quote)| format!("{}:{line}: nobody says {quote:?}", page.path))
+            .collect::<Vec<_>>(),
+    );
+}
