@@ -6,10 +6,15 @@
 #[path = "../fixtures/api/20f842f.rs"]
 mod release_20f842f;
 
-/// Every public path of version 0.2.0, also those of both libraries.
+/// The uses that version 0.2.0 has added, also those of both libraries.
 #[rustfmt::skip]
 #[path = "../fixtures/api/0.2.0.rs"]
 mod release_0_2_0;
+
+/// The uses that version 0.3.0 has added.
+#[rustfmt::skip]
+#[path = "../fixtures/api/0.3.0.rs"]
+mod release_0_3_0;
 
 /// The uses that 8605ee4 allowed and 20f842f did not. The changelog lists those that cannot be restored.
 mod release_8605ee4 {
