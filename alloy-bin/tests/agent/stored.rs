@@ -59,6 +59,11 @@ async fn what_0_2_0_has_stored_is_delivered_and_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_0_3_0_has_stored_is_delivered_and_continued() {
+    check_release("0.3.0", 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn differences_that_0_2_0_has_stored_arrive_with_their_values() {
     const SAMPLES: u64 = 42 * 65;
     let mut stored = Stored::unpack("0.2.0-differences").await;
@@ -113,6 +118,78 @@ async fn a_member_of_0_2_0_delivers_its_own_and_its_adopted_wal_and_continues_sh
         "{counts:?}"
     );
     assert_eq!(stored.old_samples(), OWN_SAMPLES + ADOPTED_SAMPLES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_continue_at_the_changed_bookmarks_of_0_3_0() {
+    let mut stored = Stored::unpack("0.3.0-changes").await;
+    let mut expected = Vec::new();
+    for file in 0..6 {
+        let name = format!("app-{file}.log");
+        stored.append(&name, &format!("the last line of file {file}"));
+        expected.extend(stored.read(&name).lines().map(str::to_owned));
+    }
+    stored.start(&[]);
+    until_async("the last line of each file arrives", [], || {
+        let lines = stored.lines();
+        let last = lines.iter().filter(|line| line.starts_with("the last"));
+        last.count() == 6
+    })
+    .await;
+    let mut lines = stored.lines();
+    lines.sort();
+    expected.sort();
+    assert_eq!(lines, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_member_of_0_3_0_holds_is_adopted_and_delivered() {
+    const OWN_SAMPLES: usize = 27 * 6;
+    const COPIED_SAMPLES: usize = 21 * 6;
+    let mut stored = Stored::unpack("0.3.0-copies").await;
+    stored.start(&[
+        "--cluster.enabled",
+        "--cluster.name=recorded",
+        "--cluster.node-name=b",
+        "--cluster.backlog-wait=1s",
+    ]);
+    until_async("the samples of the WAL and of the copy arrive", [], || {
+        stored.old_samples() >= OWN_SAMPLES + COPIED_SAMPLES
+    })
+    .await;
+    assert_eq!(stored.old_samples(), OWN_SAMPLES + COPIED_SAMPLES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_0_3_0_has_kept_as_refused_is_listed_and_sent_again() {
+    let mut stored = Stored::unpack("0.3.0-refused").await;
+    let list = stored.refused_tool("list");
+    assert!(list.contains("400 Bad Request: wrong place"), "{list}");
+    stored.start(&[]);
+    until_async("the agent is ready", [], || {
+        get(stored.address, "/-/ready").is_ok()
+    })
+    .await;
+    stored.refused_tool("resend");
+    stored.wait_for(|counts| counts.lines >= 3).await;
+    let mut lines = stored.lines();
+    lines.sort();
+    assert_eq!(lines, Vec::from_iter(stored.read("app.log").lines()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_good_configuration_of_0_3_0_runs_instead_of_the_refused_one() {
+    let mut stored = Stored::unpack("0.3.0-rollout").await;
+    stored.append("app.log", "a new line");
+    stored.start(&["--config.staged-rollout"]);
+    // Only the last good configuration sends lines.
+    stored.wait_for(|counts| counts.lines >= 1).await;
+    assert_eq!(stored.lines(), ["a new line"]);
+    until_async("the refusal is known without a new trial", [], || {
+        let problems = get(stored.address, "/api/v0/problems");
+        problems.is_ok_and(|problems| problems.contains("had 38 items"))
+    })
+    .await;
 }
 
 /// Each sink, with `WAL` in the place of its block `wal`, and `;` for a new line.
@@ -228,6 +305,7 @@ impl Stored {
             .args(["run", "config.alloy", "--storage.path=."])
             .arg(format!("--server.http.listen-addr={}", self.address))
             .args(flags)
+            .env("PUSH_URL", self.receiver.push_url())
             .current_dir(self.folder.path())
             .stdin(Stdio::null())
             .stderr(log)
@@ -238,6 +316,25 @@ impl Stored {
     async fn wait_for(&self, holds: impl Fn(&Counts) -> bool) -> Counts {
         let counts = self.receiver.wait_for(PATIENCE, holds).await;
         counts.unwrap_or_else(|counts| panic!("{counts:?}\n{}", self.read("stderr")))
+    }
+
+    /// Runs a command of `alloy tools refused` on the folder, and returns its output.
+    fn refused_tool(&self, command: &str) -> String {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_alloy"));
+        tool.args(["tools", "refused", command])
+            .arg(self.folder.path());
+        let output = tokio::task::block_in_place(|| tool.output()).expect("it starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("a text")
+    }
+
+    /// Returns the received lines, stream by stream.
+    fn lines(&self) -> Vec<String> {
+        self.receiver.inspect(|recorded| {
+            let streams = recorded.streams.values();
+            let arrivals = streams.flat_map(|stream| &stream.arrivals);
+            arrivals.map(|arrival| arrival.line.to_string()).collect()
+        })
     }
 
     /// Returns the number of received samples that the released agent has scraped.
@@ -283,14 +380,7 @@ async fn check_release(release: &str, old_samples: usize) {
         .unwrap_or_else(|_| panic!("{}", stored.read("stderr")));
     stored.agent = None;
 
-    stored.receiver.inspect(|recorded| {
-        let lines = recorded
-            .streams
-            .values()
-            .flat_map(|stream| &stream.arrivals);
-        let lines: Vec<&str> = lines.map(|arrival| &*arrival.line).collect();
-        assert_eq!(lines.join("\n"), format!("{old}line 61 is new"));
-    });
+    assert_eq!(stored.lines().join("\n"), format!("{old}line 61 is new"));
     assert_eq!(stored.old_samples(), old_samples);
     assert_eq!(traces.mistakes(), [""; 0]);
 }
