@@ -171,6 +171,23 @@ fn take_standing(bytes: &mut &[u8], now: Instant) -> Result<Standing, CodecError
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backlogs::wire::Message;
+    use crate::wire::recorded::{SESSION_0_3_0, session};
+
+    #[test]
+    fn reports_of_0_3_0_are_read_and_written() {
+        let now = Instant::now();
+        let mut messages = session(SESSION_0_3_0);
+        // The kinds from 16 on are about copies.
+        messages.retain(|received| received.kind.ends_with("#backlogs") && received.bytes[1] < 16);
+        assert_eq!(messages.len(), 59);
+        for received in messages {
+            let (report, supplement) = Supplement::split(now, &received.bytes).expect("readable");
+            let message = Message::decode(report).expect("readable");
+            let written = supplement.add_to(now, &message.encode());
+            assert_eq!(written, received.bytes, "{message:?} {supplement:?}");
+        }
+    }
 
     #[test]
     fn a_supplement_survives_the_wire_and_a_cut_one_is_refused() {

@@ -12,7 +12,9 @@ use super::sync::{FullState, SyncKind};
 use crate::members::node::{Identity, Life};
 use crate::wire::codec::{self, Attributes};
 use crate::wire::packet::{self, Head, PacketKind, cluster_hash};
-use crate::wire::recorded::{Received, SESSION_0_2_0, SESSION_20F842F, recorded, session};
+use crate::wire::recorded::{
+    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_20F842F, recorded, session,
+};
 use crate::wire::seal::{KeyRing, Sealer};
 use crate::wire::versions::Versions;
 use crate::{ClusterEvent, Member, Node, Phase, Refused, Swim, SwimConfig, Timing};
@@ -246,6 +248,11 @@ fn a_session_of_20f842f() {
 #[test]
 fn a_session_of_0_2_0() {
     check_session(SESSION_0_2_0, 1_798_374_164_548, "0.2.0");
+}
+
+#[test]
+fn a_session_of_0_3_0() {
+    check_session(SESSION_0_3_0, 1_798_625_824_171, "0.3.0");
 }
 
 /// Two agents joined, and `c` left. No timer runs, because nobody would answer this node's probes.
