@@ -76,3 +76,6 @@ fuzz() {
 export -f fuzz
 export host learned limit
 printf '%s\n' "${targets[@]}" | xargs -P "$((${#targets[@]} <= 3 ? 3 : 2))" -I{} bash -c 'fuzz {}'
+if [ "$seconds" != repeat ]; then
+    echo "Nothing was found in $seconds s. A longer run continues from fuzz/corpus and tries longer inputs: fuzz/run.sh $((seconds * 10))${*:+ $*}"
+fi

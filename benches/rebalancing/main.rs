@@ -1,7 +1,8 @@
 //! Rebalancing: how many keys move when members come and go, how even the load is, how long that takes, and how many bytes.
 //!
-//! Run: `cargo bench -p benches --bench rebalancing [-- --plot FILE.svg]`. The keys and the simulated network are seeded, and
-//! time is virtual, so the figures do not depend on the machine.
+//! Run: `cargo bench -p benches --bench rebalancing [-- [--large] [--plot FILE.svg]]`. Only `--large` runs the clusters of 100
+//! and 1,000 members. The keys and the simulated network are seeded, and time is virtual, so the figures do not depend on the
+//! machine.
 //!
 //! | file | content |
 //! | --- | --- |
@@ -27,7 +28,9 @@ use model::{HANDOVER_BYTES, HANDOVER_TIME, Method, Model, PIN_BYTES};
 use outcome::Outcome;
 
 /// The numbers of members and of keys. Each real handover has a table of all keys, which limits their product.
-const SIZES: [(usize, usize); 4] = [(3, 300), (10, 10_000), (100, 10_000), (1_000, 1_000_000)];
+const SIZES: [(usize, usize); 2] = [(3, 300), (10, 10_000)];
+/// The sizes that `--large` adds.
+const LARGE_SIZES: [(usize, usize); 2] = [(100, 10_000), (1_000, 1_000_000)];
 /// The largest number of members whose handovers are the real ones.
 const MEASURED_MAX: usize = 100;
 const METHODS: [Method; 4] = [
@@ -47,8 +50,13 @@ fn main() -> std::io::Result<()> {
     let plot = std::env::args()
         .skip_while(|argument| argument != "--plot")
         .nth(1);
+    let is_large = std::env::args().any(|argument| argument == "--large");
+    let mut sizes = SIZES.to_vec();
+    if is_large {
+        sizes.extend(LARGE_SIZES);
+    }
     print_head();
-    for (members, keys) in SIZES {
+    for (members, keys) in sizes {
         let script = Script::new(members);
         let zipf_costs = Vec::from_iter((0..keys).map(|index| zipf(index, keys)));
         for (kind, costs) in [("Zipf", zipf_costs), ("equal", vec![1.0; keys])] {
@@ -65,6 +73,11 @@ fn main() -> std::io::Result<()> {
                 std::fs::write(path, plot::draw(&rows))?;
             }
         }
+    }
+    if !is_large {
+        println!(
+            "\nWith `-- --large`, the table also has 100 and 1,000 members. That takes more than half an hour of CPU time."
+        );
     }
     Ok(())
 }

@@ -207,3 +207,16 @@ fn messages_that_the_troubleshooting_page_quotes_are_said() {
             .collect::<Vec<_>>(),
     );
 }
+
+#[test]
+fn the_readme_has_a_command_for_each_of_the_four_uses() {
+    let readme = std::fs::read_to_string(root().join("README.md")).expect("readable");
+    for command in [
+        "cargo add alloy-cluster alloy-wal --git URL",
+        "cargo run --release -p alloy-bin -- run config.alloy",
+        "fuzz/run.sh wal",
+        "cargo bench -p benches --bench rebalancing",
+    ] {
+        assert!(readme.contains(&format!("`{command}`")), "{command}");
+    }
+}
