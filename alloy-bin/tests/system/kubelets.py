@@ -98,5 +98,5 @@ if __name__ == "__main__":
         fetch=fetch,
         situation="rollouts",
         nodes="2",
-        released="5207b36",
+        released="65e6654a",
     )
