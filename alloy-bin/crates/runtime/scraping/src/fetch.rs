@@ -54,6 +54,8 @@ pub struct Fetched {
     pub content_type: Option<String>,
     body: Vec<u8>,
     is_gzip: bool,
+    /// Another value of `Content-Encoding`. Prometheus ignores it, so it is an error only if the page cannot be read.
+    unknown_encoding: Option<String>,
     /// The limit for the decompressed page.
     limit: usize,
     /// The longest wait for the memory of the samples.
@@ -99,8 +101,13 @@ impl Fetched {
             memory.make_heavy();
         }
         let decode = |memory: &mut Reservation| read(&mut body().within(memory, costs)?);
-        let result = memory.decode(decode).await.map_err(as_page_error)?;
-        Ok((result, memory))
+        match (memory.decode(decode).await, &self.unknown_encoding) {
+            (Ok(result), _) => Ok((result, memory)),
+            (Err(error), Some(name)) => Err(as_page_error(error).context(format!(
+                "the page has the Content-Encoding {name:?}, which the agent cannot decode; let the target answer with gzip or without compression"
+            ))),
+            (Err(error), None) => Err(as_page_error(error)),
+        }
     }
 }
 
@@ -186,8 +193,10 @@ impl Fetcher {
             bail!("the target answered with status {}", response.status());
         }
         let content_type = text(response.headers(), header::CONTENT_TYPE);
-        let is_gzip =
-            text(response.headers(), header::CONTENT_ENCODING).is_some_and(|name| name == "gzip");
+        let encoding = text(response.headers(), header::CONTENT_ENCODING).unwrap_or_default();
+        let is_named = |name: &str| encoding.eq_ignore_ascii_case(name);
+        let is_gzip = is_named("gzip") || is_named("x-gzip");
+        let is_known = is_gzip || is_named("identity") || encoding.is_empty();
         let mut stream = response.into_body();
         let mut body = Vec::new();
         let mut in_flight = InFlight::new(self.budget.clone());
@@ -229,6 +238,7 @@ impl Fetcher {
             content_type,
             body,
             is_gzip,
+            unknown_encoding: (!is_known).then_some(encoding),
             limit,
             patience,
             memory,
@@ -239,4 +249,60 @@ impl Fetcher {
 
 fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<String> {
     headers.get(name)?.to_str().ok().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use alloy_http::HttpClientOptions;
+    use alloy_testing::server::{self, Handler, HangUp, Server, answer};
+    use http::Response;
+    use hyper::body::Incoming;
+
+    use super::*;
+
+    /// Answers with the path of the request as its `Content-Encoding`.
+    struct Encodings;
+
+    impl Handler for Encodings {
+        async fn handle(
+            &self,
+            _: SocketAddr,
+            request: Request<Incoming>,
+        ) -> Result<Response<server::Body>, HangUp> {
+            let mut response = answer(200, "a 1\n");
+            let name = request.uri().path()[1..].parse().unwrap();
+            response
+                .headers_mut()
+                .insert(header::CONTENT_ENCODING, name);
+            Ok(response)
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unknown_encoding_is_named_only_if_the_page_cannot_be_read() {
+        let server = Server::start(([127, 0, 0, 1], 0).into(), Encodings.into())
+            .await
+            .unwrap();
+        let fetcher = Fetcher::new(HttpClient::new(&HttpClientOptions::default()));
+        let limits = Limits {
+            timeout: Duration::from_secs(60),
+            body_bytes: 1 << 20,
+            compression: Compression::Gzip,
+        };
+        for (encoding, is_named) in [("zstd", true), ("UTF-8", true), ("Identity", false)] {
+            let url = format!("http://{}/{encoding}", server.address())
+                .parse()
+                .unwrap();
+            let fetched = fetcher.fetch(&url, "*/*", &limits).await.unwrap();
+            let read = fetched.with_page(0, 0, |page| page.read(&mut |part| Ok(part.bytes.len())));
+            assert!(read.await.is_ok(), "{encoding}");
+            let unread = fetched
+                .with_page::<()>(0, 0, |_| bail!("invalid UTF-8"))
+                .await;
+            let error = unread.err().unwrap().to_string();
+            assert_eq!(error.contains(encoding), is_named, "{error}");
+        }
+    }
 }
