@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the WAL has room. The page /delivery shows how much is used.
+      - alert: AlloyDataSetAside
+        expr: alloy_endpoint_set_aside_items > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.component_id }} on {{ $labels.instance }} has set {{ $value | humanize }} items aside."
+          description: The endpoint keeps failing for some series, streams or tenants, and takes the others. `alloy doctor` names them.
       - alert: AlloyLogNearlyFull
         expr: alloy_wal_disk_bytes / alloy_wal_limit_bytes > 0.8 and alloy_wal_lag_bytes / alloy_wal_limit_bytes > 0.5
         for: 5m

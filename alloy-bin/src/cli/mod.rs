@@ -12,6 +12,7 @@
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
 //! | `reload.rs` | `alloy reload`: asks a running agent to read its configuration, or forces a version |
 //! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
+//! | `set_aside.rs` | `alloy tools set-aside`: the data that waits because it keeps failing |
 //! | `refused.rs` | `alloy tools refused`: the data that endpoints have refused |
 //! | `table.rs` | human-readable tables |
 //! | `manual.rs` | `alloy completion`, `alloy man` |
@@ -31,6 +32,7 @@ mod reload;
 mod run;
 pub(crate) mod selector;
 mod series;
+mod set_aside;
 mod table;
 pub(crate) mod test;
 mod validate;
@@ -133,6 +135,9 @@ enum Tools {
     /// Lists or prints the data that endpoints have refused, or sends it again.
     #[command(subcommand)]
     Refused(refused::Command),
+    /// Skips or drops the data that is set aside because an endpoint keeps failing for it.
+    #[command(subcommand)]
+    SetAside(set_aside::Command),
 }
 
 /// Checks a command line. The first argument is the name of the program.
@@ -187,6 +192,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Tools(Tools::Public(tool)) => crate::tools::run(&tool),
         Command::Tools(Tools::RemoteWrite(report)) => series::run(&report),
         Command::Tools(Tools::Refused(command)) => refused::run(&command),
+        Command::Tools(Tools::SetAside(command)) => set_aside::run(&command),
     };
     match result {
         Ok(code) => code,

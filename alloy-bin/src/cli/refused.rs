@@ -26,9 +26,9 @@ const RECORD_BYTES_MAX: usize = 256 << 20;
 const RECORD_LINES_MAX: usize = 10_000_000;
 /// The characters that are shown of an answer in the list, and the bytes of a record that cannot be decoded.
 const SHOWN_MAX: usize = 200;
-/// The time for which `resend` waits for the agent, and the interval of its checks.
-const PATIENCE: Duration = Duration::from_secs(10);
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which a command waits for the agent, and the interval of its checks.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -183,15 +183,9 @@ fn resend(choice: &Choice, selection: Selection) -> anyhow::Result<ExitCode> {
 impl Choice {
     /// Finds the stores in and below the folder.
     fn stores(&self) -> anyhow::Result<Vec<RefusedFolder>> {
-        let shown = self.directory.display();
-        ensure!(
-            self.directory.is_dir(),
-            "{shown} is not a folder: give that of --storage.path"
-        );
-        let mut stores = Vec::new();
-        find_stores(&self.directory, DEPTH_MAX, &mut stores)?;
-        stores.sort_by(|one, other| one.path().cmp(other.path()));
-        Ok(stores)
+        let has_store = |wal: &Path| RefusedFolder::of_log(wal).path().is_dir();
+        let wals = find_wals(&self.directory, has_store)?;
+        Ok(wals.iter().map(|wal| RefusedFolder::of_log(wal)).collect())
     }
 
     /// Calls `visit` with each entry of the chosen reason, oldest first.
@@ -220,11 +214,31 @@ impl Choice {
     }
 }
 
-fn find_stores(folder: &Path, depth: usize, stores: &mut Vec<RefusedFolder>) -> anyhow::Result<()> {
-    let store = RefusedFolder::of_log(folder);
-    // An endpoint can have the same name as the folder of a store.
-    if store.path().is_dir() && !folder.ends_with("wal") {
-        stores.push(store);
+/// Finds the folders of WALs in and below this one, as far as they are wanted.
+pub(super) fn find_wals(
+    directory: &Path,
+    is_wanted: fn(&Path) -> bool,
+) -> anyhow::Result<Vec<PathBuf>> {
+    let shown = directory.display();
+    ensure!(
+        directory.is_dir(),
+        "{shown} is not a folder: give that of --storage.path"
+    );
+    let mut wals = Vec::new();
+    search(directory, DEPTH_MAX, is_wanted, &mut wals)?;
+    wals.sort();
+    Ok(wals)
+}
+
+fn search(
+    folder: &Path,
+    depth: usize,
+    is_wanted: fn(&Path) -> bool,
+    wals: &mut Vec<PathBuf>,
+) -> anyhow::Result<()> {
+    // An endpoint can have the same name as a folder inside a WAL.
+    if is_wanted(folder) && !folder.ends_with("wal") {
+        wals.push(folder.to_owned());
         return Ok(());
     }
     let of = || {
@@ -237,7 +251,7 @@ fn find_stores(folder: &Path, depth: usize, stores: &mut Vec<RefusedFolder>) -> 
         let entry = entry.with_context(of)?;
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_folder && depth > 0 && entry.file_name() != "lost+found" {
-            find_stores(&entry.path(), depth - 1, stores)?;
+            search(&entry.path(), depth - 1, is_wanted, wals)?;
         }
     }
     Ok(())

@@ -1,6 +1,9 @@
 //! Delivery makes progress with every sink, although no answer is known. After an outage, a model receiver has a hidden
 //! limit of size, a time for each item, items that it never takes, a rate limit and a rule of order. It signals each
-//! with a random status. `PROGRESS_SEED` chooses other receivers.
+//! with a random status. At first it also has a partial outage: a dead shard, random failures, or lost answers.
+//!
+//! Items that get a refusal are counted. Items that get any other answer hold back only their own series, and arrive when
+//! the receiver is repaired. `PROGRESS_SEED` chooses other receivers.
 #![cfg(all(feature = "otelcol", feature = "pyroscope"))]
 
 use std::collections::{BTreeSet, HashMap};
@@ -42,6 +45,7 @@ const STATUSES: [(u16, u32); 10] = [
     (504, 4),
 ];
 const OUTAGE: (u16, u32) = (503, 14);
+const LOST_ANSWER: (u16, u32) = (504, 4);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Sink {
@@ -75,21 +79,39 @@ struct Rules {
     interval: Duration,
     too_often: (u16, u32),
     too_late: (u16, u32),
+    partial_outage: PartialOutage,
+    /// The number of requests after which the partial outage is over.
+    outage_requests: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum PartialOutage {
+    /// A third of the series fail.
+    DeadShard,
+    /// This percentage of the requests fails.
+    RandomFailures(u64),
+    /// This percentage of the requests is stored, and gets an error.
+    LostAnswers(u64),
 }
 
 struct Receiver {
     sink: Sink,
     rules: Rules,
+    random: Random,
     is_away: bool,
+    /// True if the receiver takes the bad items.
+    is_repaired: bool,
     /// The time at which the rate limit has no debt.
     paid_at: Instant,
     newest: HashMap<usize, usize>,
     stored: BTreeSet<usize>,
     requests: usize,
+    /// The requests that the partial outage has made fail.
+    failed: usize,
 }
 
 impl Rules {
-    fn new(random: &mut Random) -> Self {
+    fn new(random: &mut Random, turn: usize) -> Self {
         // Single items of different series, and in half of the cases the whole series 0.
         let mut bad =
             BTreeSet::from_iter((1..4).map(|series| random.index(30) * SERIES + 3 * series));
@@ -105,7 +127,17 @@ impl Rules {
             interval: random.millis(1..6),
             too_often: random.pick(&STATUSES[3..]),
             too_late: random.pick(&STATUSES),
+            outage_requests: 20 + random.index(130),
+            partial_outage: match turn % 3 {
+                0 => PartialOutage::DeadShard,
+                1 => PartialOutage::RandomFailures(10 + random.below(81)),
+                _ => PartialOutage::LostAnswers(10 + random.below(30)),
+            },
         }
+    }
+
+    fn refuses_bad_items(&self) -> bool {
+        STATUSES[..3].contains(&self.is_bad)
     }
 }
 
@@ -122,11 +154,22 @@ impl Receiver {
             return Some(rules.too_often);
         }
         self.paid_at = self.paid_at.max(now) + rules.interval;
+        let is_over = self.requests > rules.outage_requests;
+        let fails = match rules.partial_outage {
+            _ if is_over => false,
+            PartialOutage::DeadShard => items.iter().any(|item| item % SERIES % 3 == 1),
+            PartialOutage::RandomFailures(percent) => self.random.below(100) < percent,
+            PartialOutage::LostAnswers(_) => false,
+        };
+        if fails {
+            self.failed += 1;
+            return Some(OUTAGE);
+        }
         if items.len() > rules.items_max {
             return Some(rules.too_large);
         } else if items.len() > rules.items_in_time {
             return None;
-        } else if items.iter().any(|item| rules.bad.contains(item)) {
+        } else if !self.is_repaired && items.iter().any(|item| rules.bad.contains(item)) {
             return Some(rules.is_bad);
         }
         let disorder = match self.sink {
@@ -145,12 +188,29 @@ impl Receiver {
         }
         self.newest = newest;
         self.stored.extend(items);
-        Some((200, 0))
+        match rules.partial_outage {
+            PartialOutage::LostAnswers(percent) if !is_over && self.random.below(100) < percent => {
+                self.failed += 1;
+                Some(LOST_ANSWER)
+            }
+            _ => Some((200, 0)),
+        }
     }
 
+    /// Returns the items that have to arrive by now, and have not.
     fn missing(&self) -> Vec<usize> {
-        let is_missing =
-            |item: &usize| !self.stored.contains(item) && !self.rules.bad.contains(item);
+        let Rules { bad, .. } = &self.rules;
+        let series = |item: usize| match self.sink {
+            Sink::OtlpSpans => item,
+            Sink::OtlpLogs => item % SERVICES,
+            _ => item % SERIES,
+        };
+        let may_be_missing = |item: usize| match self.rules.refuses_bad_items() {
+            true => bad.contains(&item),
+            false if self.is_repaired => false,
+            false => bad.range(..=item).any(|bad| series(*bad) == series(item)),
+        };
+        let is_missing = |item: &usize| !self.stored.contains(item) && !may_be_missing(*item);
         (0..ITEMS).filter(is_missing).collect()
     }
 }
@@ -385,7 +445,7 @@ fn rejected(agent: &Process, sink: Sink) -> usize {
         .sum()
 }
 
-async fn check(seed: u64) {
+async fn check(seed: u64, round: usize) {
     let mut random = Random::new(seed);
     let inputs = free_addresses(SINKS.len() + 1).expect("free ports");
     let (mut servers, mut config, mut receivers) = (JoinSet::new(), String::new(), Vec::new());
@@ -396,7 +456,10 @@ async fn check(seed: u64) {
         config += &pipeline(sink, *input, listener.local_addr().expect("an address"));
         let receiver = Arc::new(Mutex::new(Receiver {
             sink,
-            rules: Rules::new(&mut random),
+            rules: Rules::new(&mut random, round + sink as usize),
+            random: Random::new(seed),
+            is_repaired: false,
+            failed: 0,
             is_away: true,
             paid_at: Instant::now(),
             newest: HashMap::new(),
@@ -476,17 +539,31 @@ async fn check(seed: u64) {
             } else {
                 0
             };
-            let receiver = receiver(sink);
+            let mut receiver = receiver(sink);
             let Receiver {
-                rules, requests, ..
+                rules,
+                requests,
+                failed,
+                ..
             } = &*receiver;
-            let state =
-                format!("seed {seed}, {sink:?}, {rules:?}: {counted} counted, {requests} requests");
+            let state = format!(
+                "seed {seed}, {sink:?}, {rules:?}: {counted} counted, {requests} requests, {failed} failed"
+            );
             assert!(!is_late, "{state}; missing: {:?}", receiver.missing());
-            if counted >= rules.bad.len() {
+            let refused = if rules.refuses_bad_items() {
+                rules.bad.len()
+            } else {
+                0
+            };
+            if is_stored && refused == 0 && !receiver.is_repaired {
+                receiver.is_repaired = true;
+            } else if is_stored && counted >= refused {
                 println!("{state}, {first} items");
-                assert_eq!(counted, rules.bad.len(), "{state}");
-                assert!(*requests <= 3 * first + 60 * counted, "{state}");
+                assert_eq!(counted, refused, "{state}");
+                assert!(
+                    requests - failed <= 3 * first + 60 * rules.bad.len(),
+                    "{state}"
+                );
                 open.retain(|other| *other != sink);
             }
         }
@@ -501,7 +578,7 @@ async fn check(seed: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_item_arrives_or_is_counted_whatever_the_answers_are() {
     let mut seeds = Random::from_environment("PROGRESS_SEED", 1);
-    for _ in 0..3 {
-        check(seeds.below(1 << 32)).await;
+    for round in 0..3 {
+        check(seeds.below(1 << 32), round).await;
     }
 }

@@ -136,6 +136,7 @@ fn items(numbers: std::ops::Range<usize>, is_bad: impl Fn(usize) -> bool) -> Vec
 /// An agent with all sinks. The arrays are in the order of [`SINKS`].
 struct World {
     agent: Process,
+    address: SocketAddr,
     inputs: Vec<SocketAddr>,
     backends: [Arc<Mutex<Backend>>; 5],
     _servers: JoinSet<()>,
@@ -189,6 +190,7 @@ impl World {
         until_async("it is ready", [&agent], || agent.is_ready()).await;
         World {
             agent,
+            address: inputs[5],
             inputs,
             backends,
             _servers: servers,
@@ -219,6 +221,18 @@ impl World {
                 );
             }
         }
+    }
+
+    /// Runs a command of the agent's program, and returns what it prints.
+    fn run(&self, arguments: &[&str]) -> String {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_alloy"));
+        command.args(arguments);
+        let output = tokio::task::block_in_place(|| command.output()).expect("it starts");
+        assert!(
+            output.status.success() || arguments[0] == "doctor",
+            "{output:?}"
+        );
+        String::from_utf8(output.stdout).expect("text")
     }
 
     fn backend(&self, sink: Sink) -> MutexGuard<'_, Backend> {
@@ -435,7 +449,7 @@ async fn a_request_of_which_nothing_is_stored_loses_only_its_bad_items() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_item_that_always_fails_is_given_up() {
+async fn an_item_that_always_fails_is_given_up_only_at_a_configured_limit() {
     let world = World::start(Behaviour::RefusesBad(500)).await;
     let items = items(0..12, |number| [0, 3].contains(&number));
     world.push(&items[..1]).await;
@@ -451,7 +465,25 @@ async fn an_item_that_always_fails_is_given_up() {
     );
     world.push(&items[1..]).await;
     world.assert_good_are_stored(&items).await;
-    assert_eq!(SINKS.map(|sink| world.rejected(sink)), [2; 5]);
+    // Remote write has no such limit.
+    let has_limit = |sink| sink != Sink::RemoteWrite;
+    world
+        .until("the bad items are given up or set aside", |sink| {
+            let aside = world.metric(sink, "alloy_endpoint_set_aside_items");
+            (world.rejected(sink), aside) == if has_limit(sink) { (2, 0) } else { (0, 2) }
+        })
+        .await;
+    let is_named = || {
+        world
+            .run(&["doctor", &format!("--url=http://{}", world.address)])
+            .contains("item_bad_003")
+    };
+    until_async("the doctor names them", [&world.agent], is_named).await;
+    let folder = world.folder.path().to_str().expect("text");
+    let said = world.run(&["tools", "set-aside", "drop", folder]);
+    assert!(said.contains("drops the data at its next retry"), "{said}");
+    let is_counted = || world.metric(Sink::RemoteWrite, "reason=\"dropped_by_command\"") == 2;
+    until_async("they are dropped", [&world.agent], is_counted).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -513,14 +545,8 @@ async fn refused_data_is_listed_printed_and_sent_again() {
     let is_given_up =
         |sink| world.rejected(sink) == 3 && world.metric(sink, "alloy_wal_lag_records") == 0;
     world.until("all is given up", is_given_up).await;
-    let tool = |command: &str| {
-        let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_alloy"));
-        tool.args(["tools", "refused", command])
-            .arg(world.folder.path());
-        let output = tokio::task::block_in_place(|| tool.output()).expect("it starts");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    };
+    let folder = world.folder.path().to_str().expect("text");
+    let tool = |command: &str| world.run(&["tools", "refused", command, folder]);
     let list = tool("list");
     assert_eq!(list.matches("wrong place").count(), SINKS.len(), "{list}");
     let printed = tool("print");

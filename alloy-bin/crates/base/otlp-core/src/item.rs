@@ -166,7 +166,7 @@ impl<'b> OtlpItem<'_, 'b> {
         })
     }
 
-    fn number(&self, wanted: u64) -> u64 {
+    pub(super) fn number(&self, wanted: u64) -> u64 {
         number(self.bytes, wanted)
     }
 }

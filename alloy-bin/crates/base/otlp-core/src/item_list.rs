@@ -6,10 +6,10 @@ use super::packing::{Packing, unpack_piece};
 use super::part::chosen_items;
 use super::value::{all, fields, last};
 use super::{OtlpItem, for_each_otlp_item};
-use alloy_formats::Part;
-use alloy_formats::proto::otlp::{metric, metric_data};
+use alloy_formats::proto::otlp::{data_point, metric, metric_data};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::Field;
+use alloy_formats::{Part, hex};
 
 /// A decompressed piece.
 #[doc(hidden)]
@@ -23,10 +23,13 @@ pub struct ItemList {
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ItemKey {
-    /// The name, type and temporality of a point's metric. For other items, the service.
+    /// The service, and for a point also the name, type and temporality of its metric.
     pub kind: u64,
-    /// The series of a point, as far as every receiver tells it from others. For other items, the service.
+    /// The series of a point, as far as every receiver tells it from others. For a span the trace, and for a log
+    /// record the service.
     pub series: u64,
+    /// The time of a point in milliseconds since the Unix epoch, and 0 for other items.
+    pub time_ms: i64,
 }
 
 impl ItemList {
@@ -49,23 +52,42 @@ impl ItemList {
         for_each_otlp_item(&self.batch, |item| {
             let service = service(item);
             if item.signal != Signal::Metrics {
+                let series = match item.signal {
+                    Signal::Traces => XxHash3_64::oneshot_with_seed(service, item.trace_id()),
+                    _ => service,
+                };
                 return keys.push(ItemKey {
                     kind: service,
-                    series: service,
+                    series,
+                    time_ms: 0,
                 });
             }
             if last_metric.0 != item.metric.as_ptr() {
                 last_metric = (item.metric.as_ptr(), kind(item.metric));
             }
-            let kind = last_metric.1;
-            let mut series = XxHash3_64::oneshot_with_seed(service, &kind.to_le_bytes());
+            let kind = XxHash3_64::oneshot_with_seed(service, &last_metric.1.to_le_bytes());
+            let mut series = kind;
             for (name, value) in item.attributes.iter() {
                 // A sum does not depend on the order of the attributes.
                 series = series.wrapping_add(pair_hash(name, value.to_text().as_bytes()));
             }
-            keys.push(ItemKey { kind, series });
+            let time_ms = (item.number(data_point::TIME_UNIX_NANO) / 1_000_000) as i64;
+            keys.push(ItemKey {
+                kind,
+                series,
+                time_ms,
+            });
         });
         keys
+    }
+
+    /// Names the series, the stream or the trace of the first item for an operator.
+    pub fn first_name(&self) -> Option<String> {
+        let mut first = None;
+        for_each_otlp_item(&self.batch, |item| {
+            _ = first.get_or_insert_with(|| name(item))
+        });
+        first
     }
 
     /// Makes a piece of the items at these places, which are in ascending order.
@@ -76,6 +98,20 @@ impl ItemList {
             items: places.len() as u32,
         }
     }
+}
+
+fn name(item: &OtlpItem<'_, '_>) -> String {
+    let what = match item.signal {
+        Signal::Metrics => {
+            let pairs = item.attributes.iter();
+            let pairs = pairs.map(|(name, value)| format!("{name}={:?}", value.to_text()));
+            format!("{}{{{}}}", item.name(), Vec::from_iter(pairs).join(", "))
+        }
+        Signal::Traces => format!("trace {}", hex(item.trace_id())),
+        Signal::Logs => "the logs".to_owned(),
+    };
+    let service = item.resource.text("service.name").unwrap_or_default();
+    format!("{what} of service {service:?}")
 }
 
 fn service(item: &OtlpItem<'_, '_>) -> u64 {

@@ -198,7 +198,7 @@ impl<X> Group<X> {
                 unowned
                     + outboxes
                         .iter()
-                        .map(|outbox| outbox.log().lag_records)
+                        .map(Outbox::undelivered_records)
                         .sum::<u64>()
             });
         } else {

@@ -5,7 +5,7 @@
 //! | `settings/` | what a component configures |
 //! | `wal/` | the WAL of an endpoint |
 //! | `sending/` | the way from the WAL to the endpoint |
-//! | `refusals/` | the handling of failed requests |
+//! | `refusals/` | the meaning of the endpoint's answers |
 //! | `cluster/` | runs the library's dispatcher: order across members, copies, and the WALs of members that are gone |
 //! | `ephemeral.rs` | the last requests of an agent whose volume is deleted with it |
 //! | `metrics.rs` | the metrics of an endpoint |
@@ -64,9 +64,10 @@ pub use wal::unowned::{Unowned, UnownedLogs};
 /// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::refusals::store::{Entry, RefusedFolder, Selection};
     pub use crate::settings::policy::Protocol;
     pub use crate::wal::budget::limit_logs_on_volume;
+    pub use crate::wal::refused::{Entry, RefusedFolder, Selection};
+    pub use crate::wal::set_aside::{SetAsideFolder, SetAsideRequest};
     pub use crate::wal::stored::PieceReader;
 }
 
@@ -144,7 +145,7 @@ impl Outbox {
             endpoint_log.clone(),
             options,
             policy,
-        ))?);
+        )?)?);
         Ok(Outbox {
             endpoint_log,
             sender: logs.own.clone(),
@@ -360,7 +361,7 @@ impl Outbox {
     /// True if records in the newer form are wanted: the form is configured, and the endpoint has
     /// not refused it.
     pub fn wants_newer(&self) -> bool {
-        self.sender.wants_newer()
+        self.sender.delivery.takes_newer()
     }
 
     /// The endpoint's URL, for labels.
@@ -432,6 +433,11 @@ impl Outbox {
             )
             .collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))
+    }
+
+    /// Returns the number of records that are not delivered, with those that are set aside.
+    fn undelivered_records(&self) -> u64 {
+        self.log().lag_records + self.sender.set_aside().state().lag_records
     }
 
     /// The state of the log: records and bytes not yet delivered, and the limits.

@@ -17,6 +17,7 @@ mod outage;
 mod reassignment;
 mod rejected;
 mod series;
+mod set_aside;
 mod store;
 mod tenants;
 #[cfg(feature = "otelcol")]
@@ -52,7 +53,6 @@ struct World {
 
 impl World {
     /// Creates the endpoint and options with one lane. A request is full with ten records, and waits for them.
-    /// Retries have no limit, so that the endpoint gets only the requests that a test scripts.
     async fn new() -> World {
         let (folder, receiver) = (
             tempfile::tempdir().unwrap(),
@@ -63,7 +63,7 @@ impl World {
             folder,
             receiver,
             options,
-            policy: Policy::default().with_limit(RetryLimit::Never),
+            policy: Policy::default(),
         }
     }
 
@@ -197,7 +197,7 @@ fn send(outbox: &Outbox) -> Sending {
     let (outbox, token) = (outbox.clone(), stop.clone());
     Sending {
         stop,
-        task: tokio::spawn(async move { outbox.run(token, || PATIENCE).await }),
+        task: alloy_system::spawn(async move { outbox.run(token, || PATIENCE).await }),
     }
 }
 

@@ -32,6 +32,12 @@ impl Leaving<'_> {
     pub(crate) async fn run(&self, patience: Duration) {
         let link = self.link;
         self.send(patience).await;
+        if !self.destination.staying_members().is_empty() {
+            let dissolving = self.logs.own.set_aside().dissolve();
+            let deadline = self.deadline.max(Instant::now() + HAND_OVER_TIME_MIN);
+            // The records that are left count as undelivered.
+            let _ = tokio::time::timeout_at(deadline, dissolving).await;
+        }
         let before = self.logs.state().lag_records;
         link.input(|dispatcher, _| dispatcher.hand_over());
         let deadline = self.deadline.max(Instant::now() + HAND_OVER_TIME_MIN);

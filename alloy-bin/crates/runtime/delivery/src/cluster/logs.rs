@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::link::Link;
 use super::parcel::Parcel;
 use crate::sending::sender::Sender;
-use crate::wal::endpoint_log::EndpointLog;
+use crate::wal::endpoint_log::{EndpointLog, WINDOW};
 use crate::wal::unowned::SET_ASIDE;
 use crate::{LogLimits, LogState, Options};
 use alloy_ownership::BacklogStatus;
@@ -113,8 +113,19 @@ impl Logs {
         sum
     }
 
-    /// Returns the reason why the own log may take no more, if that is the space of the adopted logs.
+    /// Returns the reason why the own log may take no more, if that is the space of the adopted logs, or of the data
+    /// that is set aside.
     pub(crate) fn lack_of_room(&self) -> Option<String> {
+        let aside_bytes = self.own.set_aside().state().lag_bytes;
+        if aside_bytes > 0 {
+            let state = self.state();
+            let bytes = state.lag_bytes + aside_bytes;
+            if bytes > state.limit_bytes {
+                return Some(format!(
+                    "the WAL and the data that is set aside take {bytes} bytes"
+                ));
+            }
+        }
         if lock(&self.adopted).is_empty() {
             return None;
         }
@@ -149,7 +160,19 @@ impl Logs {
                 self.remove_adopted(name).await;
             }
         }
+        self.close_set_aside().await;
         self.own.endpoint_log.close().await;
+    }
+
+    /// Closes the log of the data that is set aside, and removes it if it is empty.
+    async fn close_set_aside(&self) {
+        let set_aside = self.own.set_aside();
+        let Some(log) = set_aside.log() else { return };
+        log.close().await;
+        if log.is_empty() {
+            self.remove_folder(set_aside.folder().path().to_owned())
+                .await;
+        }
     }
 
     /// Adds records to a copy, which is created if it is missing.
@@ -230,7 +253,10 @@ impl Logs {
     }
 
     async fn remove(&self, folder: &str, name: CopyName) {
-        let directory = path_of(&self.own, folder, name);
+        self.remove_folder(path_of(&self.own, folder, name)).await;
+    }
+
+    async fn remove_folder(&self, directory: PathBuf) {
         let own = self.own.options.directory.clone();
         match blocking(move || remove(&directory, &own)).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -288,13 +314,13 @@ fn options_in(own: &Sender, folder: &str, name: CopyName, sync_interval: Duratio
 fn open_adopted(own: &Sender, name: CopyName) -> anyhow::Result<Arc<Sender>> {
     // An older member that leaves waits for each sync.
     let options = options_in(own, ADOPTED, name, Duration::ZERO);
-    let log = EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?;
+    let log = EndpointLog::open_inner(&options, &own.endpoint_log, own.segments(), WINDOW)?;
     Ok(Arc::new(own.adopted(log, options)))
 }
 
 fn open_copy(own: &Sender, name: CopyName) -> anyhow::Result<Arc<EndpointLog>> {
     let options = options_in(own, COPIES, name, COPY_SYNC_INTERVAL);
-    EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments()).map(Arc::new)
+    EndpointLog::open_inner(&options, &own.endpoint_log, own.segments(), WINDOW).map(Arc::new)
 }
 
 fn move_to_adopted(directory: &Path, name: CopyName) -> io::Result<()> {
@@ -323,6 +349,9 @@ fn remove(directory: &Path, own: &Path) -> io::Result<()> {
         }
     }
     let delivered = directory.with_extension(DELIVERED);
+    if delivered.exists() {
+        std::fs::remove_dir_all(&delivered)?;
+    }
     std::fs::rename(directory, &delivered)?;
     std::fs::remove_dir_all(delivered)
 }

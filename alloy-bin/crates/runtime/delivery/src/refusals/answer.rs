@@ -1,11 +1,14 @@
 //! Decides what an answer that is no success says about the data. `known_answers.rs` has the answers that mean more than
-//! their status. A verdict only saves requests: `search.rs` makes progress after any answer.
+//! their status.
 
 use http::StatusCode;
 
 use super::known_answers;
 use crate::Rejection;
 
+/// Maximum number of bytes that are read of an answer. Loki and Mimir first list the data that they
+/// refuse, and give the reason at the end.
+pub(crate) const ANSWER_BYTES: usize = 16 << 10;
 /// The status with which Loki discards the lines of a tenant that is blocked.
 pub(crate) const BLOCKED: u16 = 260;
 
@@ -58,8 +61,10 @@ pub(crate) enum Obstacle {
     Request,
     /// Too much data was sent in too short a time.
     TooManyRequests,
-    /// There was no answer, or the server had an error.
+    /// The connection has broken, or the server had an error.
     Unavailable,
+    /// There was no answer in time.
+    TimedOut,
     /// The server says that a part of it is down. No item is the reason.
     Outage,
     /// The server has not seen the request.

@@ -1,10 +1,10 @@
 //! The answers of known backends that mean more than their status: what the backend has stored of the request, and
-//! what to do with it. They save requests, and no delivery depends on them. The first row that matches counts.
+//! what to do with it. The first row that matches counts.
 
 use super::answer::Obstacle::{
     self, Address, Credentials, Format, Outage, Request, TooManyRequests, Unavailable,
 };
-use super::answer::{Count, Verdict};
+use super::answer::{ANSWER_BYTES, Count, Verdict};
 use crate::Rejection::{self, Invalid, OutOfOrder, StreamLimit, TooLarge};
 
 /// The meaning of an answer.
@@ -163,7 +163,7 @@ fn grouped_errors(text: &str) -> Count {
         .fold(0, u64::saturating_add)
         .max(1);
     let is_about_a_line = |error: &&str| ABOUT_A_LINE.iter().any(|words| error.contains(words));
-    let is_complete = text.len() < crate::sending::client::ANSWER_BYTES;
+    let is_complete = text.len() < ANSWER_BYTES;
     if is_complete && errors.iter().all(is_about_a_line) {
         Count::Exactly(count)
     } else {

@@ -21,12 +21,12 @@ pub enum Rejection {
     Invalid,
     /// The protocol that the endpoint understands cannot hold the data.
     Unsupported,
-    /// The endpoint fails each time it receives this data, and takes other data meanwhile; or the
-    /// log has a record that cannot be read.
+    /// The data has failed beyond the configured retry limit while the endpoint took other data, or a
+    /// command has skipped it; or the log has a record that cannot be read.
     Other,
     /// The endpoint refused these items and took the rest of the request.
     Partial,
-    /// The endpoint refuses the tenant, and takes data of other tenants.
+    /// The endpoint says that it discards the data of the tenant.
     Tenant,
 }
 

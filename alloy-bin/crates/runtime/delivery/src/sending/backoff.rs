@@ -1,7 +1,9 @@
 //! The back-off between two tries of a request.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tokio::time::Instant;
 
 use crate::Policy;
@@ -10,40 +12,59 @@ use crate::settings::options::Retry;
 /// The longest wait that an endpoint can demand with `Retry-After`. An endpoint that sends a wrong
 /// value must not stop delivery until the log is full.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+/// The longest wait before a part of a failed request, if that need not be a whole back-off.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The series that the endpoint has to take during searches, for each failure that is followed only by a short pause.
+/// A few bad items leave that many, and a dead shard does not.
+const CREDIT_OF_PAUSE: usize = 16;
+const CREDIT_MAX: usize = 32 * CREDIT_OF_PAUSE;
 
 /// The failed tries of a lane since it has last settled a request.
 pub(crate) struct Tries {
     backoff: Backoff,
-    /// The time of the first failure.
-    began: Option<Instant>,
     /// The wait before the next try.
     wait: Duration,
+    /// True if the wait is a back-off, after which the lane waits for its turn.
+    needs_turn: bool,
+    /// The series that were taken during searches, and have not paid for a short pause yet.
+    credit: usize,
 }
 
 impl Tries {
     pub(crate) fn new(retry: Retry, policy: Policy) -> Self {
         Tries {
             backoff: Backoff::new(retry, policy),
-            began: None,
             wait: Duration::ZERO,
+            needs_turn: false,
+            credit: 0,
         }
     }
 
     /// Sets the wait before the next try. `after` is the endpoint's `Retry-After`.
     pub(crate) fn back_off(&mut self, after: Option<Duration>) {
-        self.began.get_or_insert_with(Instant::now);
         self.wait = self.wait.max(self.backoff.next(after));
+        self.needs_turn = true;
+        self.credit = 0;
     }
 
-    /// Sets the shortest back-off before the next try. Later ones do not become longer.
-    pub(crate) fn pause(&mut self) {
-        self.wait = self.wait.max(self.backoff.retry.min_backoff);
+    /// Notes that the endpoint has taken this number of series of a request that had failed.
+    pub(crate) fn earn_credit(&mut self, series: usize) {
+        self.credit = (self.credit + series).min(CREDIT_MAX);
+    }
+
+    /// Sets a short pause instead of a back-off, if the endpoint takes nearly everything. Returns true if so.
+    pub(crate) fn pause_on_credit(&mut self) -> bool {
+        let Some(rest) = self.credit.checked_sub(CREDIT_OF_PAUSE) else {
+            return false;
+        };
+        self.credit = rest;
+        self.wait = self.wait.max(short_pause(self.backoff.retry));
+        true
     }
 
     /// Begins again with the shortest back-off. A wait that is set already is still observed.
     pub(crate) fn reset(&mut self) {
         self.backoff = Backoff::new(self.backoff.retry, self.backoff.policy);
-        self.began = None;
     }
 
     /// Returns the number of back-offs.
@@ -51,15 +72,54 @@ impl Tries {
         self.backoff.failures
     }
 
-    pub(crate) fn is_beyond_limit(&self) -> bool {
-        let elapsed = self.began.map(|began| began.elapsed());
-        let limit = self.backoff.policy.retry_limit;
-        limit.is_reached(self.failures(), elapsed.unwrap_or_default())
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.wait.is_zero()
     }
 
-    /// Returns the wait before the next try, which the caller then has to observe.
-    pub(crate) fn take_wait(&mut self) -> Duration {
-        std::mem::take(&mut self.wait)
+    /// Waits for the lane's own back-off, and then for its turn.
+    pub(crate) async fn wait(&mut self, turns: &Turns) {
+        tokio::time::sleep(std::mem::take(&mut self.wait)).await;
+        if !std::mem::take(&mut self.needs_turn) {
+            return;
+        }
+        let _first_in_line = turns.line.lock().await;
+        let was_reset = turns.was_reset.notified();
+        let next_try = turns.lock().as_ref().map(|(_, at)| *at);
+        if let Some(at) = next_try {
+            // An error means that the time has come.
+            let _ = tokio::time::timeout_at(at, was_reset).await;
+        }
+        let mut shared = turns.lock();
+        let new = || {
+            (
+                Backoff::new(self.backoff.retry, self.backoff.policy),
+                Instant::now(),
+            )
+        };
+        let (backoff, next_try) = shared.get_or_insert_with(new);
+        *next_try = Instant::now() + backoff.next(None).min(RETRY_AFTER_MAX);
+    }
+}
+
+/// A back-off that several lanes share, so that together they retry no more often than one of them would.
+#[derive(Default)]
+pub(crate) struct Turns {
+    line: AsyncMutex<()>,
+    /// The back-off and the time of the next retry, since the first retry after a success.
+    shared: Mutex<Option<(Backoff, Instant)>>,
+    was_reset: Notify,
+}
+
+impl Turns {
+    /// Ends the back-off after a success.
+    pub(crate) fn reset(&self) {
+        if self.lock().take().is_some() {
+            self.was_reset.notify_waiters();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Backoff, Instant)>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,11 +154,18 @@ impl Backoff {
             &std::hash::RandomState::new(),
             self.failures,
         ) as u32);
-        wait.mul_f64(
-            1.0 - self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX),
-        )
-        .max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
+        let shortening = self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX);
+        at_least_retry_after(wait.mul_f64(1.0 - shortening), after)
     }
+}
+
+pub(crate) fn short_pause(retry: Retry) -> Duration {
+    retry.min_backoff.min(PAUSE_MAX)
+}
+
+/// Returns the wait, or the endpoint's `Retry-After` if that is longer.
+pub(crate) fn at_least_retry_after(wait: Duration, after: Option<Duration>) -> Duration {
+    wait.max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]

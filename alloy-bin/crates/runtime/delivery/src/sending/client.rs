@@ -9,23 +9,23 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, heade
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
+use super::backoff::Turns;
 use super::endpoint_status::EndpointStatus;
+use super::request_size::RequestSize;
+use super::routes::Routes;
 use crate::Rejection;
-use crate::refusals::answer::{BLOCKED, Count, Obstacle, Verdict};
-use crate::refusals::store::Store;
-use crate::refusals::tenants::Tenants;
+use crate::refusals::answer::{ANSWER_BYTES, BLOCKED, Count, Obstacle, Verdict};
 #[cfg(feature = "otelcol")]
 use crate::settings::options::Dialect;
-use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests};
+use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests, Options};
+use crate::wal::refused::Store;
+use crate::wal::set_aside::SetAside;
 use alloy_formats::telemetry::Work;
 use alloy_http::{Failure, HttpClient, is_redirected};
 
 /// The header that names the tenant that owns the data.
 pub(crate) const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
-/// Maximum number of bytes that are read of an answer. Loki and Mimir first list the data that they
-/// refuse, and give the reason at the end.
-pub(crate) const ANSWER_BYTES: usize = 16 << 10;
 /// Maximum number of bytes of an answer that are logged.
 const SHOWN_BYTES: usize = 512;
 /// The longest wait for the body of an answer after its headers.
@@ -95,15 +95,16 @@ impl Outcome {
                 reason,
                 written,
             },
-            // The text says that a part is stored, so a header without any item was not filled in.
+            // Beside an error, Mimir's header counts the items that it has received.
             Verdict::Partial(reason, count) => Outcome::Taken {
-                written: written.filter(|written| *written > 0),
+                written: None,
                 rejected: Some(Rejected { count, reason, why }),
             },
         }
     }
 
     /// The result of a request without a complete answer.
+    #[cfg(feature = "otelcol")]
     pub(crate) fn unavailable(why: String) -> Self {
         Outcome::Later {
             obstacle: Obstacle::Unavailable,
@@ -132,7 +133,11 @@ pub(crate) struct Client {
     on_too_many_requests: OnTooManyRequests,
     /// Remembers whether the endpoint refuses every request now.
     pub(crate) endpoint_status: EndpointStatus,
-    pub(crate) tenants: Tenants,
+    pub(super) routes: Routes,
+    pub(super) size: RequestSize,
+    pub(crate) set_aside: Arc<SetAside>,
+    /// The back-off of the series that are set aside, and that of the other queues, which may have much good data.
+    pub(super) queue_turns: [Arc<Turns>; 2],
     /// The data that was given up, also that of adopted logs.
     pub(crate) store: Arc<Store>,
     /// Items that count as sent, although the endpoint may have refused them.
@@ -140,18 +145,16 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(
-        endpoint: Endpoint,
-        on_too_many_requests: OnTooManyRequests,
-        store: Store,
-    ) -> Self {
-        let http = HttpClient::new(&endpoint.http);
+    pub(crate) fn new(options: &Options, store: Store, set_aside: SetAside) -> Self {
         Client {
-            http,
-            endpoint,
-            on_too_many_requests,
+            http: HttpClient::new(&options.endpoint.http),
+            endpoint: options.endpoint.clone(),
+            on_too_many_requests: options.retry.on_too_many_requests,
             endpoint_status: EndpointStatus::default(),
-            tenants: Tenants::default(),
+            routes: Routes::default(),
+            size: RequestSize::default(),
+            set_aside: Arc::new(set_aside),
+            queue_turns: Default::default(),
             store: Arc::new(store),
             uncertain_items: Default::default(),
         }
@@ -199,25 +202,28 @@ impl Client {
             work.set("url.full", &url);
             work.set("http.request.body.size", request.body().len());
         }
-        let outcome = match tokio::time::timeout(self.endpoint.timeout, self.http.send(request))
-            .await
-        {
-            Ok(Ok(response)) => self.judge(response, newer).await,
-            Ok(Err(error)) => {
-                let obstacle = match Failure::of(&error) {
-                    Failure::Credentials => Obstacle::Credentials,
-                    Failure::Unreachable => Obstacle::Unreachable,
-                    _ => Obstacle::Unavailable,
-                };
-                // hyper puts the important part of an error into its source.
-                Outcome::Later {
-                    obstacle,
-                    why: format!("{error:#}"),
-                    after: None,
+        let outcome =
+            match tokio::time::timeout(self.endpoint.timeout, self.http.send(request)).await {
+                Ok(Ok(response)) => self.judge(response, newer).await,
+                Ok(Err(error)) => {
+                    let obstacle = match Failure::of(&error) {
+                        Failure::Credentials => Obstacle::Credentials,
+                        Failure::Unreachable => Obstacle::Unreachable,
+                        _ => Obstacle::Unavailable,
+                    };
+                    // hyper puts the important part of an error into its source.
+                    Outcome::Later {
+                        obstacle,
+                        why: format!("{error:#}"),
+                        after: None,
+                    }
                 }
-            }
-            Err(_) => Outcome::unavailable(format!("no answer within {:?}", self.endpoint.timeout)),
-        };
+                Err(_) => Outcome::Later {
+                    obstacle: Obstacle::TimedOut,
+                    why: format!("no answer within {:?}", self.endpoint.timeout),
+                    after: None,
+                },
+            };
         if let (Some(work), Some(why)) = (&mut work, outcome.trouble()) {
             work.failed(why);
         }

@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
+use super::search::Quarantine;
 use crate::cluster::file_order::FileOrder;
-use crate::refusals::quarantine::Quarantine;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
 
@@ -23,12 +23,24 @@ pub(crate) struct Pending {
     pub(crate) piece: Piece,
     /// The time when the record entered the lane.
     pub(crate) since: Instant,
+    /// True if no earlier search can have sent a part of the record.
+    pub(crate) is_intact: bool,
     /// The record's share of the sender's memory limit. It is returned when the record is
     /// acknowledged.
     pub(crate) _room: Option<OwnedSemaphorePermit>,
 }
 
 impl Pending {
+    pub(crate) fn new(position: u64, piece: Piece) -> Self {
+        Pending {
+            position: Some(position),
+            piece,
+            since: Instant::now(),
+            is_intact: false,
+            _room: None,
+        }
+    }
+
     /// Creates a part of this record, which is not acknowledged.
     pub(crate) fn part(&self, Part { body, items }: Part) -> Pending {
         Pending {
@@ -39,6 +51,7 @@ impl Pending {
                 ..self.piece.clone()
             },
             since: self.since,
+            is_intact: false,
             _room: None,
         }
     }
@@ -96,17 +109,12 @@ impl Lane {
         self.queue().records.is_empty()
     }
 
-    /// Removes the first records, until they have this number of items. Only the lane's own task may call this.
-    pub(crate) fn take_items(&self, items: usize) -> Vec<Pending> {
-        let records = &mut self.queue().records;
-        let mut taken = 0;
-        let is_needed = |pending: &&Pending| {
-            let before = taken;
-            taken += pending.piece.items as usize;
-            before < items.max(1)
-        };
-        let count = records.iter().take_while(is_needed).count();
-        records.drain(..count).collect()
+    /// Removes the records of the next request without waiting for more. Only the lane's own task may call this.
+    pub(crate) fn take_batch(&self, delivery: &Delivery) -> Vec<Pending> {
+        match self.take(delivery, true) {
+            Taken::Batch(batch) => batch,
+            Taken::Until(_) => Vec::new(),
+        }
     }
 
     /// Returns records to the front of the queue.
@@ -203,7 +211,7 @@ impl Lane {
 
     fn take(&self, delivery: &Delivery, hurry: bool) -> Taken {
         let batching = &delivery.options.batching;
-        let items_max = batching.max_items.min(delivery.size.items_max());
+        let items_max = batching.max_items.min(delivery.client.size.items_max());
         let Queue {
             records: queue,
             is_due,

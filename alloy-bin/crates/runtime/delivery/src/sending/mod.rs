@@ -2,11 +2,13 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `lane.rs` | the queue of one request in flight |
-//! | `delivery.rs`, `sent.rs`, `backoff.rs` | sends a request and counts the result; the result; the back-off |
+//! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
+//! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
+//! | `queues.rs` | sends the data that is set aside |
+//! | `routes.rs` | the last answers and the back-off of each tenant and backend |
 //! | `pause.rs` | the signal that ends the requests of a log until it is sent again |
 //! | `request.rs`, `request_size.rs` | joins records into the body of a request; the size that the endpoint takes |
 //! | `client.rs` | one POST and the meaning of its answer |
@@ -21,10 +23,12 @@ pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
 pub(crate) mod pause;
-pub(crate) mod prepared_bases;
+mod queues;
 pub(crate) mod reader;
 pub(crate) mod request;
 pub(crate) mod request_size;
+mod routes;
+mod search;
 pub(crate) mod sender;
 pub(crate) mod sent;
 pub(crate) mod tenant_lanes;

@@ -145,8 +145,12 @@ fn plain_message(reply: &Reply) -> Bytes {
 }
 
 fn judge_reply(reply: &Reply) -> Outcome {
-    let Some(code) = reply.code() else {
-        let head = reply.head();
+    let head = reply.head();
+    // The code `OK` does not override an error of HTTP.
+    let code = reply
+        .code()
+        .filter(|code| *code != 0 || head.status.is_success());
+    let Some(code) = code else {
         let body = reply.body();
         // An intermediary such as a proxy has answered. It has not looked at the data, only at its
         // size.

@@ -17,6 +17,11 @@ impl Pause {
         *self.lock() = CancellationToken::new();
     }
 
+    /// Returns a pause that begins with this one.
+    pub(crate) fn child(&self) -> Pause {
+        Pause(Mutex::new(self.child_token()))
+    }
+
     pub(crate) fn child_token(&self) -> CancellationToken {
         self.lock().child_token()
     }

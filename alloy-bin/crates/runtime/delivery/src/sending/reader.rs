@@ -9,10 +9,10 @@ use alloy_wal::{Item, Position, Record};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::routes::Tenant;
 use super::sender::Sender;
 use super::tenant_lanes::{Room, TenantLanes};
 use crate::Piece;
-use crate::refusals::tenants::Tenant;
 use crate::wal::record;
 use alloy_ownership::internal::delivery::Admission;
 

@@ -1,12 +1,12 @@
-//! The number of items in a request that the endpoint is known to take. It is learned from requests whose halves are
-//! taken, and grows back.
+//! The number of items in a request that the endpoint is known to take. It is learned from an answer about the size, or
+//! from repeated failures of large requests whose parts are all taken. It grows back.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The most successful requests between two attempts to grow. A failed attempt costs one request, or one timeout.
 const PATIENCE_MAX: u32 = 64;
 
-/// The limit of the requests of one log.
+/// The limit of the requests of one endpoint.
 pub(crate) struct RequestSize(Mutex<State>);
 
 struct State {
@@ -16,6 +16,8 @@ struct State {
     /// The large requests that were taken at this limit, and the number after which it doubles.
     successes: u32,
     patience: u32,
+    /// The size of the parts of a failed request that were all taken, unless a larger one has been taken since.
+    suspected: Option<usize>,
 }
 
 impl Default for RequestSize {
@@ -25,6 +27,7 @@ impl Default for RequestSize {
             is_on_trial: false,
             successes: 0,
             patience: 2,
+            suspected: None,
         }))
     }
 }
@@ -34,10 +37,22 @@ impl RequestSize {
         self.lock().items_max
     }
 
-    /// Returns true if a request with these items is larger than those that were taken since the limit was learned.
-    pub(crate) fn is_on_trial(&self, items: usize) -> bool {
+    /// Notes that a request has failed. If it was an attempt to grow, the last limit holds again.
+    pub(crate) fn failed(&self, items: usize) {
         let state = self.lock();
-        state.is_on_trial && items > state.items_max / 2
+        let last_items_max = state.items_max / 2;
+        if state.is_on_trial && items > last_items_max {
+            drop(state);
+            self.shrink_to(last_items_max);
+        }
+    }
+
+    /// Notes that all parts of a request were taken, although the whole was not. Once, that can be chance.
+    pub(crate) fn suspect(&self, items: usize) {
+        let earlier = self.lock().suspected.replace(items);
+        if let Some(earlier) = earlier {
+            self.shrink_to(items.max(earlier));
+        }
     }
 
     /// Notes that requests of this size were taken after a larger one had failed.
@@ -56,6 +71,7 @@ impl RequestSize {
     /// Notes that a request with these items was taken.
     pub(crate) fn taken(&self, items: usize) {
         let mut state = self.lock();
+        state.suspected.take_if(|suspected| items > *suspected);
         if items <= state.items_max / 2 {
             return;
         }

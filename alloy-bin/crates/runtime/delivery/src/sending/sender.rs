@@ -1,6 +1,6 @@
 //! Sends the records of one log: the tasks that read it and that run its lanes.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,9 +12,11 @@ use tokio::time::Instant;
 use super::client::{Client, TENANT};
 use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
+use super::queues;
 use super::reader::Reader;
-use crate::refusals::store::Store;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
+use crate::wal::refused::Store;
+use crate::wal::set_aside::SetAside;
 use crate::{Clearance, Options, Piece, Policy};
 use alloy_formats::telemetry::{Page, write_metrics};
 
@@ -29,6 +31,8 @@ pub(crate) struct Sender {
     pub(crate) flushes: watch::Sender<usize>,
     /// Notified when such a caller comes.
     pub(crate) hurry: Notify,
+    /// The end of the log when sending began. Parts of earlier records may have been sent before.
+    pub(super) first_new: AtomicU64,
     url: String,
 }
 
@@ -45,16 +49,16 @@ impl Sender {
         endpoint_log: Arc<EndpointLog>,
         options: Arc<Options>,
         policy: Policy,
-    ) -> Self {
+    ) -> anyhow::Result<Self> {
         let store = Store::new(&options, &endpoint_log.state());
-        let on_too_many_requests = options.retry.on_too_many_requests;
-        let client = Client::new(options.endpoint.clone(), on_too_many_requests, store);
-        Sender::of(Delivery::new(
+        let set_aside = SetAside::open(endpoint_log.clone(), &options, policy)?;
+        let client = Arc::new(Client::new(&options, store, set_aside));
+        Ok(Sender::of(Delivery::new(
             endpoint_log,
-            Arc::new(client),
+            client,
             options,
             policy,
-        ))
+        )))
     }
 
     /// Creates the sender of an adopted log, which uses the connections of this one.
@@ -81,6 +85,7 @@ impl Sender {
             delivery,
             flushes: watch::Sender::new(0),
             hurry: Notify::new(),
+            first_new: AtomicU64::new(0),
             url: options.endpoint.url.to_string(),
             options,
         }
@@ -111,13 +116,8 @@ impl Sender {
         &self.delivery.client.endpoint_status
     }
 
-    pub(crate) fn wants_newer(&self) -> bool {
-        self.options.endpoint.newer_headers.is_some()
-            && !self
-                .endpoint_log
-                .metrics()
-                .newer_refused
-                .load(Ordering::Relaxed)
+    pub(crate) fn set_aside(&self) -> &Arc<SetAside> {
+        &self.delivery.client.set_aside
     }
 
     /// Writes the metrics of the endpoint's answers.
@@ -127,6 +127,8 @@ impl Sender {
             write_metrics! { page,
                 /// Items that count as sent, of requests that the endpoint stored in part without saying how much it refused.
                 counter("alloy_endpoint_uncertain_items_total") = self.delivery.client.uncertain_items,
+                /// Items that wait apart from the others, because the endpoint keeps failing for their series, stream or tenant.
+                gauge("alloy_endpoint_set_aside_items") = self.set_aside().items(),
             }
         });
     }
@@ -135,15 +137,20 @@ impl Sender {
     pub(crate) fn start(self: &Arc<Self>) -> Sending {
         self.delivery.closing.renew();
         self.endpoint_log.account.read_again();
+        self.first_new
+            .store(self.endpoint_log.written_end(), Ordering::Relaxed);
         let mut reading = JoinSet::new();
-        let lanes = Arc::default();
+        let lanes: Arc<Mutex<JoinSet<()>>> = Arc::default();
         reading.spawn(alloy_system::essential(
             Reader::new(self.clone(), Arc::clone(&lanes)).run(),
         ));
         if !self.is_adopted {
             let store = self.delivery.client.store.clone();
             let endpoint_log = self.endpoint_log.clone();
-            reading.spawn(alloy_system::essential(store.maintain(endpoint_log)));
+            let maintaining = store.maintain(endpoint_log, self.set_aside().clone());
+            reading.spawn(alloy_system::essential(maintaining));
+            let mut lanes = lanes.lock().expect("no code panics while holding it");
+            lanes.spawn(alloy_system::essential(queues::run(self.clone())));
         }
         Sending {
             log: self.clone(),

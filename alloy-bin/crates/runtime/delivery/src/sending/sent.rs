@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::routes::RouteName;
 use crate::Rejection;
 use crate::refusals::answer::Obstacle;
-use crate::refusals::tenants::Tenant;
 
 /// There is no time for another try. The records stay in the log.
 pub(crate) struct Closing;
@@ -12,10 +12,7 @@ pub(crate) struct Closing;
 /// The result of sending a request once.
 pub(crate) enum Sent {
     /// The endpoint has taken all items that it ever will, and they are counted.
-    Taken {
-        /// True if the answer shows that the endpoint's storage works.
-        is_stored: bool,
-    },
+    Taken,
     /// The endpoint says that it will never take the request.
     Refused(Refused),
     /// The endpoint has not taken the request, and may take it later.
@@ -36,7 +33,7 @@ pub(crate) struct Failure {
     pub(super) why: String,
     /// The endpoint's `Retry-After`.
     pub(super) after: Option<Duration>,
-    pub(super) tenant: Tenant,
+    pub(super) route: RouteName,
 }
 
 impl Refused {
@@ -66,24 +63,16 @@ impl Failure {
         self.obstacle != Obstacle::Unreachable
     }
 
-    /// True if an item may be the reason. An endpoint that names an outage or a time for the next try finds nothing wrong
-    /// with the data.
+    /// True if an item may be the reason. An endpoint that names an outage, a rate limit or a time for the next try finds
+    /// nothing wrong with the data.
     pub(crate) fn may_be_content(&self) -> bool {
-        self.may_be_size() && self.obstacle != Obstacle::Outage && self.after.is_none()
-    }
-
-    /// True if no request may follow at once.
-    pub(crate) fn asks_for_pause(&self) -> bool {
-        self.obstacle == Obstacle::TooManyRequests || self.after.is_some()
-    }
-
-    /// Returns the status, or the kind of error if there was no answer.
-    pub(crate) fn status(&self) -> &str {
-        self.why.split(':').next().unwrap_or_default()
+        let is_about_endpoint =
+            matches!(self.obstacle, Obstacle::Outage | Obstacle::TooManyRequests);
+        self.may_be_size() && !is_about_endpoint && self.after.is_none()
     }
 
     /// Turns the failure into the reason for giving up an item.
-    pub(crate) fn into_refusal(self) -> Refused {
-        Refused::new(self.why, Rejection::Other)
+    pub(crate) fn to_refusal(&self) -> Refused {
+        Refused::new(self.why.clone(), Rejection::Other)
     }
 }

@@ -2,13 +2,13 @@
 //! has a small reserve, so that a tenant whose requests fail cannot take everything.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use alloy_wal::Position;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
@@ -162,10 +162,9 @@ impl TenantLanes {
         });
         self.log.endpoint_log.account.read(piece.items.into());
         lane.push(Pending {
-            position: Some(position),
-            piece,
-            since: Instant::now(),
+            is_intact: position >= self.log.first_new.load(Ordering::Relaxed),
             _room: Some(room),
+            ..Pending::new(position, piece)
         });
     }
 

@@ -26,8 +26,8 @@ pub struct Options {
     pub batching: Batching,
     /// The disk space and the times that the log may use.
     pub log: LogLimits,
-    /// The time that data of one tenant waits while the endpoint refuses it and takes data of other
-    /// tenants. Until then it delays theirs.
+    /// The time after which a tenant is set aside, if all its requests fail while the endpoint takes
+    /// those of other tenants. Until then it can delay theirs.
     pub tenant_patience: Duration,
     /// Decides whether this node sends a record that other nodes may send too.
     pub clearance: Option<Arc<dyn Clearance>>,

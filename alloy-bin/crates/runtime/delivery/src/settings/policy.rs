@@ -13,7 +13,7 @@ use alloy_config::Body;
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub struct Policy {
-    /// The time or the number of retries after which an item that fails is given up with less evidence.
+    /// The time or the number of retries after which an item is given up that fails while others are taken.
     pub retry_limit: RetryLimit,
     /// The factor by which the wait between two tries grows. It is at least 1.
     pub backoff_factor: f64,
@@ -132,12 +132,11 @@ impl Policy {
     }
 }
 
-/// The point from which three successes of other items are enough to give up an item that fails. Before it, four are needed.
-/// So an outage drops nothing.
+/// The point from which an item is given up if it fails while the endpoint takes others. So an outage drops nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetryLimit {
-    /// There is no such point.
+    /// There is no such point: the item waits.
     Unset,
     /// This number of retries.
     Retries(u32),

@@ -236,31 +236,6 @@ async fn the_end_of_late_scrapes_without_a_pause_costs_at_most_one_series() {
     }
 }
 
-#[tokio::test]
-async fn a_series_that_always_fails_is_given_up_and_all_others_stay_in_order() {
-    let setup = Setup::new().await;
-    setup.store.refuse(|sample| {
-        (sample.metric == "b" && sample.index == 1).then_some((500, "internal error"))
-    });
-    let accept = async |piece| {
-        setup.outbox.accept(&[piece]).await.unwrap();
-        bounded(setup.outbox.flush(Duration::from_millis(20))).await;
-    };
-    for time in 1..=5 {
-        accept(page(7, time, &METRICS, 3)).await;
-    }
-    // The last bad sample waits for other data, which shows that the endpoint works.
-    let mut time = 6;
-    while count(&setup.outbox.figures().rejected_items) < 5 {
-        assert!(time < 1000, "it is not given up");
-        accept(page(7, time, &["a"], 1)).await;
-        time += 1;
-    }
-    setup.deliver(&[page(7, time, &["a"], 1)]).await;
-    assert_eq!(setup.store.stored().len() as i64, 55 + time - 5);
-    setup.store.assert_order();
-}
-
 #[test]
 fn a_series_has_one_key_in_both_versions() {
     let older = page(7, 1, &METRICS, 2);

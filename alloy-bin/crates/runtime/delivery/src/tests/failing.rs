@@ -1,16 +1,12 @@
-//! Tests of the retry limit: an item that always fails is given up, and an outage drops nothing.
+//! Tests of answers that may be retried: they drop nothing, teach nothing by chance, and are followed by a back-off.
 
 use alloy_testing::Random;
 
-use super::store::{Store, page};
+use super::store::{Sample, Store, page};
 use super::*;
 
-/// One lane whose requests do not wait.
-async fn start(limit: RetryLimit) -> (World, Store, Outbox) {
-    start_with(Policy::default().with_limit(limit)).await
-}
-
-async fn start_with(policy: Policy) -> (World, Store, Outbox) {
+/// One lane whose requests do not wait. All its items are of one stream, unless the policy has series.
+async fn start(policy: Policy) -> (World, Store, Outbox) {
     let mut world = World::new().await;
     world.policy = policy;
     world.options.batching.deadline = Duration::ZERO;
@@ -19,37 +15,57 @@ async fn start_with(policy: Policy) -> (World, Store, Outbox) {
     (world, store, outbox)
 }
 
+fn limited(limit: RetryLimit) -> Policy {
+    Policy::default().with_limit(limit)
+}
+
+/// Lanes of remote write with requests of 400 samples.
+async fn start_series(prepare: impl FnOnce(&mut Options)) -> (World, Store, Outbox) {
+    let mut world = World::new().await;
+    world.policy = Policy::default().with_series();
+    world.options.batching.deadline = Duration::ZERO;
+    world.options.batching.max_items = 400;
+    prepare(&mut world.options);
+    let store = Store::of(&mut world).await;
+    let outbox = world.open().await;
+    (world, store, outbox)
+}
+
+/// Returns scrapes of 100 series.
+fn scrapes(lane: u64, times: std::ops::Range<i64>) -> Vec<Piece> {
+    let metrics = ["a", "b", "c", "scrape_duration_seconds"];
+    times.map(|time| page(lane, time, &metrics, 25)).collect()
+}
+
+fn is_on_dead_shard(sample: &Sample) -> bool {
+    let series = format!("{} {} {}", sample.metric, sample.index, sample.lane);
+    twox_hash::XxHash64::oneshot(0, series.as_bytes()).is_multiple_of(3)
+}
+
 #[tokio::test]
-async fn bad_items_are_given_up_wherever_they_are() {
+async fn bad_items_are_given_up_at_a_configured_limit_wherever_they_are() {
     let limits = [
-        (RetryLimit::Unset, 500),
-        (RetryLimit::Unset, 503),
-        (RetryLimit::Unset, 429),
         (RetryLimit::Retries(2), 502),
         (RetryLimit::Elapsed(Duration::ZERO), 403),
     ];
     for (limit, status) in limits {
         for bad in [0..1, 4..5, 9..10, 7..13] {
-            let (_world, store, outbox) = start(limit).await;
+            let (_world, store, outbox) = start(limited(limit)).await;
             let is_bad = bad.clone();
             store.refuse(move |sample| {
                 is_bad
                     .contains(&(5 * sample.time + sample.index as i64))
                     .then_some((status, ""))
             });
-            let pieces: Vec<Piece> = (0..24).map(|time| page(7, time, &["a"], 5)).collect();
+            let pieces: Vec<Piece> = (0..12).map(|time| page(7, time, &["a"], 5)).collect();
             outbox.accept(&pieces).await.unwrap();
             let sending = send(&outbox);
-            bounded(outbox.flush(PATIENCE)).await;
+            let lost = (bad.end - bad.start) as u64;
+            wait_for_count(&outbox, |metrics| &metrics.rejected_items, lost).await;
+            wait_for_count(&outbox, |metrics| &metrics.sent_items, 60 - lost).await;
             sending.stop().await;
-            let (metrics, lost) = (outbox.figures(), (bad.end - bad.start) as u64);
-            let counts = (
-                store.stored().len() as u64,
-                count(&metrics.sent_items),
-                count(&metrics.rejected_items),
-            );
-            assert_eq!(counts, (120 - lost, 120 - lost, lost), "{limit:?} {bad:?}");
-            assert_eq!(outbox.log().lag_records, 0);
+            assert_eq!(store.stored().len() as u64, 60 - lost, "{limit:?} {bad:?}");
+            assert_eq!(outbox.undelivered_records(), 0);
         }
     }
 }
@@ -57,23 +73,16 @@ async fn bad_items_are_given_up_wherever_they_are() {
 #[tokio::test]
 async fn an_outage_drops_nothing_whatever_the_limit_says() {
     for status in [500, 503, 401, 429] {
-        let (_world, store, outbox) = start(RetryLimit::Retries(1)).await;
-        // The endpoint answers an empty request with success.
+        let (_world, store, outbox) = start(limited(RetryLimit::Retries(1))).await;
         store.refuse(move |_| Some((status, "")));
         accept(&outbox, 0..25).await;
         let sending = send(&outbox);
         store.gets(30).await;
+        assert_eq!(outbox.log().lag_records, 25, "nothing is set aside");
         store.refuse(|_| None);
-        bounded(outbox.flush(PATIENCE)).await;
+        store.has(25).await;
         sending.stop().await;
-        assert_eq!(
-            (
-                store.stored().len(),
-                count(&outbox.figures().rejected_items)
-            ),
-            (25, 0),
-            "{status}"
-        );
+        assert_eq!(count(&outbox.figures().rejected_items), 0, "{status}");
     }
 }
 
@@ -82,105 +91,180 @@ async fn an_item_stays_if_the_answer_is_not_about_it_or_there_is_no_limit() {
     let shard = "at least 2 live replicas required";
     let cases = [
         (RetryLimit::Never, 500, ""),
+        (RetryLimit::Unset, 500, ""),
+        (RetryLimit::Unset, 503, ""),
+        (RetryLimit::Unset, 429, ""),
+        (RetryLimit::Retries(1), 429, ""),
         (RetryLimit::Retries(1), 500, shard),
     ];
     for (limit, status, text) in cases {
-        let (_world, store, outbox) = start(limit).await;
+        let (_world, store, outbox) = start(limited(limit)).await;
         store.refuse(move |sample| (sample.time == 0).then_some((status, text)));
         accept(&outbox, 0..5).await;
         let sending = send(&outbox);
         store.gets(30).await;
-        assert_eq!(
-            (
-                store.stored().len(),
-                count(&outbox.figures().rejected_items)
-            ),
-            (0, 0),
-            "{limit:?} {status}"
+        let counts = (
+            store.stored().len(),
+            count(&outbox.figures().rejected_items),
         );
-        sending.crash().await;
+        assert_eq!(counts, (0, 0), "{limit:?} {status}");
+        store.refuse(|_| None);
+        store.has(5).await;
+        store.assert_order();
+        sending.stop().await;
     }
 }
 
-/// With a fixed number of tries before each probe, the probes could get all requests that the limit lets pass.
 #[tokio::test]
 async fn a_rate_limit_with_any_period_drops_nothing() {
     for period in 2..16 {
-        let (_world, store, outbox) = start(RetryLimit::Unset).await;
+        let (_world, store, outbox) = start(Policy::default()).await;
         store.take_every(period);
         let pieces: Vec<Piece> = (0..2).map(|time| page(7, time, &["a"], 8)).collect();
         outbox.accept(&pieces).await.unwrap();
         let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
+        store.has(16).await;
         sending.stop().await;
-        assert_eq!(store.stored().len(), 16, "{period}");
+        store.assert_order();
     }
 }
 
-/// A bad item sometimes gets the status of the rate limit. That must not make this status a sign of bad items.
 #[tokio::test]
-async fn a_rate_limit_drops_no_good_item_after_a_run_of_bad_ones() {
-    for seed in 0..8 {
-        let (_world, store, outbox) = start_with(Policy::default().with_series()).await;
-        let mut random = Random::new(seed);
-        let mut tries_of_good_item = 0;
-        store.refuse(move |sample| match (sample.metric.as_str(), sample.time) {
-            ("a", ..6) => Some((random.pick(&[500, 503]), "")),
-            ("a", 6) => {
-                tries_of_good_item += 1;
-                (tries_of_good_item <= 8).then_some((503, ""))
-            }
-            _ => None,
-        });
-        let mut pieces: Vec<Piece> = (0..9).map(|time| page(7, time, &["a"], 1)).collect();
-        pieces.extend((0..40).map(|time| page(7, time, &["b"], 1)));
-        outbox.accept(&pieces).await.unwrap();
-        let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
-        sending.stop().await;
-        assert_eq!(store.stored().len(), 3 + 40, "seed {seed}");
+async fn a_dead_shard_loses_nothing_and_each_failure_is_followed_by_a_wait() {
+    const BACKOFF: Duration = Duration::from_millis(20);
+    let (_world, store, outbox) = start_series(|options| {
+        options.batching.lanes = 4;
+        options.retry.min_backoff = BACKOFF;
+    })
+    .await;
+    store.check_order();
+    store.refuse(|sample| is_on_dead_shard(sample).then_some((503, "")));
+    for lane in 0..4 {
+        outbox.accept(&scrapes(lane, 0..12)).await.unwrap();
     }
-}
-
-/// The endpoint takes one of 8 probes. So 59 failures of an item do not show that it is bad.
-#[tokio::test]
-async fn an_item_gets_more_tries_if_many_probes_fail_too() {
-    let (_world, store, outbox) = start(RetryLimit::Unset).await;
-    let (mut tries, mut probes) = (0, 0);
-    store.refuse(move |sample| {
-        let is_taken = if sample.index == 0 {
-            tries += 1;
-            tries >= 60
-        } else {
-            probes += 1;
-            tries >= 60 || probes % 8 == 0
-        };
-        (!is_taken).then_some((503, ""))
-    });
-    outbox.accept(&[page(7, 0, &["a"], 5)]).await.unwrap();
+    let began = Instant::now();
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    eventually("it has failed often", async || {
+        (store.failures() >= 120).then_some(())
+    })
+    .await;
+    // The lanes share the back-off, which takes 15 ms on average. Two requests follow it at most.
+    let waits = began.elapsed().as_millis() as usize / 15;
+    assert!(store.failures() <= 2 * waits + 10, "{waits} waits");
+    store.refuse(|_| None);
+    store.has(4 * 1200).await;
     sending.stop().await;
-    assert_eq!(store.stored().len(), 5);
+    store.assert_order();
+    assert_eq!(count(&outbox.figures().rejected_items), 0);
 }
 
-/// The item that was sent ahead is repeated after a crash, because its record was not acknowledged.
 #[tokio::test]
-async fn a_crash_after_an_item_was_sent_ahead_loses_nothing() {
-    let (world, store, outbox) = start(RetryLimit::Retries(1)).await;
-    let mut has_taken = false;
-    store.refuse(move |sample| match (has_taken, sample.time) {
-        (true, _) => Some((429, "")),
-        (false, 0) => Some((500, "")),
-        (false, _) => {
-            has_taken = true;
-            None
-        }
+async fn random_failures_do_not_shrink_the_requests() {
+    for (percent, requests_max) in [(10, 44), (30, 60), (50, 80), (90, 160)] {
+        let (_world, store, outbox) = start_series(|options| {
+            options.retry.max_backoff = Duration::from_millis(2);
+        })
+        .await;
+        let mut random = Random::new(percent);
+        store.check_order();
+        store.fail(move |_| random.below(100) < percent);
+        outbox.accept(&scrapes(7, 0..160)).await.unwrap();
+        let sending = send(&outbox);
+        store.has(16_000).await;
+        sending.stop().await;
+        store.assert_order();
+        let taken = store.requests() - store.failures();
+        assert!(taken <= requests_max, "{percent} %: {taken} instead of 40");
+        assert_eq!(count(&outbox.figures().rejected_items), 0);
+    }
+}
+
+#[tokio::test]
+async fn random_failures_do_not_send_the_search_for_a_bad_series_astray() {
+    let (_world, store, outbox) = start_series(|options| {
+        options.retry.max_backoff = Duration::from_millis(2);
+    })
+    .await;
+    let mut random = Random::new(1);
+    store.check_order();
+    store.fail(move |_| random.below(100) < 60);
+    store.refuse(|sample| {
+        (sample.time >= 40 && sample.metric == "a" && sample.index == 0).then_some((500, ""))
     });
-    accept(&outbox, 0..3).await;
+    outbox.accept(&scrapes(7, 0..80)).await.unwrap();
     let sending = send(&outbox);
-    store.has(1).await;
-    sending.crash().await;
-    drop(outbox);
-    assert_eq!(world.open().await.log().lag_records, 3);
+    store.has(8000 - 40).await;
+    sending.stop().await;
+    let taken = store.requests() - store.failures();
+    assert!(taken <= 60, "{taken} instead of 20");
+}
+
+/// Small parts would pass such a limit all the time, and each of them would end the back-off.
+#[tokio::test]
+async fn a_limit_of_samples_per_second_is_not_answered_with_small_requests() {
+    let (_world, store, outbox) = start_series(|_| ()).await;
+    let mut allowed = 0;
+    store.fail_with(429, move |samples| {
+        allowed += 70;
+        let fails = samples > allowed;
+        allowed -= if fails { 0 } else { samples };
+        fails
+    });
+    outbox.accept(&scrapes(7, 0..160)).await.unwrap();
+    let sending = send(&outbox);
+    store.has(16_000).await;
+    sending.stop().await;
+    let taken = store.requests() - store.failures();
+    assert!(taken <= 60, "{taken} instead of 40");
+}
+
+#[tokio::test]
+async fn a_hidden_limit_of_size_is_learned() {
+    let (_world, store, outbox) = start_series(|_| ()).await;
+    store.check_order();
+    store.fail(|samples| samples > 120);
+    outbox.accept(&scrapes(7, 0..200)).await.unwrap();
+    let sending = send(&outbox);
+    store.has(20_000).await;
+    sending.stop().await;
+    store.assert_order();
+    assert!(store.failures() < 20, "{}", store.failures());
+    assert!(store.requests() < 250, "{}", store.requests());
+}
+
+#[tokio::test]
+async fn a_request_whose_answer_is_lost_costs_few_requests_and_is_no_loss() {
+    let without_reports = Vec::from_iter((0..4).map(|time| page(7, time, &["a", "b"], 50)));
+    for (pieces, lost_answers) in [
+        (scrapes(7, 0..4), 1),
+        (without_reports, 1),
+        (scrapes(7, 0..4), 2),
+    ] {
+        let (_world, store, outbox) = start_series(|_| ()).await;
+        store.check_order();
+        store.lose_answers(lost_answers);
+        let sending = send(&outbox);
+        // Only records that are written while the log is sent are known to be sent for the first time.
+        tokio::task::yield_now().await;
+        outbox.accept(&pieces).await.unwrap();
+        wait_for_count(&outbox, |metrics| &metrics.sent_items, 400).await;
+        sending.stop().await;
+        assert_eq!(store.stored().len(), 400);
+        assert!(store.requests() <= 6, "{}", store.requests());
+    }
+}
+
+#[tokio::test]
+async fn a_late_series_after_a_failure_is_not_taken_for_a_lost_answer() {
+    let (_world, store, outbox) = start_series(|_| ()).await;
+    let mut is_first = true;
+    store.check_order();
+    store.fail(move |_| std::mem::take(&mut is_first));
+    store.refuse(|sample| (sample.metric == "a").then_some((400, "out of order sample")));
+    let sending = send(&outbox);
+    tokio::task::yield_now().await;
+    outbox.accept(&scrapes(7, 0..4)).await.unwrap();
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 100).await;
+    sending.stop().await;
+    assert_eq!(store.stored().len(), 300);
 }

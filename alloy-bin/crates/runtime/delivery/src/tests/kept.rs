@@ -1,5 +1,7 @@
 //! Tests of the store of refused data.
 
+use alloy_system::{Account, Flow, Problem};
+
 use super::store::{Store, page};
 use super::*;
 use crate::internal::{Entry, RefusedFolder, Selection};
@@ -55,9 +57,38 @@ async fn refused_items_are_kept_with_the_answer_and_sent_again_after_a_restart()
     let sending = send(&outbox);
     let is_done = async || folder.requested().unwrap().is_none().then_some(());
     eventually("the request is done", is_done).await;
+    store.has(3).await;
     sending.stop().await;
     let stored = Vec::from_iter(store.stored().iter().map(|sample| sample.index));
     assert_eq!((stored, kept()), (vec![2, 3, 0], others.to_vec()));
+}
+
+#[tokio::test]
+async fn data_that_is_sent_again_delays_no_fresh_data() {
+    let mut world = World::new().await;
+    world.options.batching.deadline = Duration::ZERO;
+    let store = Store::of(&mut world).await;
+    store.refuse(|_| Some((400, "")));
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    accept(&outbox, 0..3).await;
+    bounded(outbox.flush(PATIENCE)).await;
+    store.refuse(|sample| (sample.time < 3).then_some((503, "")));
+    let requests = store.requests();
+    let selection = Selection {
+        reason: None,
+        has_stored_in_part: false,
+    };
+    let folder = RefusedFolder::of_log(&world.options.directory);
+    folder.request(selection).unwrap();
+    store.gets(requests + 10).await;
+    accept(&outbox, 3..6).await;
+    store.has(3).await;
+    store.refuse(|_| None);
+    store.has(6).await;
+    sending.stop().await;
+    let times = Vec::from_iter(store.stored().iter().map(|sample| sample.time));
+    assert_eq!(times, [3, 4, 5, 0, 1, 2]);
 }
 
 #[tokio::test]
@@ -67,8 +98,9 @@ async fn the_store_is_bounded_and_gives_its_space_to_the_log() {
     (world.options.log.segment_bytes, world.options.log.max_bytes) = (64 << 10, Some(2 << 20));
     world.receiver.answer(Answer::Refuse(400));
     let folder = RefusedFolder::of_log(&world.options.directory);
-    let outbox = world.open().await;
-    let sending = send(&outbox);
+    let account = Account::new("test".into(), Flow::Stores);
+    let outbox = account.scope(world.open()).await;
+    let sending = account.enter(|| send(&outbox));
     outbox
         .accept(&Vec::from_iter((0..40).map(large_record)))
         .await
@@ -79,6 +111,8 @@ async fn the_store_is_bounded_and_gives_its_space_to_the_log() {
     let bytes: usize = pieces.iter().map(|piece| piece.body.len()).sum();
     assert!((64 << 10..=128 << 10).contains(&bytes), "{bytes}");
     assert_eq!(pieces.last().unwrap().newest_ms, 39, "the oldest went");
+    let says_so = |problem: &Problem| problem.detail.contains("they were the oldest");
+    assert!(account.problems().iter().any(says_so));
 
     world.receiver.down().await;
     // The log has room again when the segments of the refused records are removed.

@@ -237,6 +237,26 @@ async fn what_the_endpoint_has_written_of_a_refused_request_is_counted_as_sent()
     assert_eq!(outbox.log().lag_records, 0);
 }
 
+/// Beside an error, Mimir's header has the number of samples that it has received.
+#[tokio::test]
+async fn a_header_that_counts_all_samples_does_not_override_an_error() {
+    for (text, expected) in [("(err-mimir-max-series-per-user)", (1, 1)), ("no", (2, 0))] {
+        let mut world = world().await;
+        let store = super::store::Store::of(&mut world).await;
+        store.answer_with_written(400, text, 2);
+        let outbox = world.open().await;
+        accept_newer(&outbox, 0..1).await;
+        let sending = send(&outbox);
+        bounded(outbox.flush(PATIENCE)).await;
+        sending.stop().await;
+        let uncertain = count(&outbox.sender.delivery.client.uncertain_items);
+        assert_eq!(
+            (count(&outbox.figures().rejected_items), uncertain),
+            expected
+        );
+    }
+}
+
 /// If the receiver reports that it has written nothing, the request is split as in version 1.0.
 #[tokio::test]
 async fn a_record_of_2_0_is_taken_apart_where_nothing_of_it_was_written() {

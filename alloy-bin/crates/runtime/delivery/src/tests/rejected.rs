@@ -98,8 +98,8 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
         sending.stop().await;
         assert_eq!(
             counts.requests,
-            3 + 4,
-            "{status}: the whole twice and its half; then four quarters"
+            3 + 1 + 5,
+            "{status}: the whole three times, its first item, and five parts"
         );
         assert_eq!(
             arrived(&world.receiver, 7),
@@ -112,7 +112,7 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
                 count(&metrics.rejected_items),
                 count(&metrics.retried_items)
             ),
-            (0, 25),
+            (0, 30),
             "{status}"
         );
     }
@@ -195,41 +195,6 @@ async fn the_reason_is_found_at_the_end_of_a_long_answer() {
     assert_eq!(by_reason(&outbox, Rejection::OutOfOrder), 1);
 }
 
-/// The refused tenant must not fill the log.
-#[tokio::test]
-async fn a_tenant_that_is_refused_alone_is_given_up() {
-    let mut world = World::new().await;
-    world.options.tenant_patience = Duration::ZERO;
-    // The endpoint refuses all tenants, and then only this one.
-    world.receiver.answer_next([
-        Answer::Refuse(403),
-        Answer::Refuse(403),
-        Answer::Refuse(403),
-        Answer::Accept,
-    ]);
-    let outbox = world.open().await;
-    outbox
-        .accept(&[Piece {
-            tenant: Some("a".into()),
-            ..record("test", 7, 0)
-        }])
-        .await
-        .unwrap();
-    let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
-    assert_eq!(
-        (
-            by_reason(&outbox, Rejection::Tenant),
-            world.receiver.counts().requests
-        ),
-        (1, 4)
-    );
-    accept(&outbox, 1..3).await;
-    bounded(outbox.flush(PATIENCE)).await;
-    sending.stop().await;
-    assert_eq!(arrived(&world.receiver, 7), [1, 2]);
-}
-
 /// Data that is larger than half a segment goes into the log in parts: once the first part is
 /// stored, the others wait for room.
 #[tokio::test]
@@ -261,11 +226,11 @@ async fn what_is_taken_in_parts_is_taken_as_a_whole() {
 /// Loki always answers 429 to a request that is larger than the tenant's burst limit, however long
 /// the client waits.
 #[tokio::test]
-async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
+async fn a_request_that_exceeds_the_burst_is_sent_in_parts() {
     let world = World::new().await;
     let limit = Answer::RefuseSaying(429, "Ingestion rate limit exceeded for user a");
-    // The refused requests are the whole, and then its first half, twice each.
-    world.receiver.answer_next(vec![limit; 4]);
+    // The whole is refused until the back-off has grown.
+    world.receiver.answer_next(vec![limit; 6]);
     let outbox = world.open().await;
     outbox
         .accept(&[bisection::scrape(7, 1, 4000, &[])])
@@ -286,8 +251,8 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_halves() {
     );
     assert_eq!(
         counts.requests,
-        4 + 4 + 1,
-        "four quarters, and what was behind them"
+        6 + 1 + 8 + 1,
+        "the first item, eight parts, and what was behind them"
     );
     assert_eq!(count(&outbox.figures().rejected_items), 0);
 }

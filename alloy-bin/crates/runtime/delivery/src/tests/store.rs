@@ -24,15 +24,35 @@ pub(super) struct Sample {
     pub(super) time: i64,
 }
 
+impl Sample {
+    fn series(&self) -> Sample {
+        Sample {
+            time: 0,
+            ..self.clone()
+        }
+    }
+}
+
 /// Returns the status and the text for a request with this sample, if it is refused.
 type Rule = Box<dyn FnMut(&Sample) -> Option<(u16, &'static str)> + Send>;
+
+type Failure = Box<dyn FnMut(usize) -> bool + Send>;
 
 #[derive(Default)]
 struct State {
     rule: Option<Rule>,
     /// Only one of this number of requests is taken, if it is not 0.
     period: usize,
+    /// Decides from the number of samples whether a request gets this status.
+    failure: Option<(u16, Failure)>,
+    /// The time of the newest sample of each series, if the store refuses older ones and ignores repeats.
+    newest: Option<HashMap<Sample, i64>>,
+    /// The next requests that are stored, and get 504.
+    answers_to_lose: usize,
+    /// The status, the text and the header of written samples of every answer.
+    written: Option<(u16, &'static str, u64)>,
     requests: usize,
+    taken: usize,
     stored: Vec<Sample>,
 }
 
@@ -62,6 +82,36 @@ impl Store {
         self.0.handler().0.lock().unwrap().period = period;
     }
 
+    pub(super) fn fail(&self, failure: impl FnMut(usize) -> bool + Send + 'static) {
+        self.fail_with(502, failure);
+    }
+
+    pub(super) fn fail_with(
+        &self,
+        status: u16,
+        failure: impl FnMut(usize) -> bool + Send + 'static,
+    ) {
+        self.0.handler().0.lock().unwrap().failure = Some((status, Box::new(failure)));
+    }
+
+    /// Makes the store check the order of each series, as Prometheus does.
+    pub(super) fn check_order(&self) {
+        self.0.handler().0.lock().unwrap().newest = Some(HashMap::new());
+    }
+
+    pub(super) fn lose_answers(&self, count: usize) {
+        self.0.handler().0.lock().unwrap().answers_to_lose = count;
+    }
+
+    pub(super) fn answer_with_written(&self, status: u16, text: &'static str, written: u64) {
+        self.0.handler().0.lock().unwrap().written = Some((status, text, written));
+    }
+
+    pub(super) fn failures(&self) -> usize {
+        let state = self.0.handler().0.lock().unwrap();
+        state.requests - state.taken
+    }
+
     pub(super) fn requests(&self) -> usize {
         self.0.handler().0.lock().unwrap().requests
     }
@@ -72,7 +122,7 @@ impl Store {
 
     pub(super) async fn has(&self, samples: usize) {
         eventually("the samples are stored", async || {
-            (self.stored().len() >= samples).then_some(())
+            (self.0.handler().0.lock().unwrap().stored.len() >= samples).then_some(())
         })
         .await;
     }
@@ -88,13 +138,7 @@ impl Store {
     pub(super) fn assert_order(&self) {
         let mut newest = HashMap::new();
         for sample in self.stored() {
-            let before = newest.insert(
-                Sample {
-                    time: 0,
-                    ..sample.clone()
-                },
-                sample.time,
-            );
+            let before = newest.insert(sample.series(), sample.time);
             assert!(before < Some(sample.time), "{sample:?} after {before:?}");
         }
     }
@@ -117,6 +161,12 @@ impl Handler for Shared {
             .await
             .map_err(|_| HangUp)?
             .to_bytes();
+        if let Some((status, text, written)) = self.0.lock().unwrap().written {
+            let mut response = answer(status, text);
+            let name = "x-prometheus-remote-write-samples-written";
+            response.headers_mut().insert(name, written.into());
+            return Ok(response);
+        }
         let mut samples = Vec::new();
         for series in WriteRequest::decode(decompress(&body).unwrap().as_slice())
             .unwrap()
@@ -142,6 +192,11 @@ impl Handler for Shared {
         if !state.requests.is_multiple_of(state.period.max(1)) {
             return Ok(answer(503, ""));
         }
+        if let Some((status, fails)) = &mut state.failure
+            && fails(samples.len())
+        {
+            return Ok(answer(*status, ""));
+        }
         if let Some((status, text)) = state
             .rule
             .as_mut()
@@ -149,7 +204,20 @@ impl Handler for Shared {
         {
             return Ok(answer(status, text));
         }
+        if let Some(newest) = &mut state.newest {
+            let is_late = |sample: &Sample| newest.get(&sample.series()) > Some(&sample.time);
+            if samples.iter().any(is_late) {
+                return Ok(answer(400, "out of order sample"));
+            }
+            samples
+                .retain(|sample| newest.insert(sample.series(), sample.time) != Some(sample.time));
+        }
         state.stored.extend(samples);
+        if state.answers_to_lose > 0 {
+            state.answers_to_lose -= 1;
+            return Ok(answer(504, ""));
+        }
+        state.taken += 1;
         Ok(answer(204, ""))
     }
 }

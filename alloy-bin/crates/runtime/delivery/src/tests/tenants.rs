@@ -74,33 +74,6 @@ async fn tenants_whose_backlog_is_larger_than_the_memory_delay_no_other_and_lose
     store.assert_order();
 }
 
-#[tokio::test]
-async fn a_limited_tenant_is_given_up_only_when_it_fills_the_log() {
-    let (mut world, store) = world().await;
-    world.options.tenant_patience = Duration::ZERO;
-    world.options.batching.deadline = Duration::ZERO;
-    (world.options.log.segment_bytes, world.options.log.max_bytes) = (64 << 10, Some(640 << 10));
-    store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
-    let outbox = world.open().await;
-    let sending = send(&outbox);
-    outbox
-        .accept(&[of("limited", record("test", 7, 0))])
-        .await
-        .unwrap();
-    store.gets(2).await;
-    accept(&outbox, 0..1).await;
-    store.gets(10).await;
-    assert_eq!(count(&outbox.figures().rejected_items), 0);
-    let pieces: Vec<Piece> = (1..200).map(large_record).collect();
-    bounded(outbox.accept_all(&pieces, true)).await.unwrap();
-    store.has(1 + 2 * 199).await;
-    sending.stop().await;
-    assert_eq!(
-        count(&outbox.figures().rejected_by_reason[Rejection::Tenant as usize]),
-        1
-    );
-}
-
 /// Allows everything, and notes the batches that it takes as proof for all earlier ones.
 #[derive(Debug, Default)]
 struct Progress(Mutex<Vec<u64>>);

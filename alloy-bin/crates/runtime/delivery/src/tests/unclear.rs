@@ -67,7 +67,7 @@ fn line(lane: u64, text: &str) -> Piece {
 }
 
 #[tokio::test]
-async fn a_500_drops_what_alone_gets_it_and_nothing_while_the_receiver_fails() {
+async fn a_500_drops_only_at_a_configured_limit_and_never_while_the_receiver_fails() {
     let world = World::new().await;
     let receiver = Arc::new(Picky::default());
     let server = Server::start(([127, 0, 0, 1], 0).into(), receiver.clone())
@@ -87,7 +87,11 @@ async fn a_500_drops_what_alone_gets_it_and_nothing_while_the_receiver_fails() {
         with_points: None,
         weigh: packed_plain_bytes,
     };
-    let outbox = Outbox::open(options).unwrap();
+    let outbox = Outbox::open_with(
+        options,
+        Policy::default().with_limit(RetryLimit::Retries(5)),
+    )
+    .unwrap();
     let sending = send(&outbox);
     let rejected = || outbox.figures().rejected_items.load(Ordering::Relaxed);
 

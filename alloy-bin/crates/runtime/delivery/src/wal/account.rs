@@ -83,6 +83,17 @@ impl WalAccount {
         stored.saturating_sub(self.read.load(SeqCst))
     }
 
+    /// Returns the number of items that are neither delivered nor discarded.
+    pub(crate) fn unsettled(&self) -> u64 {
+        self.stored().saturating_sub(self.settled.load(SeqCst))
+    }
+
+    /// Notes that items have moved into another log of the component.
+    pub(crate) fn move_to(&self, other: &WalAccount, items: u64) {
+        other.stored.fetch_add(items, SeqCst);
+        self.settled.fetch_add(items, SeqCst);
+    }
+
     pub(crate) fn deliver(&self, items: u64) {
         self.settled.fetch_add(items, SeqCst);
         self.account.delivered(items);
@@ -103,7 +114,6 @@ impl WalAccount {
 
 impl Drop for WalAccount {
     fn drop(&mut self) {
-        self.account
-            .left_in_log(self.stored().saturating_sub(self.settled.load(SeqCst)));
+        self.account.left_in_log(self.unsettled());
     }
 }

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use super::flusher::Round;
 use super::record::Refers;
 use crate::Piece;
-use crate::sending::prepared_bases::PreparedBases;
+use crate::wal::prepared_bases::PreparedBases;
 
 /// The name of the consumer that keeps the bases.
 pub(crate) const CONSUMER: &str = "series";

@@ -39,6 +39,8 @@ use alloy_system::Account;
 
 /// The name of the consumer that stands for the endpoint.
 pub(crate) const CONSUMER: &str = "endpoint";
+/// The most records by which the delivery of one lane may be ahead of that of another.
+pub(crate) const WINDOW: u64 = 65_536;
 /// Size of a memory page. A segment consists of whole pages.
 const PAGE_BYTES: u64 = 4096;
 /// Maximum size of a log if neither its own limit nor a limit for all logs is configured.
@@ -124,8 +126,9 @@ impl EndpointLog {
         segments: Segments,
     ) -> anyhow::Result<Self> {
         let of = || format!("cannot open the WAL {}", directory.display());
+        let has_bases = with_points.is_some();
         let log =
-            open_log(directory, name, limits, with_points.is_some(), segments).with_context(of)?;
+            open_log(directory, name, limits, has_bases, segments, WINDOW).with_context(of)?;
         EndpointLog::of(log, directory, name, limits, with_points).with_context(of)
     }
 
@@ -144,11 +147,12 @@ impl EndpointLog {
         Ok(endpoint_log)
     }
 
-    /// Opens or creates an adopted log. It has the counters of the endpoint's own log.
-    pub(crate) fn open_adopted(
+    /// Opens or creates a log inside the endpoint's own one, whose counters it has.
+    pub(crate) fn open_inner(
         options: &Options,
         own: &EndpointLog,
         segments: Segments,
+        window: u64,
     ) -> anyhow::Result<Self> {
         let Options {
             directory,
@@ -165,6 +169,7 @@ impl EndpointLog {
             limits,
             with_points.is_some(),
             segments,
+            window,
         )
         .with_context(of)?;
         let mut endpoint_log =
@@ -531,6 +536,7 @@ fn open_log(
     limits: &LogLimits,
     has_bases: bool,
     segments: Segments,
+    window: u64,
 ) -> anyhow::Result<Arc<Log>> {
     let limits = alloy_wal::Options {
         segment_bytes: limits.segment_bytes / PAGE_BYTES * PAGE_BYTES,
@@ -541,6 +547,7 @@ fn open_log(
         policy: Policy::Refuse,
         max_unsynced_bytes: UNSYNCED_BYTES,
         cache_bytes: CACHE_BYTES,
+        window,
         ..alloy_wal::Options::default()
     };
     let files = lock_folder(directory)?;

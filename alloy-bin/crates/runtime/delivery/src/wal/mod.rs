@@ -4,6 +4,9 @@
 //! | --- | --- |
 //! | `endpoint_log.rs` | the log of one endpoint |
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
+//! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
+//! | `refused.rs` | keeps the data that was given up |
+//! | `set_aside.rs` | the queues of series, streams and tenants that keep failing |
 //! | `copies.rs` | finds the copy of a damaged base |
 //! | `flusher.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
@@ -25,7 +28,10 @@ pub(crate) mod flusher;
 pub(crate) mod journal;
 pub(crate) mod open_logs;
 mod predecessor;
+pub(crate) mod prepared_bases;
 pub(crate) mod reassignment;
 pub(crate) mod record;
+pub(crate) mod refused;
+pub(crate) mod set_aside;
 pub(crate) mod stored;
 pub(crate) mod unowned;

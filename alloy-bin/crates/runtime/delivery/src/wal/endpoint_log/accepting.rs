@@ -89,10 +89,14 @@ impl EndpointLog {
         }
         for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
             self.written(*end, round).await?;
-            add(&self.metrics.accepted_items, piece.items.into());
-            self.account.store(piece.items.into());
+            self.count_accepted(piece.items.into());
         }
         Ok(())
+    }
+
+    pub(crate) fn count_accepted(&self, items: u64) {
+        add(&self.metrics.accepted_items, items);
+        self.account.store(items);
     }
 
     /// Stores one record for each entry in a copy, and waits until they are in the file. An entry without a piece becomes

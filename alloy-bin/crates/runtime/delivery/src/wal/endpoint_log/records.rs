@@ -7,9 +7,9 @@ use alloy_wal::{GapReason, Item, Position, Read, Record, Wal};
 use bytes::Bytes;
 
 use super::EndpointLog;
-use crate::sending::prepared_bases::PreparedBase;
 use crate::wal::bases::{COMPLETE_BYTES, Limits, Link};
 use crate::wal::flusher::Round;
+use crate::wal::prepared_bases::PreparedBase;
 use crate::wal::record::{Refers, body_and_points, has_difference};
 use crate::{Piece, Series};
 
@@ -201,8 +201,8 @@ impl EndpointLog {
         })
     }
 
-    /// Reads a base or its copy.
-    async fn payload(&self, position: Position) -> Result<Bytes, GapReason> {
+    /// Reads one record, such as a base or its copy.
+    pub(crate) async fn payload(&self, position: Position) -> Result<Bytes, GapReason> {
         loop {
             // An error is reported there, and may pass.
             match self

@@ -1,9 +1,10 @@
 //! Gives up the scrapes of a target that are late as a whole, because another member has sent newer ones, or because they
 //! are older than the endpoint allows. A few samples are probes for all others, each of which would cost two requests.
+//! Probes also recognize a request that is late because it is stored already.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use super::search::Search;
+use super::Search;
 use crate::Rejection;
 use crate::sending::delivery::{Closing, Refused, Sent};
 use crate::settings::policy::Protocol;
@@ -13,6 +14,8 @@ use alloy_formats::telemetry::is_shared_lane;
 /// The probes from all over a scrape: beside `up` in the first late scrape, and in a part of a scrape that has no `up`.
 const PROBES_BESIDE_UP: usize = 3;
 const PROBES_WITHOUT_UP: usize = 16;
+/// The metric that serves as a probe where its earlier samples can be lost.
+const LEAST_USEFUL: &str = "scrape_duration_seconds";
 /// The most targets of a lane that are remembered.
 const TARGETS_MAX: usize = 16_384;
 
@@ -44,6 +47,60 @@ impl Search<'_> {
             && refused.reason == Rejection::OutOfOrder
             && (is_shared_lane(target) || refused.is_about_age())
             && ids.iter().all(|id| self.items.all[*id].source == target)
+    }
+
+    /// Returns true if the items may be late because the endpoint has stored them, and its answer was lost. No other
+    /// member writes their series.
+    pub(super) fn may_be_repeated(&self, ids: &[usize], refused: &Refused) -> bool {
+        let is_only_ours = |id: &usize| {
+            self.items.record(*id).is_intact && !is_shared_lane(self.items.all[*id].source)
+        };
+        self.may_be_stored
+            && self.delivery.protocol == Protocol::RemoteWrite
+            && refused.reason == Rejection::OutOfOrder
+            && !refused.is_about_age()
+            && ids.iter().all(is_only_ours)
+    }
+
+    /// Settles the samples that have a newer one among these items, if probes show that the request is stored.
+    pub(super) async fn skip_stored(&mut self, ids: &[usize]) -> Result<(), Closing> {
+        let mut newer = HashSet::new();
+        let mut older = Vec::from_iter(ids.iter().copied().rev());
+        older.retain(|id| !newer.insert(self.items.all[*id].series));
+        older.reverse();
+        let is_stored = self
+            .are_late(&self.probes_for_repeat(&older))
+            .await?
+            .is_some();
+        if is_stored {
+            self.delivery.count_as_stored(&self.items.request(&older));
+            self.settle(&older).await;
+        }
+        // A probe that has failed is repeated.
+        self.may_be_stored = is_stored || self.tries.is_waiting();
+        Ok(())
+    }
+
+    /// Returns the first and the last sample of a metric whose times the agent sets itself. Without one, it returns the
+    /// first samples of some series, if all are of one source.
+    fn probes_for_repeat(&self, ids: &[usize]) -> Vec<usize> {
+        let all = &self.items.all;
+        let kind = SeriesKey::hash_metric(LEAST_USEFUL);
+        let mut reports = ids.iter().copied().filter(|id| all[*id].kind == kind);
+        if let Some(first) = reports.next() {
+            return [first].into_iter().chain(reports.next_back()).collect();
+        }
+        let mut series = HashSet::new();
+        let mut firsts = ids.to_vec();
+        firsts.retain(|id| series.insert(all[*id].series));
+        if firsts.len() < PROBES_WITHOUT_UP
+            || ids.iter().any(|id| all[*id].source != all[ids[0]].source)
+        {
+            return Vec::new();
+        }
+        [0, firsts.len() / 2, firsts.len() - 1]
+            .map(|index| firsts[index])
+            .into()
     }
 
     /// Gives up the first scrapes among these items of one target, as far as they are late.
@@ -111,7 +168,7 @@ impl Search<'_> {
         };
         let count = scrapes.iter().take_while(follows).count();
         let (_, newest) = scrapes[..count].last().filter(|_| count > 1)?;
-        Some((count, self.only_sample(newest, "scrape_duration_seconds")?))
+        Some((count, self.only_sample(newest, LEAST_USEFUL)?))
     }
 
     /// Returns the probes for one scrape. Other series than `up` can be late because a page has old timestamps.
@@ -140,11 +197,19 @@ impl Search<'_> {
     async fn are_late(&mut self, probes: &[usize]) -> Result<Option<Refused>, Closing> {
         let mut last = None;
         for probe in probes {
-            match self.probe(*probe).await? {
+            match self.delivery.send(&self.items.request(&[*probe])).await? {
                 Sent::Refused(refused) if refused.reason == Rejection::OutOfOrder => {
                     last = Some(refused)
                 }
-                _ => return Ok(None),
+                Sent::Refused(_) => return Ok(None),
+                Sent::Taken => {
+                    self.taken(&[*probe]).await;
+                    return Ok(None);
+                }
+                Sent::Failed(failure) => {
+                    self.delivery.back_off(self.tries, &failure);
+                    return Ok(None);
+                }
             }
         }
         Ok(last)

@@ -3,8 +3,8 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `store/entry.rs` | one refusal, and its bytes |
-//! | `store/folder.rs` | the files, which `alloy tools refused` reads too |
+//! | `refused/entry.rs` | one refusal, and its bytes |
+//! | `refused/folder.rs` | the files, which `alloy tools refused` reads too |
 
 mod entry;
 mod folder;
@@ -21,13 +21,20 @@ pub use self::entry::Entry;
 #[doc(hidden)]
 pub use self::folder::{RefusedFolder, Selection};
 use crate::wal::endpoint_log::EndpointLog;
+use crate::wal::set_aside::{Key, Level, SetAside};
 use crate::{LogState, Options, Piece};
-use alloy_system::{Condition, Fault};
+use alloy_system::{Condition, Fault, report};
 
 const UNWRITABLE: Fault = Fault::warning(
     "Refused data is not kept",
     "cannot use the store of refused data",
     "Let the agent's user read and write the folder.",
+);
+
+const EVICTED: Fault = Fault::warning(
+    "Refused data is not kept",
+    "the store of refused data has removed data, which cannot be sent again",
+    "Correct the cause of the refusals and run `alloy tools refused resend` in time, or give the WAL more space.",
 );
 
 /// The store takes at most this part of the log's limit, and at most these bytes.
@@ -84,8 +91,8 @@ impl Store {
             .await;
     }
 
-    /// Gives space back to the log, and moves entries into it when that is requested. Never returns.
-    pub(crate) async fn maintain(self: Arc<Self>, log: Arc<EndpointLog>) {
+    /// Gives space back to the log, and hands entries to `set_aside` when it is asked to send them again. Never returns.
+    pub(crate) async fn maintain(self: Arc<Self>, log: Arc<EndpointLog>, set_aside: Arc<SetAside>) {
         loop {
             self.set_room(&log.state());
             if !self.is_empty.load(Relaxed) {
@@ -94,15 +101,20 @@ impl Store {
                     store.folder.requested()
                 };
                 if let Some(Some(selection)) = self.with_files(check).await {
-                    self.resend(selection, &log).await;
+                    self.resend(selection, &log, &set_aside).await;
                 }
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Moves the selected entries into the log, file by file. The request stays until all are moved.
-    async fn resend(self: &Arc<Self>, selection: Selection, log: &EndpointLog) -> Option<()> {
+    /// Moves the selected entries into a queue of their own, file by file. The request stays until all are moved.
+    async fn resend(
+        self: &Arc<Self>,
+        selection: Selection,
+        log: &EndpointLog,
+        set_aside: &Arc<SetAside>,
+    ) -> Option<()> {
         let close = |_: &Store, files: &mut Files| {
             // Data that is refused again goes into new files.
             files.is_open = false;
@@ -120,8 +132,11 @@ impl Store {
                 continue;
             }
             items += chosen.iter().map(Entry::items).sum::<u64>();
-            let pieces: Vec<Piece> = chosen.into_iter().flat_map(|entry| entry.pieces).collect();
-            self.accept(&pieces, log).await;
+            let mut pieces = Vec::new();
+            for piece in chosen.into_iter().flat_map(|entry| entry.pieces) {
+                pieces.push((Key::new(Level::Resent, set_aside.scope(&piece), 0), piece));
+            }
+            self.hand_over(pieces, log, set_aside).await;
             self.with_files(move |store, files| store.replace(files, number, &rest))
                 .await?;
         }
@@ -130,23 +145,19 @@ impl Store {
             .await
     }
 
-    /// Stores the pieces in the log durably. They leave half of it to new data.
-    async fn accept(self: &Arc<Self>, mut pieces: &[Piece], log: &EndpointLog) {
-        while !pieces.is_empty() {
-            let count =
-                crate::wal::endpoint_log::first_group(pieces, self.segment_bytes as usize / 4);
-            let state = log.state();
-            if state.lag_bytes < state.limit_bytes / 2 && log.accept(&pieces[..count]).await.is_ok()
-            {
-                pieces = &pieces[count..];
-            } else {
-                self.set_room(&state);
-                self.with_files(|store, files| store.make_room(files, 0))
-                    .await;
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
+    /// Stores the pieces in their queue durably. They leave room for the series that are set aside.
+    async fn hand_over(
+        self: &Arc<Self>,
+        mut pieces: Vec<(Key, Piece)>,
+        log: &EndpointLog,
+        set_aside: &Arc<SetAside>,
+    ) {
+        while !set_aside.has_spare_room() || set_aside.append(&mut pieces, None).await.is_err() {
+            self.set_room(&log.state());
+            self.with_files(|store, files| store.make_room(files, 0))
+                .await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        log.durable().await;
     }
 
     fn set_room(&self, log: &LogState) {
@@ -197,6 +208,7 @@ impl Store {
     fn append(&self, files: &mut Files, entry: &[u8]) -> io::Result<()> {
         let bytes = entry.len() as u64;
         if bytes > self.room_bytes.load(Relaxed) || !self.make_room(files, bytes)? {
+            self.report_eviction(bytes, "there is no room for them");
             return Ok(());
         }
         let file_bytes_max = self.room_bytes.load(Relaxed) / FILES;
@@ -226,15 +238,25 @@ impl Store {
         while let Some(&(number, file_bytes)) = files.all.front() {
             let path = self.folder.file(number);
             let age = fs::metadata(&path).and_then(|file| file.modified());
-            let is_fresh = age.is_ok_and(|time| time.elapsed().unwrap_or_default() < AGE_MAX);
-            if is_fresh && used + bytes <= room {
-                break;
+            match age.map(|time| time.elapsed().unwrap_or_default() < AGE_MAX) {
+                Ok(true) if used + bytes <= room => break,
+                Ok(true) => {
+                    self.report_eviction(file_bytes, "they were the oldest, and the store is full")
+                }
+                Ok(false) => self.report_eviction(file_bytes, "they were seven days old"),
+                // An operator has removed the file.
+                Err(_) => {}
             }
             folder::remove(&path)?;
             files.all.pop_front();
             used -= file_bytes;
         }
         Ok(used + bytes <= room)
+    }
+
+    fn report_eviction(&self, bytes: u64, why: &str) {
+        let path = self.folder.path().display();
+        report(&EVICTED, format_args!("{path}: {bytes} bytes; {why}"));
     }
 
     /// Replaces the content of a file, unless it has been removed meanwhile.

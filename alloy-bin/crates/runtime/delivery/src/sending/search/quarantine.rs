@@ -37,8 +37,6 @@ pub(crate) struct Quarantine {
     sources: HashMap<u64, Refusals>,
     kinds: HashMap<u64, Refusals>,
     culprits: HashMap<u64, Refusals>,
-    /// The status with which an item was last proven to fail.
-    proven: Option<String>,
     pub(super) overtaken: Overtaken,
     swept: Option<Instant>,
 }
@@ -70,32 +68,20 @@ impl Quarantine {
         }
     }
 
-    /// Returns the number of items of the kind that were given up since one was taken.
-    pub(super) fn streak(&self, kind: u64) -> u32 {
-        self.kinds.get(&kind).map_or(0, |refusals| refusals.items)
-    }
-
-    pub(super) fn is_proven(&self, status: &str) -> bool {
-        self.proven.as_deref() == Some(status)
-    }
-
-    pub(super) fn set_proven(&mut self, status: &str) {
-        self.proven = Some(status.to_owned());
-    }
-
     /// Notes that the search that began at this time has given up the item.
     pub(super) fn given_up(&mut self, item: &Item, began: Instant) {
         note(&mut self.sources, item.source, began);
         note(&mut self.kinds, item.kind, began);
-        if item.order == Order::Strict || self.streak(item.kind) >= STREAK_OF_CULPRIT {
-            note(&mut self.culprits, item.series, began);
+        let streak = self.kinds.get(&item.kind).map_or(0, |kind| kind.items);
+        if item.order != Order::Loose || streak >= STREAK_OF_CULPRIT {
+            note(&mut self.culprits, item.culprit(), began);
         }
     }
 
     pub(super) fn taken<'i>(&mut self, items: impl Iterator<Item = &'i Item>) {
         for item in items {
             self.kinds.remove(&item.kind);
-            self.culprits.remove(&item.series);
+            self.culprits.remove(&item.culprit());
         }
         if self.kinds.is_empty() && self.culprits.is_empty() {
             self.sources.clear();
@@ -109,6 +95,16 @@ impl Quarantine {
             for all in [&mut self.sources, &mut self.kinds, &mut self.culprits] {
                 all.retain(|_, refusals| now.duration_since(refusals.last) < MEMORY);
             }
+        }
+    }
+}
+
+impl Item {
+    /// Returns the series of a sample, and the stream or service of another item.
+    pub(super) fn culprit(&self) -> u64 {
+        match self.order {
+            Order::Loose => self.kind,
+            _ => self.series,
         }
     }
 }

@@ -4,7 +4,7 @@
 use crate::sending::delivery::Delivery;
 use crate::sending::lane::Pending;
 use crate::settings::policy::Protocol;
-use alloy_formats::{LineList, Part, SeriesList};
+use alloy_formats::{LineList, Part, SeriesKey, SeriesList};
 
 /// A sample, line, span or profile.
 #[derive(Clone, Copy)]
@@ -13,24 +13,28 @@ pub(super) struct Item {
     pub(super) source: u64,
     /// The metric, stream or service. An endpoint often refuses all items of a kind.
     pub(super) kind: u64,
-    /// The series or stream, within which the endpoint checks the order.
+    /// The series, stream or trace. Its items are sent in their order.
     pub(super) series: u64,
     pub(super) order: Order,
-    /// The time of a line, otherwise the newest time of the record.
+    /// The time of a line or of a point of OTLP, otherwise the newest time of the record.
     pub(super) time_ms: i64,
+    /// The number of the message and the time of a point of OTLP, which rises with the items. It is 0 for other items.
+    pub(super) moment: u32,
     pub(super) is_settled: bool,
-    record: usize,
+    record: u32,
+    /// The place in the record's content.
+    place: u32,
 }
 
-/// The rule of order within a series.
+/// The order that an endpoint checks.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Order {
-    /// The endpoint refuses a sample after a newer one.
-    Strict,
-    /// The endpoint takes a line after one that is a little newer.
+    /// The endpoint refuses a sample after a newer one of its series.
+    Series,
+    /// The endpoint may refuse a point after a newer one of its resource, for which Prometheus writes `target_info`.
+    Resource,
+    /// The endpoint takes an item after one that is a little newer.
     Loose,
-    #[cfg(feature = "otelcol")]
-    Any,
 }
 
 /// The records of a search. An item is named by its index in `all`.
@@ -76,36 +80,62 @@ impl<'a> Items<'a> {
             kind: pending.piece.lane,
             series: pending.piece.lane,
             order: match protocol {
-                Protocol::RemoteWrite => Order::Strict,
+                Protocol::RemoteWrite => Order::Series,
                 _ => Order::Loose,
             },
             time_ms: pending.piece.newest_ms,
+            moment: 0,
             is_settled: false,
-            record: self.records.len(),
+            record: self.records.len() as u32,
+            place: 0,
         };
-        let first = self.all.len();
-        if !pending.is_sent() {
-            Content::read(&pending, self.delivery).list(whole, &mut self.all);
+        let mut items = match pending.is_sent() {
+            true => Vec::new(),
+            false => Content::read(&pending, self.delivery).list(whole),
+        };
+        for (place, item) in (0..).zip(&mut items) {
+            item.place = place;
+        }
+        if items.iter().all(|item| item.order == Order::Resource) {
+            items.sort_by_key(|item| item.time_ms);
+            let next = self.all.last().map_or(0, |item| item.moment + 1);
+            let moments = items.chunk_by_mut(|one, other| one.time_ms == other.time_ms);
+            for (moment, points) in (next..).zip(moments) {
+                points.iter_mut().for_each(|point| point.moment = moment);
+            }
         }
         self.records.push(Record {
             pending,
-            items: first..self.all.len(),
-            unsettled: self.all.len() - first,
+            items: self.all.len()..self.all.len() + items.len(),
+            unsettled: items.len(),
             content: None,
         });
+        self.all.extend(items);
     }
 
     /// Returns the record of an item.
     pub(super) fn record(&self, id: usize) -> &Pending {
-        &self.records[self.all[id].record].pending
+        &self.records[self.all[id].record as usize].pending
+    }
+
+    /// Returns the items that are not settled.
+    pub(super) fn unsettled(&self) -> impl Iterator<Item = usize> {
+        (0..self.all.len()).filter(|id| !self.all[*id].is_settled)
+    }
+
+    /// Groups items in ascending order by their records.
+    pub(super) fn by_record<'i>(&self, ids: &'i [usize]) -> Vec<&'i [usize]> {
+        let record = |id: &usize| self.all[*id].record;
+        ids.chunk_by(|one, other| record(one) == record(other))
+            .collect()
     }
 
     /// Returns the pieces of a request with these items, which are in ascending order.
     pub(super) fn request(&mut self, ids: &[usize]) -> Vec<Pending> {
         let mut request = Vec::new();
-        for ids in ids.chunk_by(|one, other| self.all[*one].record == self.all[*other].record) {
-            let record = &mut self.records[self.all[ids[0]].record];
-            let parts = record.parts(ids, self.delivery);
+        for ids in self.by_record(ids) {
+            let record = &mut self.records[self.all[ids[0]].record as usize];
+            let parts = record.parts(ids.iter().map(|id| &self.all[*id]), self.delivery);
             request.extend(parts.into_iter().map(|part| record.pending.part(part)));
         }
         request
@@ -115,7 +145,7 @@ impl<'a> Items<'a> {
     pub(super) async fn settle(&mut self, ids: &[usize]) {
         for id in ids {
             self.all[*id].is_settled = true;
-            self.records[self.all[*id].record].unsettled -= 1;
+            self.records[self.all[*id].record as usize].unsettled -= 1;
         }
         let before = self.acknowledged;
         while let Some(record) = self.records.get_mut(self.acknowledged)
@@ -143,8 +173,9 @@ impl<'a> Items<'a> {
     pub(super) fn into_rest(self) -> Vec<Pending> {
         let mut rest = Vec::new();
         for mut record in self.records.into_iter().skip(self.acknowledged) {
-            let unsettled = record.items.clone().filter(|id| !self.all[*id].is_settled);
-            let mut parts = record.parts(&unsettled.collect::<Vec<_>>(), self.delivery);
+            let items = self.all[record.items.clone()].iter();
+            let mut parts = record.parts(items.filter(|item| !item.is_settled), self.delivery);
+            record.pending.is_intact = false;
             record.pending.set_content(parts.pop());
             rest.extend(parts.into_iter().map(|part| record.pending.part(part)));
             rest.push(record.pending);
@@ -154,20 +185,22 @@ impl<'a> Items<'a> {
 }
 
 impl Record {
-    fn parts(&mut self, ids: &[usize], delivery: &Delivery) -> Vec<Part> {
-        if ids.is_empty() {
+    fn parts<'i>(&mut self, items: impl Iterator<Item = &'i Item>, of: &Delivery) -> Vec<Part> {
+        let mut places = Vec::from_iter(items.map(|item| item.place));
+        if places.is_empty() {
             return Vec::new();
-        } else if ids.len() == self.items.len() {
+        } else if places.len() == self.items.len() {
             return vec![self.pending.content()];
         }
-        let places = ids.iter().map(|id| id - self.items.start);
-        let read = || Content::read(&self.pending, delivery);
+        places.sort_unstable();
+        let indexes = places.iter().map(|place| *place as usize);
+        let read = || Content::read(&self.pending, of);
         match self.content.get_or_insert_with(read) {
-            Content::Series(list) => vec![list.part(places)],
-            Content::Lines(list) => vec![list.part(places)],
+            Content::Series(list) => vec![list.part(indexes)],
+            Content::Lines(list) => vec![list.part(indexes)],
             #[cfg(feature = "otelcol")]
-            Content::Otlp(list) => vec![list.part(&Vec::from_iter(places.map(|at| at as u32)))],
-            Content::Parts(parts) => places.map(|place| parts[place].clone()).collect(),
+            Content::Otlp(list) => vec![list.part(&places)],
+            Content::Parts(parts) => indexes.map(|index| parts[index].clone()).collect(),
         }
     }
 }
@@ -199,37 +232,39 @@ impl Content {
         })
     }
 
-    /// Appends the items. `whole` has the facts of the record.
-    fn list(&self, whole: Item, all: &mut Vec<Item>) {
-        let item = |kind, series| Item {
+    /// Returns the items. `whole` has the facts of the record.
+    fn list(&self, whole: Item) -> Vec<Item> {
+        let item = |kind, series, time_ms| Item {
             kind,
             series,
+            time_ms,
             ..whole
         };
+        let sample = |key: SeriesKey| item(key.metric(), key.labels(), whole.time_ms);
         match self {
-            Content::Series(list) => {
-                all.extend(list.keys().map(|key| item(key.metric(), key.labels())));
-            }
+            Content::Series(list) => list.keys().map(sample).collect(),
             Content::Lines(list) => {
-                all.extend(list.keys().into_iter().map(|(stream, time_ms)| Item {
-                    time_ms,
-                    ..item(stream, stream)
-                }));
+                let line = |(stream, time_ms)| item(stream, stream, time_ms);
+                list.keys().into_iter().map(line).collect()
             }
             #[cfg(feature = "otelcol")]
             Content::Otlp(list) => {
-                use alloy_formats::telemetry::Signal;
                 let order = match list.batch().signal {
-                    Signal::Metrics => Order::Strict,
-                    Signal::Logs => Order::Loose,
-                    Signal::Traces => Order::Any,
+                    alloy_formats::telemetry::Signal::Metrics => Order::Resource,
+                    _ => Order::Loose,
                 };
-                all.extend(list.keys().into_iter().map(|key| Item {
+                let of_key = |key: alloy_otlp_core::ItemKey| Item {
                     order,
-                    ..item(key.kind, key.series)
-                }));
+                    ..item(key.kind, key.series, key.time_ms)
+                };
+                list.keys().into_iter().map(of_key).collect()
             }
-            Content::Parts(parts) => all.extend(parts.iter().map(|_| whole)),
+            Content::Parts(parts) if whole.order == Order::Series => {
+                let key = |part: &Part| SeriesList::read(&part.body)?.keys().next();
+                let keys = parts.iter().map(key);
+                keys.map(|key| key.map_or(whole, sample)).collect()
+            }
+            Content::Parts(parts) => vec![whole; parts.len()],
         }
     }
 }

@@ -1,0 +1,100 @@
+//! The state that the lanes of one tenant and backend share: the endpoint's last answers, and one back-off.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use http::Uri;
+use tokio::time::Instant;
+
+use super::backoff::Turns;
+
+/// The most routes. Above it all of them are forgotten, and their waiting times start again.
+const ROUTES_MAX: usize = 10_000;
+/// The number of taken requests whose failures show how unreliable a route is.
+const HISTORY: usize = 16;
+/// The most tries before a request is split. If nine of ten requests fail, one in twelve needs more.
+const TRIES_MAX: u32 = 24;
+
+/// The name of a tenant. `None` is the endpoint's own tenant.
+pub(crate) type Tenant = Option<Arc<str>>;
+
+/// A tenant, and the backend if the endpoint has several.
+pub(crate) type RouteName = (Tenant, Option<Uri>);
+
+/// The routes of one endpoint.
+#[derive(Default)]
+pub(crate) struct Routes(Mutex<HashMap<RouteName, Route>>);
+
+#[derive(Default)]
+struct Route {
+    turns: Arc<Turns>,
+    /// The time at which the last request began that was taken.
+    taken: Option<Instant>,
+    /// The time of the first failure since then.
+    failed: Option<Instant>,
+    /// The number of times that each of the last requests had failed before it was taken.
+    history: VecDeque<u32>,
+}
+
+impl Routes {
+    pub(crate) fn turns(&self, name: RouteName) -> Arc<Turns> {
+        self.with(name, |route| route.turns.clone())
+    }
+
+    /// Notes that the endpoint has taken a request that began at this time.
+    pub(crate) fn taken(&self, name: RouteName, began: Instant) {
+        self.with(name, |route| {
+            route.taken = route.taken.max(Some(began));
+            route.failed = None;
+        });
+    }
+
+    /// Notes how often a request had failed before it was taken.
+    pub(crate) fn taken_after(&self, name: RouteName, failures: u32) {
+        self.with(name, |route| {
+            route.history.truncate(HISTORY - 1);
+            route.history.push_front(failures);
+        });
+    }
+
+    /// Returns the number of failures of one request that chance does not explain: more than any recent request has needed.
+    pub(crate) fn tries_before_split(&self, name: RouteName) -> u32 {
+        match self.with(name, |route| route.history.iter().copied().max()) {
+            None | Some(0) => 1,
+            Some(failures) => failures.saturating_add(2).min(TRIES_MAX),
+        }
+    }
+
+    /// Notes that a request has failed.
+    pub(crate) fn failed(&self, name: RouteName) {
+        self.with(name, |route| _ = route.failed.get_or_insert(Instant::now()));
+    }
+
+    /// Returns true if a request was taken that began after this time. An earlier one may be from before an outage.
+    pub(crate) fn has_taken_since(&self, name: RouteName, time: Instant) -> bool {
+        self.with(name, |route| route.taken > Some(time))
+    }
+
+    /// Returns true if all requests of the route have failed for this long, while the endpoint takes those of another tenant.
+    pub(crate) fn fails_alone(&self, name: &RouteName, patience: Duration) -> bool {
+        let routes = self.lock();
+        let failed = routes.get(name).and_then(|route| route.failed);
+        let works = |(other, route): (&RouteName, &Route)| {
+            other.0 != name.0 && route.failed.is_none() && route.taken > failed
+        };
+        failed.is_some_and(|since| since.elapsed() >= patience) && routes.iter().any(works)
+    }
+
+    fn with<T>(&self, name: RouteName, work: impl FnOnce(&mut Route) -> T) -> T {
+        let mut routes = self.lock();
+        if routes.len() > ROUTES_MAX {
+            routes.clear();
+        }
+        work(routes.entry(name).or_default())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<RouteName, Route>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
