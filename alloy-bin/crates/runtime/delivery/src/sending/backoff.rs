@@ -15,7 +15,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 /// The longest wait before a part of a failed request, if that need not be a whole back-off.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The series that the endpoint has to take during searches, for each failure that is followed only by a short pause.
-/// A few bad items leave that many, and a dead shard does not.
+/// Smaller parts do not count: a few bad items leave parts of this size, and a dead shard hardly any.
 const CREDIT_OF_PAUSE: usize = 16;
 const CREDIT_MAX: usize = 32 * CREDIT_OF_PAUSE;
 
@@ -49,7 +49,9 @@ impl Tries {
 
     /// Notes that the endpoint has taken this number of series of a request that had failed.
     pub(crate) fn earn_credit(&mut self, series: usize) {
-        self.credit = (self.credit + series).min(CREDIT_MAX);
+        if series >= CREDIT_OF_PAUSE {
+            self.credit = (self.credit + series).min(CREDIT_MAX);
+        }
     }
 
     /// Sets a short pause instead of a back-off, if the endpoint takes nearly everything. Returns true if so.
