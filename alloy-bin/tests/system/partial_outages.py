@@ -240,7 +240,9 @@ def test() -> None:
     for metric in range(10):
         wait_for_samples(f"m{metric}", end_s)
     lost, worse = lost_samples(), []
-    say("agent / Prometheus: lost samples, lateness of all targets and of the latest, time to catch up, failed requests")
+    say(
+        "agent / Prometheus: lost samples, lateness of all targets and of the latest, time to catch up, failed requests"
+    )
     for fault in FAULTS:
         ours, theirs = QUEUES[fault, "agent"], QUEUES[fault, "prometheus"]
         losses = lost[fault, "agent"], lost[fault, "prometheus"]
