@@ -200,6 +200,8 @@ impl Delivery {
     fn turns(&self, piece: &Piece) -> Arc<Turns> {
         let [of_series, of_others] = &self.client.queue_turns;
         match self.level() {
+            // A lane can get another backend while it waits, so it must not wait behind the lanes of one that is gone.
+            Level::Lane if self.options.endpoint.backends.is_some() => Arc::default(),
             Level::Lane => self.client.routes.turns(self.route(piece)),
             Level::Series => of_series.clone(),
             _ => of_others.clone(),
