@@ -57,7 +57,6 @@ fn other_examples_on_a_page_are_what_they_say() {
     report(&findings);
 }
 
-/// Who marks a block says why.
 #[test]
 fn every_block_that_is_left_out_says_why() {
     let mut findings = Vec::new();

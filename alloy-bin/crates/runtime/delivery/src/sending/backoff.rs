@@ -17,6 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The series that the endpoint has to take during searches, for each failure that is followed only by a short pause.
 /// Smaller parts do not count: a few bad items leave parts of this size, and a dead shard hardly any.
 const CREDIT_OF_PAUSE: usize = 16;
+/// A lane saves credit for 32 short pauses, which is enough to find about five bad series.
 const CREDIT_MAX: usize = 32 * CREDIT_OF_PAUSE;
 
 /// The failed tries of a lane since it has last settled a request.
@@ -161,6 +162,7 @@ impl Backoff {
     }
 }
 
+/// Returns the wait that stands in for a back-off during a search.
 pub(crate) fn short_pause(retry: Retry) -> Duration {
     retry.min_backoff.min(PAUSE_MAX)
 }

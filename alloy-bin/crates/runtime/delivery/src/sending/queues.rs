@@ -43,13 +43,13 @@ pub(crate) async fn run(sender: Arc<Sender>) {
         }
         problem.set(&SET_ASIDE, describe(&sender));
         tokio::select! {
-                   () = closing.cancelled() => {}
-                   () = set_aside.changed.notified() => {}
-                   () = tokio::time::sleep(CHECK_INTERVAL), if set_aside.log().is_some() => {}
-                   Some(Ok(key)) = tasks.join_next() => {
-        running.remove(&key);
+            () = closing.cancelled() => {}
+            () = set_aside.changed.notified() => {}
+            () = tokio::time::sleep(CHECK_INTERVAL), if set_aside.log().is_some() => {}
+            Some(Ok(key)) = tasks.join_next() => {
+                running.remove(&key);
+            }
         }
-               }
     }
     while tasks.join_next().await.is_some() {}
 }
