@@ -287,7 +287,7 @@ impl Handover {
         };
         // If the owner has changed since a claim, the claimant will learn this from its view, and the new owner will send
         // its own claim.
-        let mut claimants = claimants.clone();
+        let mut claimants = claimants.to_vec();
         claimants.retain(|name| entry.is_due_to(name));
         let was_in_doubt = entry.is_in_doubt;
         let was_outranked = entry.incoming.is_some();
@@ -451,7 +451,7 @@ impl Handover {
             }
         }
         if self.claims.remind_at.take_if(|at| *at <= now).is_some() {
-            for key in self.table.misplaced() {
+            for key in self.table.misplaced().keys() {
                 if let Some(owner) = self.table.owner(*key) {
                     self.outbox.acting(owner, *key);
                 }

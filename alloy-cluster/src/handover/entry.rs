@@ -31,9 +31,6 @@ pub(super) struct Entry {
     pub(super) copy: Option<Box<Held>>,
     /// A newer state from another node that also acted on the key. This node takes it over once it has stopped.
     pub(super) incoming: Option<Box<Held>>,
-    /// The member that claimed the key before it was the owner in this node's view.
-    pub(super) wanted_by: Option<Box<NodeName>>,
-    pub(super) misplaced_since: Option<Instant>,
 }
 
 pub(super) enum Role {
@@ -42,7 +39,11 @@ pub(super) enum Role {
     Claiming(Box<Claim>),
     Acting,
     Stopping {
-        claimants: Vec<NodeName>,
+        #[expect(
+            clippy::box_collection,
+            reason = "it makes every entry 8 bytes smaller"
+        )]
+        claimants: Box<Vec<NodeName>>,
     },
 }
 
@@ -169,8 +170,6 @@ impl Entry {
             since: now,
             copy: None,
             incoming: None,
-            wanted_by: None,
-            misplaced_since: None,
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) fn check(handover: &Handover) {
             Role::Acting => counted[1] += 1,
             Role::Stopping { .. } => counted[2] += 1,
         }
-        counted[3] += usize::from(entry.misplaced_since.is_some());
+        counted[3] += usize::from(table.misplaced().contains_key(&key));
         counted[4] += usize::from(!entry.wanted);
     }
     let stats = table.stats();
@@ -64,9 +64,7 @@ fn broken_rule(handover: &Handover, key: Key, entry: &Entry) -> Option<&'static 
     if entry.wanted && entry.seats != handover.placer.seats(key) {
         return Some("the owner and the successor are those of the placement");
     }
-    if is_misplaced != entry.misplaced_since.is_some()
-        || (is_misplaced && !table.misplaced().contains(&key))
-    {
+    if is_misplaced != table.misplaced().contains_key(&key) {
         return Some("exactly the acting keys of other members are misplaced");
     }
     if !entry.wanted && handover.placer.overrides().loan(key).is_some() {

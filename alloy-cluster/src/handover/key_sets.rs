@@ -46,6 +46,7 @@ const UNDECIDED_MAX: Duration = Duration::from_secs(600);
 pub(super) struct KeySets {
     /// The digest of this node's keys; 0 if it has none.
     digest: u64,
+    sums: BucketSums,
     peers: BTreeMap<NodeName, Peer>,
     /// The keys that most members have dropped. This node does not stand in for them.
     deleted: BTreeSet<Key>,
@@ -53,6 +54,15 @@ pub(super) struct KeySets {
     round_at: Option<Instant>,
     /// The index of the member with which the next round begins.
     next: usize,
+}
+
+/// The sum of the checksums of this node's keys in each bucket.
+struct BucketSums(Box<[u32; BUCKETS]>);
+
+impl Default for BucketSums {
+    fn default() -> Self {
+        BucketSums(Box::new([0; BUCKETS]))
+    }
 }
 
 /// One life of another member.
@@ -155,14 +165,23 @@ impl KeySets {
             .any(|peer| matches!(peer.zones, Agreement::Different | Agreement::NoZones))
     }
 
-    /// Notes a new set of keys of this node.
-    pub(super) fn follow_keys(&mut self, now: Instant, keys: &BTreeSet<Key>) {
-        self.digest = keys.iter().fold(0, |sum, key| hash(*key).wrapping_add(sum));
-        for peer in self.peers.values_mut() {
-            peer.missing.retain(|key, _| keys.contains(key));
-        }
-        self.deleted.retain(|key| keys.contains(key));
+    /// Notes that a key has joined the set of this node.
+    pub(super) fn add_key(&mut self, now: Instant, key: Key) {
+        self.digest = self.digest.wrapping_add(hash(key));
+        let sum = &mut self.sums.0[bucket(key)];
+        *sum = sum.wrapping_add(checksum(key));
         self.schedule_round(now);
+    }
+
+    /// Notes that a key has left the set of this node.
+    pub(super) fn remove_key(&mut self, key: Key) {
+        self.digest = self.digest.wrapping_sub(hash(key));
+        let sum = &mut self.sums.0[bucket(key)];
+        *sum = sum.wrapping_sub(checksum(key));
+        for peer in self.peers.values_mut() {
+            peer.missing.remove(&key);
+        }
+        self.deleted.remove(&key);
     }
 
     /// Forgets the members that are no longer active. Returns the new ones.
@@ -259,7 +278,7 @@ impl KeySets {
             table.wanted().collect()
         } else {
             if !summary.is_question {
-                let sums = bucket_sums(table);
+                let sums = self.sums.0.clone();
                 outbox.first(from, Message::Buckets { digest: mine, sums });
             }
             return Vec::new();
@@ -270,11 +289,11 @@ impl KeySets {
     /// Returns this node's keys in the buckets whose sums differ from those of the asker.
     pub(super) fn reply(&self, asked: u64, sums: &[u32; BUCKETS], table: &Table) -> Message {
         let mut buckets = 0_u128;
-        for (index, (mine, theirs)) in bucket_sums(table).iter().zip(sums).enumerate() {
+        for (index, (mine, theirs)) in self.sums.0.iter().zip(sums).enumerate() {
             // The asker has no keys in a bucket whose sum is 0.
             buckets |= u128::from(mine != theirs && *theirs != 0) << index;
         }
-        let keys = table.wanted().filter(|key| is_in(buckets, *key)).collect();
+        let keys = table.wanted_among(|key| is_in(buckets, key)).collect();
         Message::Keys(BucketKeys {
             asked,
             digest: self.digest,
@@ -296,9 +315,7 @@ impl KeySets {
             return Vec::new();
         }
         let known: HashSet<Key> = reply.keys.into_iter().collect();
-        let missing = table
-            .wanted()
-            .filter(|key| is_in(reply.buckets, *key) && !known.contains(key));
+        let missing = table.wanted_among(|key| is_in(reply.buckets, key) && !known.contains(&key));
         self.note_missing(now, from, reply.digest, missing.collect(), table)
     }
 
@@ -402,13 +419,8 @@ impl KeySets {
     }
 }
 
-fn bucket_sums(table: &Table) -> Box<[u32; BUCKETS]> {
-    let mut sums = Box::new([0_u32; BUCKETS]);
-    for key in table.wanted() {
-        let sum = &mut sums[bucket(key)];
-        *sum = sum.wrapping_add((hash(key) >> 32) as u32);
-    }
-    sums
+fn checksum(key: Key) -> u32 {
+    (hash(key) >> 32) as u32
 }
 
 pub(super) fn hash(key: Key) -> u64 {

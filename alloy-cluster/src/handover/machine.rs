@@ -1,6 +1,6 @@
 //! [`Handover`]: the functions that the caller uses. They pass each input to the parts, and act on their decisions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,7 @@ use crate::{
 ///
 /// During a partition, both sides may act on a key. After it, the owner keeps the newer state.
 ///
-/// A handover needs about 270 bytes plus the state (at most 64 KiB) for each key of the set, and for at most
+/// A handover needs about 110 bytes plus the state (at most 64 KiB) for each key of the set, and for at most
 /// `unknown_keys_max` other keys.
 pub struct Handover {
     pub(super) options: HandoverOptions,
@@ -106,9 +106,55 @@ impl Handover {
     /// and their states are kept for `forget_after`.
     pub fn set_keys(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {
         let keys: BTreeSet<Key> = keys.into_iter().collect();
-        self.placer.follow_keys(now, &keys, &mut self.outbox);
-        let moved = self.table.set_keys(now, &keys);
+        let removed: Vec<Key> = self
+            .table
+            .wanted()
+            .filter(|key| !keys.contains(key))
+            .collect();
+        let moved = self.change_set(now, keys, removed);
         self.apply(now, moved);
+    }
+
+    /// Removes keys from the set, and then adds keys with their zones. A key that is in the set already only gets the
+    /// zone. The time of the call does not grow with the size of the set.
+    #[doc(hidden)]
+    pub fn update_keys(
+        &mut self,
+        now: Instant,
+        added: &[(Key, Option<Arc<str>>)],
+        removed: &[Key],
+    ) {
+        let without_zones = removed.iter().map(|key| (*key, None));
+        let zones = without_zones.chain(added.iter().cloned());
+        let rezoned = self.placer.set_zones(zones, &self.table);
+        let added = added.iter().map(|(key, _)| *key);
+        let moved = self.change_set(now, added, removed.iter().copied());
+        self.apply(now, moved);
+        self.apply(now, rezoned);
+    }
+
+    /// Changes the set of keys. Returns the keys that have left it, and then those that have joined it.
+    fn change_set(
+        &mut self,
+        now: Instant,
+        added: impl IntoIterator<Item = Key>,
+        removed: impl IntoIterator<Item = Key>,
+    ) -> Moved {
+        let mut changed = Vec::new();
+        for key in removed {
+            if self.table.remove_key(now, key) {
+                self.placer.remove_key(key);
+                changed.push(key);
+            }
+        }
+        for key in added {
+            if self.table.add_key(now, key) {
+                self.placer.add_key(now, key);
+                changed.push(key);
+            }
+        }
+        self.placer.announce_zones(&mut self.outbox);
+        Moved::keys(changed)
     }
 
     /// Replaces the preferred zones of the keys. A key belongs to a member whose [zone](crate::Member::zone) is the same,
@@ -127,9 +173,11 @@ impl Handover {
         keys: impl IntoIterator<Item = Key>,
         zones: impl IntoIterator<Item = (Key, Arc<str>)>,
     ) {
+        let zoned = self.placer.overrides().keys_with(|row| row.zone.is_some());
+        let mut all: BTreeMap<_, _> = zoned.into_iter().map(|key| (key, None)).collect();
         let zones = zones.into_iter().filter(|(_, zone)| !zone.is_empty());
-        let mut moved = self.placer.set_zones(zones.collect());
-        moved.keys.retain(|key| self.table.get(*key).is_some());
+        all.extend(zones.map(|(key, zone)| (key, Some(zone))));
+        let moved = self.placer.set_zones(all, &self.table);
         self.set_keys(now, keys);
         self.apply(now, moved);
     }
@@ -644,7 +692,7 @@ impl Handover {
             activity,
             stands_in_for,
             since: entry.since,
-            misplaced_since: entry.misplaced_since,
+            misplaced_since: self.table.misplaced().get(&key).copied(),
             replicated: self
                 .table
                 .replicas()
@@ -712,11 +760,7 @@ impl Handover {
 
     /// Returns the counters and the current numbers of keys.
     pub fn stats(&self, now: Instant) -> HandoverStats {
-        let misplaced = self
-            .table
-            .misplaced()
-            .iter()
-            .filter_map(|key| self.table.get(*key)?.misplaced_since);
+        let misplaced = self.table.misplaced().values().copied();
         HandoverStats {
             lent: self.lent().count(),
             borrowed: self.loans(|loan| matches!(loan, Loan::Borrowed(_))).len(),
@@ -821,7 +865,8 @@ impl Workload for Handover {
             Vec::new()
         };
         for (key, cost) in self.costs.iter() {
-            let is_settled = self.table.is_running(key) && !self.table.misplaced().contains(&key);
+            let is_settled =
+                self.table.is_running(key) && !self.table.misplaced().contains_key(&key);
             if cost.per_second() > 0.0 && is_settled && self.placer.overrides().loan(key).is_none()
             {
                 let mut excluded = doubtful.clone();

@@ -115,15 +115,8 @@ impl Overrides {
         self.edit(key, |row| row.loan = loan.map(Box::new));
     }
 
-    /// Replaces all zones. Returns the keys that had another zone, and then those that have another one.
-    pub(super) fn set_zones(&mut self, zones: BTreeMap<Key, Arc<str>>) -> Vec<Key> {
-        let before = self.keys_with(|row| row.zone.is_some());
-        let mut changed: Vec<Key> = before.into_iter().chain(zones.keys().copied()).collect();
-        changed.retain(|key| self.zone(*key) != zones.get(key));
-        for key in &changed {
-            self.edit(*key, |row| row.zone = zones.get(key).cloned());
-        }
-        changed
+    pub(super) fn set_zone(&mut self, key: Key, zone: Option<Arc<str>>) {
+        self.edit(key, |row| row.zone = zone);
     }
 
     /// Replaces the pins of a member. Returns the keys whose pins have changed.

@@ -2,7 +2,6 @@
 //!
 //! Each function that can change a rank returns [`Moved`], which the compiler does not let its caller ignore.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -90,6 +89,7 @@ pub(super) struct Placer {
     all_pin: bool,
     /// The digest of the zones of the keys in the set; 0 if none has a zone.
     zones_digest: u64,
+    has_announced_zones: bool,
     uses_zones: bool,
 }
 
@@ -106,6 +106,7 @@ impl Placer {
             all_skip: false,
             all_pin: false,
             zones_digest: 0,
+            has_announced_zones: false,
             uses_zones: false,
         }
     }
@@ -348,25 +349,56 @@ impl Placer {
         Moved::keys(pinned)
     }
 
-    /// Notes a new set of keys of this node.
-    pub(super) fn follow_keys(&mut self, now: Instant, keys: &BTreeSet<Key>, outbox: &mut Outbox) {
-        self.key_sets.follow_keys(now, keys);
-        let had_zones = self.zones_digest != 0;
-        self.zones_digest = 0;
-        for (key, row) in self.overrides.rows() {
-            if let Some(zone) = &row.zone
-                && keys.contains(&key)
-            {
-                self.zones_digest = hash(key ^ Key::of(&**zone)).wrapping_add(self.zones_digest);
-            }
-        }
-        if had_zones != (self.zones_digest != 0) {
-            self.ask_all(outbox);
-        }
+    /// Notes that a key has joined the set of this node.
+    pub(super) fn add_key(&mut self, now: Instant, key: Key) {
+        self.key_sets.add_key(now, key);
+        self.zones_digest = self.zones_digest.wrapping_add(self.zone_hash(key));
     }
 
-    pub(super) fn set_zones(&mut self, zones: BTreeMap<Key, Arc<str>>) -> Moved {
-        Moved::keys(self.overrides.set_zones(zones))
+    /// Notes that a key has left the set of this node.
+    pub(super) fn remove_key(&mut self, key: Key) {
+        self.key_sets.remove_key(key);
+        self.zones_digest = self.zones_digest.wrapping_sub(self.zone_hash(key));
+    }
+
+    /// Replaces the zones of these keys.
+    pub(super) fn set_zones(
+        &mut self,
+        zones: impl IntoIterator<Item = (Key, Option<Arc<str>>)>,
+        table: &Table,
+    ) -> Moved {
+        let mut moved = Moved::default();
+        for (key, zone) in zones {
+            let zone = zone.filter(|zone| !zone.is_empty());
+            if self.overrides.zone(key) == zone.as_ref() {
+                continue;
+            }
+            let before = self.zone_hash(key);
+            self.overrides.set_zone(key, zone);
+            let Some(entry) = table.get(key) else {
+                continue;
+            };
+            if entry.wanted {
+                let difference = self.zone_hash(key).wrapping_sub(before);
+                self.zones_digest = self.zones_digest.wrapping_add(difference);
+            }
+            moved.keys.push(key);
+        }
+        moved
+    }
+
+    /// Returns the key's part of the digest of the zones.
+    fn zone_hash(&self, key: Key) -> u64 {
+        let zone = self.overrides.zone(key);
+        zone.map_or(0, |zone| hash(key ^ Key::of(&**zone)))
+    }
+
+    /// Tells all members if the set has got its first key with a zone, or has lost its last one.
+    pub(super) fn announce_zones(&mut self, outbox: &mut Outbox) {
+        let has_zones = self.zones_digest != 0;
+        if std::mem::replace(&mut self.has_announced_zones, has_zones) != has_zones {
+            self.ask_all(outbox);
+        }
     }
 
     /// Decides whether the zones count. Returns true if that has changed.
@@ -567,5 +599,41 @@ impl Placer {
             self.overrides.set_loan(key, None);
         }
         self.seats(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Handover, HandoverOptions, Rendezvous};
+
+    proptest! {
+        /// Members of earlier versions compute the digests from the whole set, as this test does.
+        #[test]
+        fn the_digests_depend_only_on_the_present_keys_and_zones(
+            steps in vec((btree_map(0..20_u64, 0..3_usize, 0..12), any::<bool>()), 1..8),
+        ) {
+            let mut handover = Handover::new("a".into(), HandoverOptions::default(), Arc::new(Rendezvous));
+            let now = Instant::now();
+            for (set, is_whole) in steps {
+                let zones = set.iter().map(|(key, zone)| (*key, Arc::from(["", "x", "y"][*zone])));
+                if is_whole {
+                    handover.set_keys_and_zones(now, set.keys().copied(), zones.clone());
+                } else {
+                    let added: Vec<_> = zones.clone().map(|(key, zone)| (key, Some(zone))).collect();
+                    let removed: Vec<Key> = (0..20).filter(|key| !set.contains_key(key)).collect();
+                    handover.update_keys(now, &added, &removed);
+                }
+                prop_assert!(handover.table.wanted().eq(set.keys().copied()));
+                let summary = handover.placer.summary(&"b".into());
+                prop_assert_eq!(summary.digest, set.keys().map(|key| hash(*key)).fold(0, u64::wrapping_add));
+                let zoned = zones.filter(|(_, zone)| !zone.is_empty());
+                let hashes = zoned.map(|(key, zone)| hash(key ^ Key::of(&*zone)));
+                prop_assert_eq!(summary.zones, hashes.fold(0, u64::wrapping_add));
+            }
+        }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::entry::{Claim, Entry, Held, Role, SeatsPool, Source};
 use super::outbox::Outbox;
-use super::placement::{Moved, Placer, Seats};
+use super::placement::{Placer, Seats};
 use super::replicas::Replicas;
 use super::saved::History;
 use super::types::{Event, HandoverOptions, HandoverStats, Origin, STATE_BYTES_MAX, Version};
@@ -35,7 +35,10 @@ pub(super) struct Table {
     entries: Entries,
     seats: SeatsPool,
     claiming: BTreeSet<Key>,
-    misplaced: BTreeSet<Key>,
+    /// The keys of other members on which this node acts, with the time since which it does.
+    misplaced: BTreeMap<Key, Instant>,
+    /// The members that claimed keys before they were the owners in this node's view.
+    early_claims: BTreeMap<Key, NodeName>,
     /// The number of entries whose keys are not in the set.
     unknown: usize,
     forget_at: Option<Instant>,
@@ -54,7 +57,8 @@ impl Table {
             entries: Entries::new(),
             seats: SeatsPool::default(),
             claiming: BTreeSet::new(),
-            misplaced: BTreeSet::new(),
+            misplaced: BTreeMap::new(),
+            early_claims: BTreeMap::new(),
             unknown: 0,
             forget_at: None,
             unsaved: None,
@@ -81,8 +85,13 @@ impl Table {
     }
 
     pub(super) fn wanted(&self) -> impl Iterator<Item = Key> {
+        self.wanted_among(|_| true)
+    }
+
+    /// Returns the keys of the set that pass the test. The entries of other keys are not read, which spares the cache.
+    pub(super) fn wanted_among(&self, test: impl Fn(Key) -> bool) -> impl Iterator<Item = Key> {
         self.iter()
-            .filter(|(_, entry)| entry.wanted)
+            .filter(move |(key, entry)| test(*key) && entry.wanted)
             .map(|(key, _)| key)
     }
 
@@ -119,7 +128,7 @@ impl Table {
         &self.claiming
     }
 
-    pub(super) fn misplaced(&self) -> &BTreeSet<Key> {
+    pub(super) fn misplaced(&self) -> &BTreeMap<Key, Instant> {
         &self.misplaced
     }
 
@@ -168,27 +177,27 @@ impl Table {
         self.prefers_handed_states = true;
     }
 
-    /// Replaces the set of keys. Returns the removed keys, and then the added ones.
-    pub(super) fn set_keys(&mut self, now: Instant, keys: &BTreeSet<Key>) -> Moved {
-        let mut changed = Vec::new();
-        for (key, entry) in &mut self.entries {
-            if entry.wanted && !keys.contains(key) {
-                entry.wanted = false;
-                self.unknown += 1;
-                changed.push(*key);
-            }
+    /// Adds a key to the set. Returns false if it is there already.
+    pub(super) fn add_key(&mut self, now: Instant, key: Key) -> bool {
+        let entry = self.insert(now, key);
+        if entry.wanted {
+            return false;
         }
-        for key in keys {
-            let entry = self.insert(now, *key);
-            if !entry.wanted {
-                entry.wanted = true;
-                entry.wanted_at = now;
-                self.unknown -= 1;
-                changed.push(*key);
-            }
-        }
+        entry.wanted = true;
+        entry.wanted_at = now;
+        self.unknown -= 1;
+        true
+    }
+
+    /// Removes a key from the set, and keeps its state for a while. Returns false if it is not there.
+    pub(super) fn remove_key(&mut self, now: Instant, key: Key) -> bool {
+        let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.wanted) else {
+            return false;
+        };
+        entry.wanted = false;
+        self.unknown += 1;
         self.schedule_forgetting(now);
-        Moved::keys(changed)
+        true
     }
 
     /// Stores the owner and the successor, and returns the previous ones. A new keeper gets the state of an acting key.
@@ -208,12 +217,9 @@ impl Table {
     }
 
     pub(super) fn set_misplaced(&mut self, key: Key, since: Option<Instant>) {
-        let entry = known(&mut self.entries, key);
-        if since.is_some() {
-            entry.misplaced_since = entry.misplaced_since.or(since);
-            self.misplaced.insert(key);
+        if let Some(since) = since {
+            self.misplaced.entry(key).or_insert(since);
         } else {
-            entry.misplaced_since = None;
             self.misplaced.remove(&key);
         }
     }
@@ -228,12 +234,12 @@ impl Table {
                     claimants.push(from.clone());
                 }
             }
-            _ => entry.wanted_by = Some(Box::new(from.clone())),
+            _ => _ = self.early_claims.insert(key, from.clone()),
         }
     }
 
     pub(super) fn take_early_claim(&mut self, key: Key) -> Option<NodeName> {
-        Some(*self.entries.get_mut(&key)?.wanted_by.take()?)
+        self.early_claims.remove(&key)
     }
 
     pub(super) fn claim_mut(&mut self, key: Key) -> Option<&mut Claim> {
@@ -307,7 +313,13 @@ impl Table {
 
     pub(super) fn stop(&mut self, now: Instant, key: Key, claimant: Option<NodeName>) {
         let claimants = claimant.into_iter().collect();
-        self.set_role(now, key, Role::Stopping { claimants });
+        self.set_role(
+            now,
+            key,
+            Role::Stopping {
+                claimants: Box::new(claimants),
+            },
+        );
         self.events.push_back(Event::Stop { key });
     }
 
@@ -480,6 +492,7 @@ impl Table {
             let stays = entry.wanted || !entry.is_idle() || now < entry.since + after;
             if !stays {
                 self.replicas.forget_key(*key);
+                self.early_claims.remove(key);
                 self.unknown -= 1;
             }
             stays

@@ -246,6 +246,22 @@ impl LogShard {
         self.shard.set_keys(keys);
     }
 
+    /// Does the same as [`Shard::update_keys`], for logs whose keys do not depend on labels.
+    #[doc(hidden)]
+    pub fn update_keys(&self, changes: crate::internal::KeyChanges) {
+        if let Some(clustered) = &self.clustered {
+            let mut targets = lock(&clustered.targets);
+            for key in &changes.removed {
+                targets.remove(key);
+            }
+            for (key, _) in &changes.added {
+                let (source, labels) = (*key, None);
+                targets.insert(*key, Target { source, labels });
+            }
+        }
+        self.shard.update_keys(changes);
+    }
+
     /// Waits for the next task. Cancelling this is safe.
     pub async fn next(&mut self) -> Turn {
         let Some(clustered) = &mut self.clustered else {
@@ -324,6 +340,6 @@ fn source_of(path: &str) -> u64 {
 }
 
 fn lock(targets: &Targets) -> std::sync::MutexGuard<'_, BTreeMap<u64, Target>> {
-    // The map is only replaced as a whole, so a poisoned lock does no harm.
+    // The map is valid after every step, so a poisoned lock does no harm.
     targets.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -99,7 +99,7 @@ pub(super) struct Inner {
     pub(super) handover: Handover,
     /// Batches in transit, from files that other members may have to continue.
     pub(super) intents: Intents,
-    /// The names of the keys. A map that is collected at once has no room to spare, and there are tens of thousands.
+    /// The names of the keys.
     pub(super) names: BTreeMap<u64, Arc<str>>,
     turns: VecDeque<Turn>,
     outgoing: Vec<Outgoing>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 /// The labels that name the zone of a target, by priority. Without any, targets have no zones. Cheap to clone.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ZoneLabels(Arc<[String]>);
 
 impl ZoneLabels {
