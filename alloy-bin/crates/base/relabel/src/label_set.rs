@@ -20,7 +20,8 @@ impl<'a> LabelSet<'a> {
         let mut pairs: Vec<_> = present
             .map(|(name, value)| (name.into(), value.into()))
             .collect();
-        pairs.sort_unstable();
+        // The stable sort is much faster on labels that are nearly sorted, as these usually are.
+        pairs.sort();
         LabelSet {
             untouched: pairs.len(),
             pairs,
@@ -80,7 +81,7 @@ impl<'a> LabelSet<'a> {
 
     /// Returns the labels, sorted by name.
     pub fn into_pairs(mut self) -> Vec<(Cow<'a, str>, Cow<'a, str>)> {
-        self.pairs.sort_unstable();
+        self.pairs.sort();
         self.pairs
     }
 

@@ -1,5 +1,8 @@
 //! The regular expression of a rule: in Go's syntax, and anchored at both ends.
 
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use alloy_formats::SharedValues;
 use alloy_go_compat::regex::anchored_go_regex;
 use regex::{Captures, Regex};
 
@@ -8,7 +11,13 @@ pub(super) const ANYTHING: &str = "(.*)";
 
 /// A compiled expression. Two are equal if their texts are equal.
 #[derive(Debug, Clone)]
-pub(super) struct Pattern {
+pub(super) struct Pattern(Arc<Compiled>);
+
+/// The expressions that are in use. Thousands of monitors have the same few, and each takes tens of KiB.
+static IN_USE: LazyLock<Mutex<SharedValues<Compiled>>> = LazyLock::new(Mutex::default);
+
+#[derive(Debug)]
+struct Compiled {
     text: String,
     /// `None` for [`ANYTHING`], which needs no regular expression.
     regex: Option<Regex>,
@@ -16,7 +25,7 @@ pub(super) struct Pattern {
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
-        self.text == other.text
+        self.text() == other.text()
     }
 }
 
@@ -38,27 +47,36 @@ impl<'t> Match<'t> {
 impl Pattern {
     /// Compiles the expression. The error is human-readable.
     pub(super) fn new(text: &str) -> Result<Self, String> {
+        let in_use = || IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = in_use().get(&text).filter(|known| known.text == text) {
+            return Ok(Pattern(known));
+        }
         let regex = match text {
             ANYTHING => None,
             text => Some(anchored_go_regex(text)?),
         };
-        Ok(Pattern {
+        let compiled = Arc::new(Compiled {
             text: text.to_owned(),
             regex,
-        })
+        });
+        in_use().insert(&text, &compiled);
+        Ok(Pattern(compiled))
     }
 
     /// Returns the original text.
     pub(super) fn text(&self) -> &str {
-        &self.text
+        &self.0.text
     }
 
     pub(super) fn is_match(&self, text: &str) -> bool {
-        self.regex.as_ref().is_none_or(|regex| regex.is_match(text))
+        self.0
+            .regex
+            .as_ref()
+            .is_none_or(|regex| regex.is_match(text))
     }
 
     pub(super) fn find<'t>(&self, text: &'t str) -> Option<Match<'t>> {
-        match &self.regex {
+        match &self.0.regex {
             None => Some(Match::Anything(text)),
             Some(regex) => regex.captures(text).map(Match::Groups),
         }
@@ -66,7 +84,8 @@ impl Pattern {
 
     /// Returns the index of the group with that name.
     pub(super) fn group(&self, name: &str) -> Option<usize> {
-        self.regex
+        self.0
+            .regex
             .as_ref()?
             .capture_names()
             .position(|other| other == Some(name))

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
+use alloy_formats::SharedValues;
 use alloy_go_compat::internal::{to_lower, to_upper};
 use alloy_go_compat::regex::Replacement;
 use md5::{Digest, Md5};
@@ -15,7 +16,7 @@ use alloy_config::{Body, Capsule, CapsuleType, ConversionError, Decode, FromValu
 
 /// Rules in the order in which they are applied. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Rules(Arc<Vec<Rule>>);
+pub struct Rules(Arc<Vec<Arc<Rule>>>);
 
 /// The value that components export as `rules`.
 impl CapsuleType for Rules {
@@ -31,14 +32,27 @@ impl Rules {
     /// Reads all blocks with that name. As in Alloy, the action `replace` sets only labels
     /// with classic names.
     pub fn read(body: &mut Body<'_>, block: &str) -> Self {
-        Rules(Arc::new(body.blocks(block)))
+        Rules::shared(body.blocks(block))
     }
 
     /// Reads all blocks with that name, for the labels of targets, which may have any name.
     pub fn read_for_targets(body: &mut Body<'_>, block: &str) -> Self {
-        Rules(Arc::new(
-            body.blocks_of(&[block], |_, body| Rule::read(body, Names::Any)),
-        ))
+        Rules::shared(body.blocks_of(&[block], |_, body| Rule::read(body, Names::Any)))
+    }
+
+    /// Replaces each rule by an equal one that is in use. The jobs of all monitors begin with the same dozen.
+    fn shared(rules: Vec<Rule>) -> Self {
+        static IN_USE: LazyLock<Mutex<SharedValues<Rule>>> = LazyLock::new(Mutex::default);
+        let mut in_use = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = Vec::with_capacity(rules.len());
+        for rule in rules {
+            let text = rule.to_string();
+            let known = in_use.get(&text).filter(|known| **known == rule);
+            let rule = known.unwrap_or_else(|| Arc::new(rule));
+            in_use.insert(&text, &rule);
+            shared.push(rule);
+        }
+        Rules(Arc::new(shared))
     }
 
     /// True if there are no rules.
@@ -47,7 +61,7 @@ impl Rules {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Rule> {
-        self.0.iter()
+        self.0.iter().map(|rule| &**rule)
     }
 
     /// Rewrites the labels. Returns false if the series or target is dropped.
