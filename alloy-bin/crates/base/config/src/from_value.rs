@@ -328,12 +328,12 @@ impl<T: FromValue> FromValue for BTreeMap<String, T> {
         let Value::Object(fields) = value else {
             return Err(ConversionError::expected("object", value));
         };
-        let convert = |(key, value): (&str, _)| {
+        let convert = |(key, value): (&str, &Value)| {
             assign(value)
                 .map(|value| (key.to_owned(), value))
                 .map_err(|error| error.inside(key))
         };
-        fields.iter().map(convert).collect()
+        fields.peek(|fields| fields.iter().map(convert).collect())
     }
 
     fn told(&self) -> Option<String> {

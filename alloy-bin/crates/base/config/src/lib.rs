@@ -131,6 +131,7 @@ pub use yaml::from_yaml;
 /// Items for the agent's own crates, which are no API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::object::{Pairs, Texts};
     pub use super::unsupported::{at_least, default_for_zero};
 }
 

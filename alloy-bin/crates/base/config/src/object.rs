@@ -1,39 +1,116 @@
-//! The fields of an object: a sorted slice, with each name stored only once in memory. The targets
-//! of a cluster are fifty thousand objects with the same ten names, and every component that passes
-//! them on holds them.
+//! The fields of an object: a sorted slice, with each name stored only once in memory. An object of texts can also
+//! compute its fields on demand, because a member knows far more discovered targets than it reads.
 
+use std::any::Any;
 use std::collections::HashSet;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::fmt;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 
 use super::value::Value;
 
 /// The fields of an object, ordered by name. An object is immutable: a change creates a new one.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Object(Box<[(Arc<str>, Value)]>);
+pub struct Object(Content);
+
+enum Content {
+    Stored(Box<[Field]>),
+    Computed {
+        texts: Box<dyn Texts>,
+        /// The fields, once a caller has borrowed one of their values.
+        stored: OnceLock<Box<Object>>,
+    },
+}
+
+type Field = (Arc<str>, Value);
+
+/// Names with their texts, sorted by name. No name occurs twice.
+#[doc(hidden)]
+pub type Pairs<'a> = [(&'a str, &'a str)];
+
+/// The origin of an object whose fields are computed on demand.
+#[doc(hidden)]
+pub trait Texts: Any + Send + Sync {
+    /// Calls `take` exactly once. The pairs are the same each time.
+    fn compute(&self, take: &mut dyn FnMut(&Pairs<'_>));
+}
+
+impl dyn Texts {
+    /// Computes the pairs, and returns the result of `read`.
+    pub fn read<T>(&self, read: impl FnOnce(&Pairs<'_>) -> T) -> T {
+        let mut read = Some(read);
+        let mut result = None;
+        self.compute(&mut |pairs| result = read.take().map(|read| read(pairs)));
+        result.expect("`compute` calls its argument exactly once")
+    }
+
+    fn to_object(&self) -> Object {
+        self.read(|pairs| {
+            let fields = pairs.iter().map(|(name, text)| (name, Value::from(*text)));
+            fields.collect()
+        })
+    }
+}
 
 impl Object {
+    /// Creates an object that computes its fields.
+    ///
+    /// NOTE: The methods that borrow a value store all fields. Code that reads many targets uses [`Object::texts`].
+    #[doc(hidden)]
+    pub fn computed(texts: impl Texts) -> Self {
+        Object(Content::Computed {
+            texts: Box::new(texts),
+            stored: OnceLock::new(),
+        })
+    }
+
+    /// Returns the origin of the fields, if they are computed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn texts(&self) -> Option<&dyn Texts> {
+        match &self.0 {
+            Content::Stored(_) => None,
+            Content::Computed { texts, .. } => Some(&**texts),
+        }
+    }
+
+    /// Calls `read` with an equal object. Computed fields take memory only during the call.
+    pub(super) fn peek<T>(&self, read: impl FnOnce(&Object) -> T) -> T {
+        match self.texts() {
+            Some(texts) => read(&texts.to_object()),
+            None => read(self),
+        }
+    }
+
+    fn fields(&self) -> &[Field] {
+        match &self.0 {
+            Content::Stored(fields) => fields,
+            Content::Computed { texts, stored } => {
+                stored.get_or_init(|| Box::new(texts.to_object())).fields()
+            }
+        }
+    }
+
     /// Returns the value of a field.
     pub fn get(&self, name: &str) -> Option<&Value> {
-        let place = self
-            .0
+        let fields = self.fields();
+        let place = fields
             .binary_search_by(|(other, _)| (**other).cmp(name))
             .ok()?;
-        Some(&self.0[place].1)
+        Some(&fields[place].1)
     }
 
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.fields().len()
     }
 
     /// Returns true if there are no fields.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.fields().is_empty()
     }
 
     /// Returns names and values, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.0.iter().map(|(name, value)| (&**name, value))
+        self.fields().iter().map(|(name, value)| (&**name, value))
     }
 
     /// Returns the names in order.
@@ -49,7 +126,31 @@ impl Object {
     /// Returns an object that also has these fields. They replace existing fields of the same name.
     #[must_use]
     pub fn with(&self, fields: impl IntoIterator<Item = (Arc<str>, Value)>) -> Object {
-        self.0.iter().cloned().chain(fields).collect()
+        self.fields().iter().cloned().chain(fields).collect()
+    }
+}
+
+impl Default for Object {
+    fn default() -> Self {
+        Object(Content::Stored(Box::default()))
+    }
+}
+
+impl Clone for Object {
+    fn clone(&self) -> Self {
+        Object(Content::Stored(self.fields().into()))
+    }
+}
+
+impl PartialEq for Object {
+    fn eq(&self, other: &Self) -> bool {
+        self.peek(|one| other.peek(|other| one.fields() == other.fields()))
+    }
+}
+
+impl fmt::Debug for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.peek(|object| f.debug_tuple("Object").field(&object.fields()).finish())
     }
 }
 
@@ -58,7 +159,10 @@ impl IntoIterator for Object {
     type IntoIter = std::vec::IntoIter<(Arc<str>, Value)>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.0.into_vec().into_iter()
+        match self.0 {
+            Content::Stored(fields) => fields.into_vec().into_iter(),
+            Content::Computed { texts, .. } => texts.to_object().into_iter(),
+        }
     }
 }
 
@@ -83,7 +187,7 @@ impl<N: AsRef<str>> FromIterator<(N, Value)> for Object {
             }
             is_same
         });
-        Object(fields.into_boxed_slice())
+        Object(Content::Stored(fields.into_boxed_slice()))
     }
 }
 
@@ -138,6 +242,34 @@ mod tests {
             .into_iter()
             .map(|name| (name, Value::object([("b", Value::Null)])));
         assert_eq!(nested.collect::<Object>().len(), 1);
+    }
+
+    #[test]
+    fn a_computed_object_stores_its_fields_only_for_a_borrower() {
+        use crate::FromValue;
+
+        struct Fixed;
+        impl Texts for Fixed {
+            fn compute(&self, take: &mut dyn FnMut(&Pairs<'_>)) {
+                take(&[("a", "1"), ("b", "2")]);
+            }
+        }
+        let object = Arc::new(Object::computed(Fixed));
+        let is_stored =
+            || matches!(&object.0, Content::Computed { stored, .. } if stored.get().is_some());
+        let computed = Value::Object(object.clone());
+        let plain = Value::object([("a", "1".into()), ("b", "2".into())]);
+        assert_eq!(computed, plain);
+        assert_ne!(computed, Value::object([("a", "1".into())]));
+        assert_eq!(format!("{computed:?}"), format!("{plain:?}"));
+        assert_eq!(serde_json::json!(computed), serde_json::json!(plain));
+        let decode = |value| std::collections::BTreeMap::<String, u64>::from_value(value).ok();
+        assert_eq!(decode(&computed), decode(&plain));
+        assert!(!computed.has_unknown());
+        assert!(!is_stored());
+        assert_eq!(object.get("b"), Some(&Value::from("2")));
+        assert!(is_stored());
+        assert_eq!(size_of::<Object>(), 32, "each discovered target has one");
     }
 
     #[test]

@@ -72,12 +72,12 @@ fn shown(value: &Value) -> Json {
             }
             ("array", list.into())
         }
-        Value::Object(fields) => {
+        Value::Object(fields) => fields.peek(|fields| {
             let fields = fields
                 .iter()
                 .map(|(key, value)| json!({ "key": key, "value": shown(value) }));
             ("object", fields.collect::<Vec<_>>().into())
-        }
+        }),
         Value::Function(_) => ("function", "function".into()),
         Value::Capsule(capsule) => ("capsule", format!("{capsule:?}").into()),
         Value::Unknown(kind) => ("unknown", (*kind).into()),

@@ -46,7 +46,9 @@ impl Value {
         match self {
             Value::Unknown(_) => true,
             Value::Array(elements) => elements.iter().any(Value::has_unknown),
-            Value::Object(fields) => fields.values().any(Value::has_unknown),
+            Value::Object(fields) => {
+                fields.texts().is_none() && fields.values().any(Value::has_unknown)
+            }
             _ => false,
         }
     }
@@ -162,7 +164,7 @@ impl Serialize for Value {
             Value::String(text) => serializer.serialize_str(text),
             Value::Secret(secret) => secret.serialize(serializer),
             Value::Array(elements) => serializer.collect_seq(elements.iter()),
-            Value::Object(fields) => serializer.collect_map(fields.iter()),
+            Value::Object(fields) => fields.peek(|fields| serializer.collect_map(fields.iter())),
             Value::Function(_) | Value::Capsule(_) | Value::Unknown(_) => {
                 serializer.serialize_str(&self.type_name())
             }
