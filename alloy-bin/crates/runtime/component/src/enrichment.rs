@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 
-use crate::{ConsumeError, Consumer, Current, Fanout, SharedTarget, Target, Unfinished};
+use crate::internal::{Pairs, label};
+use crate::{ConsumeError, Consumer, Current, Fanout, SharedTarget, Unfinished};
 use alloy_config::Body;
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, ProfileBatch};
 use alloy_relabel::LabelSet;
@@ -26,16 +27,16 @@ impl Enrichment {
         let targets: Vec<SharedTarget> = body.required("targets");
         let copied: Vec<String> = body.optional("labels_to_copy", Vec::new());
         let mut added = HashMap::new();
-        for target in targets.iter().map(SharedTarget::target) {
-            let value = |name: &String| {
-                target
-                    .get(name)
-                    .filter(|value| !value.is_empty())
-                    .map(str::to_owned)
-            };
-            if let Some(values) = matching.keys().map(value).collect::<Option<Vec<_>>>() {
-                added.insert(values, labels_of(target, &copied));
-            }
+        for target in &targets {
+            added.extend(target.read(|pairs| {
+                let value = |name: &String| {
+                    label(pairs, name)
+                        .filter(|value| !value.is_empty())
+                        .map(str::to_owned)
+                };
+                let values = matching.keys().map(value).collect::<Option<Vec<_>>>()?;
+                Some((values, labels_of(pairs, &copied)))
+            }));
         }
         Enrichment {
             compared: matching.values().cloned().collect(),
@@ -93,11 +94,14 @@ impl Enrichment {
 }
 
 /// Returns the labels with these names, or all if there are no names.
-fn labels_of(target: Target, names: &[String]) -> Vec<(String, String)> {
-    let is_wanted = |(name, value): &(String, String)| {
-        !value.is_empty() && (names.is_empty() || names.contains(name))
+fn labels_of(pairs: &Pairs<'_>, names: &[String]) -> Vec<(String, String)> {
+    let is_wanted = |(name, value): &(&str, &str)| {
+        !value.is_empty() && (names.is_empty() || names.iter().any(|wanted| wanted == name))
     };
-    target.0.into_iter().filter(is_wanted).collect()
+    let wanted = pairs.iter().copied().filter(is_wanted);
+    wanted
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// A batch whose parts have labels.

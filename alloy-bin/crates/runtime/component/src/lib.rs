@@ -8,6 +8,7 @@
 //! | `branches.rs`, `attempt.rs` | all destinations take a batch, or none; what a refusal would cause |
 //! | `values.rs` | receivers as values of a configuration |
 //! | `target.rs`, `targets.rs` | targets, and targets as values of a configuration |
+//! | `internal/` | long lists of targets: what has changed in them, and how they take little memory |
 //! | `tap.rs`, `watcher.rs` | live debugging: batches that pass a receiver are shown to watchers |
 //! | `polled.rs` | components that read a value repeatedly and export it |
 //! | `current.rs` | a value that is replaced while others use it |
@@ -27,6 +28,8 @@ mod current;
 mod enrichment;
 mod fanout;
 pub mod files;
+#[doc(hidden)]
+pub mod internal;
 pub mod log_source;
 mod polled;
 pub mod positions;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::Target;
+use alloy_config::internal::{Pairs, Texts};
 use alloy_config::{ConversionError, FromValue, Object, Value};
 
 impl From<&Target> for Value {
@@ -33,15 +34,56 @@ fn fields_like(target: &Target, other: Option<&Object>) -> Object {
 
 impl FromValue for Target {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
+        if let Value::Object(fields) = value
+            && let Some(texts) = fields.texts()
+        {
+            return Ok(texts.read(|pairs| Target::from_pairs(pairs.iter().copied())));
+        }
         BTreeMap::from_value(value).map(Target)
     }
 }
 
 /// A target that is decoded only when needed. Equal pointers mean equal targets.
-#[derive(Clone, PartialEq)]
-pub struct SharedTarget(Arc<Object>);
+#[derive(Clone)]
+pub struct SharedTarget(pub(crate) Arc<Object>);
 
 impl SharedTarget {
+    /// Creates a target whose labels are computed each time that they are read.
+    #[doc(hidden)]
+    pub fn computed(texts: impl Texts) -> Self {
+        SharedTarget(Arc::new(Object::computed(texts)))
+    }
+
+    /// Returns the argument of [`SharedTarget::computed`], if it has this type.
+    #[doc(hidden)]
+    pub fn origin<T: Texts>(&self) -> Option<&T> {
+        let texts: &dyn std::any::Any = self.0.texts()?;
+        texts.downcast_ref()
+    }
+
+    /// Calls `read` with the labels.
+    #[doc(hidden)]
+    pub fn read<T>(&self, read: impl FnOnce(&Pairs<'_>) -> T) -> T {
+        match self.0.texts() {
+            Some(texts) => texts.read(read),
+            None => read(&self.target().pairs().collect::<Vec<_>>()),
+        }
+    }
+
+    /// Returns the object that all clones of this target share.
+    #[doc(hidden)]
+    #[inline]
+    pub fn object(&self) -> &Arc<Object> {
+        &self.0
+    }
+
+    /// Returns true if one target is a clone of the other.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is(&self, other: &SharedTarget) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Decodes the target.
     pub fn target(&self) -> Target {
         let value = Value::Object(self.0.clone());
@@ -51,10 +93,19 @@ impl SharedTarget {
     /// Returns the value of a label, shared with the target. `None` if there is no such label, or if its
     /// value is not a text.
     pub fn text(&self, name: &str) -> Option<Arc<str>> {
+        if let Some(texts) = self.0.texts() {
+            return texts.read(|pairs| crate::internal::label(pairs, name).map(Arc::from));
+        }
         match self.0.get(name) {
             Some(Value::String(text)) => Some(text.clone()),
             _ => None,
         }
+    }
+}
+
+impl PartialEq for SharedTarget {
+    fn eq(&self, other: &Self) -> bool {
+        self.is(other) || self.0 == other.0
     }
 }
 
@@ -67,22 +118,25 @@ impl From<Target> for SharedTarget {
 impl FromValue for SharedTarget {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
-            Value::Object(fields)
-                if fields.values().all(|value| {
-                    matches!(
-                        value,
-                        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null
-                    )
-                }) =>
-            {
-                Ok(SharedTarget(fields.clone()))
-            }
+            Value::Object(fields) if is_target(fields) => Ok(SharedTarget(fields.clone())),
             // This reports the exact error.
             other => Err(Target::from_value(other)
                 .err()
                 .unwrap_or_else(|| ConversionError::expected("object", other))),
         }
     }
+}
+
+/// Returns true if all values of the object can be those of labels.
+#[inline]
+pub(crate) fn is_target(fields: &Object) -> bool {
+    let is_plain = |value: &Value| {
+        matches!(
+            value,
+            Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null
+        )
+    };
+    fields.texts().is_some() || fields.values().all(is_plain)
 }
 
 /// The results of a function for each target, so that only new targets cost time.

@@ -9,6 +9,7 @@
 //! | `object.rs` | the metadata of objects, and their URLs |
 //! | `watcher.rs` | list and watch as one endless sequence of changes |
 //! | `store.rs` | the objects of one selection, kept up to date by a watcher |
+//! | `stored.rs` | one object in a store, in little memory |
 //! | `zones.rs` | the zones of nodes |
 //! | `targets/` | objects -> targets, as in Prometheus' discovery |
 //!
@@ -22,6 +23,7 @@ mod contents;
 mod kubeconfig;
 mod object;
 mod store;
+mod stored;
 mod targets;
 mod watcher;
 mod zones;
@@ -37,6 +39,12 @@ pub use targets::{
 };
 pub use watcher::{Backoff, Change, Watcher};
 pub use zones::{TARGET_ZONE_LABEL, discover_zones, zone_of_node};
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::targets::{GroupChanges, TargetGroups, namespace_of};
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! A store for the objects of one selection. A watcher keeps it up to date.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -8,10 +8,20 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::api::Api;
 use super::object::{Object, Selection};
+use super::stored::Stored;
 use super::watcher::{Change, Watcher};
 
 /// The objects by `namespace/name`, or by name for cluster-wide objects.
-type Objects<T> = BTreeMap<Box<str>, Arc<T>>;
+type Objects<T> = BTreeMap<Arc<str>, Slot<T>>;
+
+/// The kinds and keys of the objects that have changed since their reader last took them.
+pub(crate) type ChangedKeys = Mutex<BTreeSet<(&'static str, Arc<str>)>>;
+
+struct Slot<T> {
+    stored: Stored<T>,
+    /// The object that callers have got. While one holds it, the others get the same, so they can compare pointers.
+    lent: Weak<T>,
+}
 
 /// The current state of the selected objects. The watch ends when the last handle is dropped.
 pub struct Store<T> {
@@ -35,6 +45,7 @@ struct Contents<T> {
     trouble: Option<String>,
     /// A number that increases with each change of an object.
     generation: u64,
+    subscribers: Vec<Weak<ChangedKeys>>,
 }
 
 /// Counters for the changes of objects.
@@ -57,6 +68,7 @@ impl<T: Object> Store<T> {
             has_answered: false,
             trouble: None,
             generation: 0,
+            subscribers: Vec::new(),
         };
         let inner = Arc::new(Inner {
             api: Arc::downgrade(api),
@@ -109,7 +121,7 @@ impl<T: Object> Store<T> {
 
     /// Returns the object with this key.
     pub fn get(&self, key: &str) -> Option<Arc<T>> {
-        self.inner.lock().objects.get(key).cloned()
+        self.inner.lock().objects.get_mut(key).map(Slot::lend)
     }
 
     /// Returns all objects with their keys.
@@ -117,9 +129,30 @@ impl<T: Object> Store<T> {
         self.inner
             .lock()
             .objects
-            .iter()
-            .map(|(key, object)| (key.clone(), object.clone()))
+            .iter_mut()
+            .map(|(key, slot)| (Box::from(&**key), slot.lend()))
             .collect()
+    }
+
+    pub(crate) fn stored(&self, key: &str) -> Option<Stored<T>> {
+        Some(self.inner.lock().objects.get(key)?.stored.clone())
+    }
+
+    pub(crate) fn keys(&self) -> Vec<Arc<str>> {
+        self.inner.lock().objects.keys().cloned().collect()
+    }
+
+    /// Applies a change as if the watcher had reported it.
+    #[cfg(test)]
+    pub(crate) fn handle(&self, change: Change<T>) {
+        self.inner.handle(change);
+    }
+
+    /// Notes each further change in `changed`, as long as that exists.
+    pub(crate) fn subscribe(&self, changed: &Arc<ChangedKeys>) {
+        let subscribers = &mut self.inner.lock().subscribers;
+        subscribers.retain(|other| other.strong_count() > 0);
+        subscribers.push(Arc::downgrade(changed));
     }
 
     /// Returns the counters for the changes of objects.
@@ -131,6 +164,8 @@ impl<T: Object> Store<T> {
 impl<T: Object> Inner<T> {
     fn handle(&self, change: Change<T>) {
         let mut contents = self.lock();
+        let generation = contents.generation;
+        let is_event = matches!(change, Change::Applied(..) | Change::Deleted(..));
         let trouble = match change {
             Change::Page {
                 is_first,
@@ -151,13 +186,15 @@ impl<T: Object> Inner<T> {
             }
             Change::Applied(object, _) => {
                 let (key, object) = contents.share(object);
-                let old = contents.objects.insert(key, object.clone());
-                self.count(&mut contents, old.as_ref(), Some(&object));
+                let old = contents.objects.remove(&key);
+                self.count(&mut contents, &key, old.as_ref(), Some(&object));
+                contents.objects.insert(key, object);
                 None
             }
             Change::Deleted(mut object, _) => {
-                let old = contents.objects.remove(&*key(&mut object));
-                self.count(&mut contents, old.as_ref(), None);
+                let key = key(&mut object);
+                let old = contents.objects.remove(&key);
+                self.count(&mut contents, &key, old.as_ref(), None);
                 None
             }
             Change::Reached(_) => None,
@@ -176,6 +213,10 @@ impl<T: Object> Inner<T> {
         if trouble.is_none() && contents.trouble.is_some() {
             tracing::info!(kind = T::PLURAL, "the Kubernetes API is watched again");
         }
+        if is_event && contents.generation == generation && contents.trouble.is_none() {
+            // Only fields that nobody reads have changed.
+            return;
+        }
         contents.trouble = trouble;
         drop(contents);
         if let Some(api) = self.api.upgrade() {
@@ -187,22 +228,30 @@ impl<T: Object> Inner<T> {
     /// exist.
     fn replace(&self, contents: &mut Contents<T>) {
         let new = std::mem::take(&mut contents.listed);
-        let old = std::mem::replace(&mut contents.objects, new.clone());
+        let old = std::mem::take(&mut contents.objects);
         for (key, object) in &new {
-            self.count(contents, old.get(key), Some(object));
+            self.count(contents, key, old.get(key), Some(object));
         }
         for (key, object) in &old {
             if !new.contains_key(key) {
-                self.count(contents, Some(object), None);
+                self.count(contents, key, Some(object), None);
             }
         }
+        // A map that is collected at once has no room to spare.
+        contents.objects = new.into_iter().collect();
         contents.is_complete = true;
         contents.has_answered = true;
     }
 
-    fn count(&self, contents: &mut Contents<T>, old: Option<&Arc<T>>, new: Option<&Arc<T>>) {
+    fn count(
+        &self,
+        contents: &mut Contents<T>,
+        key: &Arc<str>,
+        old: Option<&Slot<T>>,
+        new: Option<&Slot<T>>,
+    ) {
         let counter = match (old, new) {
-            (Some(old), Some(new)) if Arc::ptr_eq(old, new) => return,
+            (Some(old), Some(new)) if old.stored == new.stored => return,
             (Some(_), Some(_)) => &self.tally.updated,
             (None, Some(_)) => &self.tally.added,
             (Some(_), None) => &self.tally.deleted,
@@ -210,6 +259,10 @@ impl<T: Object> Inner<T> {
         };
         counter.fetch_add(1, Relaxed);
         contents.generation += 1;
+        for changed in contents.subscribers.iter().filter_map(Weak::upgrade) {
+            let mut changed = changed.lock().unwrap_or_else(PoisonError::into_inner);
+            changed.insert((T::PLURAL, key.clone()));
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents<T>> {
@@ -221,22 +274,51 @@ impl<T: Object> Inner<T> {
 impl<T: Object> Contents<T> {
     /// Returns the object with its key. If none of the used fields has changed, the old object is
     /// returned.
-    fn share(&self, mut object: T) -> (Box<str>, Arc<T>) {
-        let key = key(&mut object);
-        let old = self
-            .objects
-            .get(&key)
-            .filter(|old| ***old == object)
-            .cloned();
-        (key, old.unwrap_or_else(|| Arc::new(object)))
+    fn share(&self, mut object: T) -> (Arc<str>, Slot<T>) {
+        let mut key = key(&mut object);
+        // The replicas of a workload have similar names.
+        let neighbours = [&self.objects, &self.listed]
+            .into_iter()
+            .flat_map(|objects| {
+                let next = objects.range(key.clone()..).next();
+                next.into_iter()
+                    .chain(objects.range(..key.clone()).next_back())
+            });
+        let mut slot = Slot {
+            stored: Stored::new(object, neighbours.map(|(_, slot)| &slot.stored)),
+            lent: Weak::new(),
+        };
+        if let Some((old_key, old)) = self.objects.get_key_value(&key) {
+            key = old_key.clone();
+            if old.stored == slot.stored {
+                slot.stored = old.stored.clone();
+                slot.lent = old.lent.clone();
+            }
+        }
+        (key, slot)
     }
 }
 
-fn key<T: Object>(object: &mut T) -> Box<str> {
+impl<T: Object> Slot<T> {
+    fn lend(&mut self) -> Arc<T> {
+        self.lent.upgrade().unwrap_or_else(|| {
+            let object = self.stored.read();
+            self.lent = Arc::downgrade(&object);
+            object
+        })
+    }
+}
+
+fn key<T: Object>(object: &mut T) -> Arc<str> {
     let meta = object.meta();
-    if meta.namespace.is_empty() {
-        meta.name.clone()
+    key_of(&meta.namespace, &meta.name).into()
+}
+
+/// Returns the key of an object. For cluster-wide objects, the namespace is empty.
+pub(crate) fn key_of(namespace: &str, name: &str) -> String {
+    if namespace.is_empty() {
+        name.to_owned()
     } else {
-        format!("{}/{}", meta.namespace, meta.name).into()
+        format!("{namespace}/{name}")
     }
 }

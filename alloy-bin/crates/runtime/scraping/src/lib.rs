@@ -73,5 +73,8 @@ pub use target_labels::TargetLabels;
 /// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::scraper::job_targets::JobTargets;
+    pub use crate::scraper::preparation::{Preparation, Prepared};
+    pub use crate::scraper::table::TargetChanges;
     pub use crate::target::given_page::scrape_given_page;
 }

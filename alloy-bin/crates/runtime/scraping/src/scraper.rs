@@ -1,20 +1,36 @@
 //! Scrapes this member's share of a component's targets in their slots, each with its own settings,
 //! and passes the samples of each page on.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `options.rs`, `pace.rs` | the arguments; the interval and timeout of a target |
+//! | `job.rs`, `preparation.rs` | the settings of a job; discovered labels -> key, URL and labels |
+//! | `job_targets.rs` | a job's new list of targets -> changes |
+//! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
+//! | `shown_labels.rs` | the labels of targets while pages show them |
+//! | `additions.rs`, `successors.rs`, `farewells.rs` | targets that come back, replace another, or end |
+//! | `copies.rs`, `fallback.rs` | the targets of a member that dies or cannot reach them |
 
 mod additions;
 mod copies;
-mod duplicates;
 mod fallback;
 mod farewells;
+mod job;
+pub(crate) mod job_targets;
+mod listed;
 mod options;
 mod pace;
+pub(crate) mod preparation;
+mod shown_labels;
 mod successors;
+pub(crate) mod table;
+mod updates;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -26,9 +42,12 @@ use self::additions::Additions;
 use self::copies::Copies;
 use self::fallback::{Failures, Fallback};
 use self::farewells::Farewells;
+use self::listed::Listed;
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
+use self::shown_labels::ShownLabels;
 use self::successors::Successors;
+use self::updates::{Current, lock};
 use crate::known_series::KnownSeries;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::{Account, ConsumeError, Context, Fanout, Removal};
@@ -46,7 +65,8 @@ pub struct Scraper {
     slots: Arc<SlotFile>,
     shard: Shard,
     metrics: Arc<ScrapeMetrics>,
-    plan: Arc<Mutex<Arc<Plan>>>,
+    current: Arc<Mutex<Current>>,
+    shown_labels: Arc<ShownLabels>,
     replanned: Notify,
     /// The last slots of targets that have stopped here. The state with which one comes back may be older.
     last_slots: Mutex<HashMap<u64, i64>>,
@@ -68,16 +88,6 @@ pub struct Plan {
     /// The interval at which this member tries to scrape targets that other members scrape for it.
     /// `None`: `fallback` is off.
     pub fallback: Option<Duration>,
-}
-
-impl Plan {
-    /// Returns the lanes of the targets. Targets with the same lane write the same series.
-    fn lanes(&self) -> HashSet<u64> {
-        self.targets
-            .values()
-            .map(|(spec, _)| spec.labels.lane())
-            .collect()
-    }
 }
 
 /// The settings, the receivers and the HTTP client for scraping a target.
@@ -116,29 +126,16 @@ impl Scraper {
     /// Opens the file of slots in the component's storage. Nothing is scraped before
     /// [`Scraper::run`].
     pub fn new(context: &Context, sharing: Sharing) -> anyhow::Result<Self> {
-        let plan = Arc::new(Mutex::new(Arc::new(Plan {
-            targets: HashMap::new(),
-            receivers: Fanout::new(Vec::new()),
-            fallback: None,
-        })));
+        let current = Arc::new(Mutex::new(Current::default()));
         let shard = context.ownership.shard(&context.id, sharing);
-        let known = Arc::downgrade(&plan);
+        let known = Arc::downgrade(&current);
+        let shown_labels = Arc::new(ShownLabels::default());
+        let shown = Arc::downgrade(&shown_labels);
         shard.set_labels(Box::new(move |key| {
-            let plan = known
-                .upgrade()?
-                .lock()
-                .expect("no code panics while holding it")
-                .clone();
-            let (spec, _) = plan.targets.get(&key)?;
-            Some(
-                spec.labels
-                    .iter()
-                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                    .collect(),
-            )
+            Some(shown.upgrade()?.read(key, find(&known, key)?))
         }));
         let is_shared = sharing == Sharing::Clustered && context.ownership.has_cluster();
-        let known = Arc::downgrade(&plan);
+        let known = Arc::downgrade(&current);
         shard.set_preview(Box::new(move |key| Box::pin(preview(known.clone(), key))));
         Ok(Scraper {
             copies: is_shared.then(|| Arc::new(Copies::new(context, shard.keeper()))),
@@ -150,7 +147,8 @@ impl Scraper {
             sharing,
             zone_labels: context.ownership.zone_labels(sharing),
             metrics: Arc::default(),
-            plan,
+            current,
+            shown_labels,
             replanned: Notify::new(),
             last_slots: Mutex::default(),
             additions: Mutex::default(),
@@ -169,42 +167,9 @@ impl Scraper {
         Ok(())
     }
 
-    /// Replaces the targets. Targets that remain keep their connections and slots.
-    pub fn adopt(&self, plan: Plan) {
-        self.adopt_with_zones(plan, Vec::new());
-    }
-
     /// Returns the labels that name the zones of the targets.
     pub fn zone_labels(&self) -> &ZoneLabels {
         &self.zone_labels
-    }
-
-    /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
-    pub fn adopt_with_zones(&self, mut plan: Plan, mut zones: Vec<(u64, Arc<str>)>) {
-        let begin = Instant::now();
-        duplicates::remove(&mut plan);
-        zones.retain(|(key, _)| plan.targets.contains_key(key));
-        let names: Vec<_> = plan
-            .targets
-            .values()
-            .map(|(spec, _)| (spec.key, spec.name.clone()))
-            .collect();
-        let intervals = plan.targets.values().map(|(_, way)| way.settings.interval);
-        self.account
-            .counts()
-            .set_interval(intervals.max().unwrap_or_default());
-        self.last_slots()
-            .retain(|key, _| plan.targets.contains_key(key));
-        let before = self.current();
-        let keys = plan.targets.keys().copied();
-        let added = keys.filter(|key| !before.targets.contains_key(key));
-        self.additions().note(added, crate::now_ms());
-        // The plan is replaced first: a target that has to stop uses it to decide whether it is
-        // removed or only moves to another member.
-        *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
-        self.shard.set_keys_and_zones(names, zones);
-        self.replanned.notify_one();
-        self.metrics.sync(begin.elapsed());
     }
 
     /// Scrapes this member's share of the targets until `stop` is cancelled.
@@ -223,6 +188,7 @@ impl Scraper {
             tokio::select! {
                 () = self.scrape_share(stop) => {}
                 () = self.farewells.repeat(self) => {}
+                () = self.shown_labels.expire() => {}
                 () = copying => {}
             }
         })
@@ -237,10 +203,7 @@ impl Scraper {
         loop {
             self.running.store(targets.len(), Ordering::Relaxed);
             if flushing.is_empty() && !stopped.is_empty() {
-                let (receivers, stopped) = (
-                    self.current().receivers.clone(),
-                    std::mem::take(&mut stopped),
-                );
+                let (receivers, stopped) = (self.receivers(), std::mem::take(&mut stopped));
                 // After a stall the targets have moved already, or stay here. A flush would only delay them.
                 let keeper = self.shard.keeper();
                 let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
@@ -254,12 +217,11 @@ impl Scraper {
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = self.replanned.notified() => {
-                    successors.follow(self, &mut targets).await;
-                    self.replan(&mut targets).await;
+                    self.follow(&mut targets, &mut successors).await;
                 }
                 turn = self.shard.next() => {
                     // The turn may come from a plan whose notification has not been seen yet.
-                    successors.follow(self, &mut targets).await;
+                    self.follow(&mut targets, &mut successors).await;
                     match turn {
                         Turn::Start { key, state, origin } => {
                             let inherited = self.inherit(key, state, origin);
@@ -288,7 +250,7 @@ impl Scraper {
                     }
                 }
                 Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
-                    self.moved.fetch_add(u64::from(self.current().targets.contains_key(&key)), Ordering::Relaxed);
+                    self.moved.fetch_add(u64::from(self.is_listed(key)), Ordering::Relaxed);
                     self.finish(key, ended).await;
                 },
             }
@@ -315,11 +277,22 @@ impl Scraper {
         self.metrics.collect(page, &self.id);
     }
 
-    fn current(&self) -> Arc<Plan> {
-        self.plan
-            .lock()
-            .expect("no code panics while holding it")
-            .clone()
+    fn current(&self) -> MutexGuard<'_, Current> {
+        lock(&self.current)
+    }
+
+    fn receivers(&self) -> Fanout<SampleBatch> {
+        self.current().receivers.clone()
+    }
+
+    fn is_listed(&self, key: u64) -> bool {
+        self.current().table.contains(key)
+    }
+
+    /// Prepares a target for a scrape, if it is listed.
+    fn resolve(&self, key: u64) -> Option<(Arc<Spec>, Arc<Way>)> {
+        let listed = self.current().listed(key)?;
+        Some(listed.resolve())
     }
 
     fn last_slots(&self) -> MutexGuard<'_, HashMap<u64, i64>> {
@@ -354,10 +327,10 @@ impl Scraper {
         if let (Series::Unknown, Some(copy)) = (&before.series, copy) {
             before.series = Series::Handed(copy);
         }
-        if let (Some(done_ms), Some((_, way))) =
-            (&mut before.done_ms, self.current().targets.get(&key))
+        if let Some(done_ms) = &mut before.done_ms
             && origin == Origin::Replica
             && *done_ms > crate::now_ms()
+            && let Some((_, way)) = self.resolve(key)
         {
             // The owner's clock was ahead, and it may have taken one more slot than its state tells.
             *done_ms += way.settings.interval.as_millis() as i64;
@@ -371,8 +344,8 @@ impl Scraper {
 
     /// Starts scraping a target, if the plan still contains it.
     fn begin(&self, targets: &mut HashMap<u64, RunningTarget>, key: u64, before: Before) {
-        let plan = self.current();
-        let Some((spec, way)) = plan.targets.get(&key).cloned() else {
+        let fallback = self.current().fallback;
+        let Some((spec, way)) = self.resolve(key) else {
             // The target was removed in the meantime: the shard will ask to stop it, and gets its
             // answer then.
             return;
@@ -403,9 +376,7 @@ impl Scraper {
         }
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
-        let failures = plan
-            .fallback
-            .map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
+        let failures = fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
         let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
         let copies = self.copies.clone();
         let account = self.account.clone();
@@ -453,7 +424,7 @@ impl Scraper {
             taken,
             stop.clone(),
         );
-        let falls_back = plan.fallback.is_some();
+        let falls_back = fallback.is_some();
         targets.insert(
             key,
             RunningTarget {
@@ -466,21 +437,26 @@ impl Scraper {
         );
     }
 
-    /// Applies new arguments to the running targets: those whose page, pace or receivers have
+    /// Applies the changes of targets and arguments to the running targets: those whose page, pace or receivers have
     /// changed are started again.
-    async fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
-        let plan = self.current();
+    async fn follow(&self, targets: &mut HashMap<u64, RunningTarget>, successors: &mut Successors) {
+        let touched = std::mem::take(&mut self.current().touched);
+        successors.follow(self, &touched, targets).await;
+        let falls_back = self.current().fallback.is_some();
         let mut changed = Vec::new();
-        for (key, running) in targets.iter() {
-            let Some((spec, way)) = plan.targets.get(key) else {
+        for key in touched.into_keys() {
+            let Some(running) = targets.get(&key) else {
                 continue;
             };
-            let has_same_page = Arc::ptr_eq(spec, &running.spec)
-                || (spec.name == running.spec.name && spec.labels == running.spec.labels);
-            let has_same_fallback = plan.fallback.is_some() == running.falls_back;
-            if !has_same_page || !way.is_as(&running.way) || !has_same_fallback {
-                changed.push(*key);
+            let Some((spec, way)) = self.resolve(key) else {
+                continue;
+            };
+            let has_same_page =
+                spec.name == running.spec.name && spec.labels == running.spec.labels;
+            if !has_same_page || !way.is_as(&running.way) || falls_back != running.falls_back {
+                changed.push(key);
             }
+            tokio::task::coop::consume_budget().await;
         }
         for key in &changed {
             targets[key].stop.cancel();
@@ -502,7 +478,7 @@ impl Scraper {
         self.forget(key);
         let ended = self.end_if_removed(key, ended).await;
         if let Some(slot_ms) = ended.as_ref().and_then(|ended| ended.last_slot_ms)
-            && self.current().targets.contains_key(&key)
+            && self.is_listed(key)
         {
             self.last_slots().insert(key, slot_ms);
         }
@@ -511,7 +487,7 @@ impl Scraper {
             return self.shard.stopped(key, None);
         };
         let series = ended.series();
-        let moves = self.sharing == Sharing::Clustered && self.current().targets.contains_key(&key);
+        let moves = self.sharing == Sharing::Clustered && self.is_listed(key);
         if series.is_none()
             && moves
             && let Some(series) = ended.long_series()
@@ -536,10 +512,7 @@ impl Scraper {
 
     /// Ends the series of a stopped target if the plan does not contain it.
     async fn end_if_removed(&self, key: u64, mut ended: Option<Ended>) -> Option<Ended> {
-        if let Some(ended) = ended
-            .as_mut()
-            .filter(|_| !self.current().targets.contains_key(&key))
-        {
+        if let Some(ended) = ended.as_mut().filter(|_| !self.is_listed(key)) {
             self.end_series(ended).await;
         }
         ended
@@ -556,12 +529,14 @@ impl Scraper {
 }
 
 /// Scrapes a target of the plan once, for a page.
-async fn preview(plan: Weak<Mutex<Arc<Plan>>>, key: u64) -> Result<SampleBatch, String> {
-    let target = plan
-        .upgrade()
-        .and_then(|plan| plan.lock().ok()?.targets.get(&key).cloned());
-    let (spec, way) = target.ok_or("the target is gone")?;
+async fn preview(current: Weak<Mutex<Current>>, key: u64) -> Result<SampleBatch, String> {
+    let (spec, way) = find(&current, key).ok_or("the target is gone")?.resolve();
     crate::target::preview(spec, way.settings.clone(), way.fetcher.clone()).await
+}
+
+/// Returns a target, unless it or its component is gone.
+fn find(current: &Weak<Mutex<Current>>, key: u64) -> Option<Listed> {
+    lock(&*current.upgrade()?).listed(key)
 }
 
 /// Opens the file with the last slots. Targets that had no slot for a day are discarded.

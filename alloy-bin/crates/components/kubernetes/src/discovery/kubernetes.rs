@@ -1,8 +1,6 @@
 //! `discovery.kubernetes`: converts the objects of a Kubernetes API to targets, with Prometheus'
 //! labels.
 
-use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,11 +10,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::Target;
-use alloy_component::{Component, Context, ExportType, Exports, Health, export, target_values};
+use crate::rounds::next_round;
+use alloy_component::internal::{TargetList, long_work};
+use alloy_component::{Component, Context, ExportType, Exports, Health, export};
 use alloy_config::Value;
 use alloy_formats::telemetry::{Page, write_metrics};
-use alloy_kube_client::{Api, Object, Role, Sources, Tally, Wanted};
+use alloy_kube_client::internal::TargetGroups;
+use alloy_kube_client::{Api, Sources, Tally, Wanted};
 
 /// The pause between two exports of 5,000 targets or more, as in Prometheus. It limits how often the rest of the agent has
 /// to handle new targets while pods constantly come and go.
@@ -33,22 +33,9 @@ pub struct Kubernetes {
     exports: Exports,
     health: Health,
     arguments: watch::Sender<Arc<Wanted>>,
-    known: Mutex<LastEvaluation>,
+    sources: Mutex<Option<Arc<Sources>>>,
     targets: AtomicUsize,
 }
-
-/// The results of the last evaluation.
-#[derive(Default)]
-struct LastEvaluation {
-    sources: Option<Arc<Sources>>,
-    /// The generation of the other objects that were used for `groups`, such as namespaces and
-    /// nodes.
-    others: Option<u64>,
-    /// The objects by key, each with its exported targets, which are sorted.
-    groups: BTreeMap<Box<str>, Group>,
-}
-
-type Group = (Arc<dyn Any + Send + Sync>, Vec<Value>);
 
 #[async_trait]
 impl Component for Kubernetes {
@@ -72,14 +59,14 @@ impl Component for Kubernetes {
             exports,
             health,
             arguments: watch::Sender::new(Arc::new(arguments)),
-            known: Mutex::default(),
+            sources: Mutex::default(),
             targets: AtomicUsize::new(0),
         })
     }
 
     async fn run(&self, stop: CancellationToken) {
         let mut arguments = self.arguments.subscribe();
-        let mut exported = None;
+        let mut soonest = Instant::now();
         loop {
             let now = arguments.borrow_and_update().clone();
             let sources = match Sources::new(&now, &self.id) {
@@ -96,7 +83,8 @@ impl Component for Kubernetes {
                 }
             };
             // The old sources are dropped only now, so that watches which both need continue.
-            (self.lock().others, self.lock().sources) = (None, Some(sources.clone()));
+            *self.sources() = Some(sources.clone());
+            let mut groups = TargetGroups::new(sources.clone());
             let mut changes = sources.api.changes();
             changes.mark_changed();
             loop {
@@ -105,16 +93,15 @@ impl Component for Kubernetes {
                     _ = arguments.changed() => break,
                     _ = changes.changed() => {}
                 }
-                let pause = pause(self.targets.load(Relaxed).max(self.lock().groups.len()));
-                let at = exported.map_or(Instant::now(), |last| last + pause);
+                let pause = pause(self.targets.load(Relaxed).max(groups.keys().len()));
                 tokio::select! {
                     () = stop.cancelled() => return,
                     _ = arguments.changed() => break,
-                    () = tokio::time::sleep_until(at.max(Instant::now() + pause / COLLECT_DIVISOR)) => {}
+                    () = tokio::time::sleep_until(soonest.max(Instant::now() + pause / COLLECT_DIVISOR)) => {}
                 }
                 changes.mark_unchanged();
-                if self.look(&sources) {
-                    exported = Some(Instant::now());
+                if self.look(&mut groups) {
+                    soonest = next_round(pause);
                 }
             }
         }
@@ -137,7 +124,7 @@ impl Component for Kubernetes {
             /// Current number of discovered targets.
             gauge("prometheus_sd_discovered_targets") = self.targets,
         }
-        let Some(sources) = self.lock().sources.clone() else {
+        let Some(sources) = self.sources().clone() else {
             return;
         };
         for (
@@ -160,7 +147,8 @@ impl Component for Kubernetes {
 
 impl Kubernetes {
     /// Exports the current targets if they have changed. Returns true if they have.
-    fn look(&self, sources: &Sources) -> bool {
+    fn look(&self, groups: &mut TargetGroups) -> bool {
+        let sources = groups.sources();
         let troubles = sources.troubles();
         if troubles.is_empty() {
             self.health.ok();
@@ -172,90 +160,33 @@ impl Kubernetes {
         }
         let have_answered = sources.have_answered();
         // The previous targets stay until all objects are known.
-        let has_changed = sources.are_complete() && self.export(sources);
+        let has_changed = long_work(|| self.export(groups));
         if have_answered {
             self.health.discovered(PAUSE_MAX);
         }
         has_changed
     }
 
-    fn export(&self, sources: &Sources) -> bool {
-        let mut known = self.lock();
-        let others = sources.others();
-        if known.others != Some(others) {
-            known.others = Some(others);
-            // All targets are created again, but targets that turn out equal keep their old value.
-            known
-                .groups
-                .values_mut()
-                .for_each(|group| group.0 = Arc::new(()));
-        }
-        let has_changed = match sources.wanted.role {
-            Role::Pod => known.update(sources.pods.all(), |pod| sources.pod(pod)),
-            Role::Node => known.update(sources.nodes.all(), |node| sources.node(node)),
-            Role::Service => {
-                known.update(sources.services.all(), |service| sources.service(service))
-            }
-            Role::Endpoints => known.update(sources.endpoints.all(), |endpoints| {
-                sources.endpoints(endpoints)
-            }),
-            Role::EndpointSlice => known.update(sources.slices.all(), |slice| sources.slice(slice)),
-            Role::Ingress => {
-                known.update(sources.ingresses.all(), |ingress| sources.ingress(ingress))
-            }
-        };
+    fn export(&self, groups: &mut TargetGroups) -> bool {
+        let has_changed = groups
+            .update()
+            .is_some_and(|changes| changes.has_other_targets);
         if has_changed {
-            let targets: Vec<Value> = known
-                .groups
-                .values()
-                .flat_map(|(_, targets)| targets)
-                .cloned()
-                .collect();
-            self.targets.store(targets.len(), Relaxed);
-            self.exports.set("targets", Value::array(targets));
+            let targets: TargetList = groups.targets().collect();
+            self.targets.store(targets.count(), Relaxed);
+            self.exports.set("targets", targets.into());
         }
         has_changed
     }
 
-    fn lock(&self) -> MutexGuard<'_, LastEvaluation> {
+    fn sources(&self) -> MutexGuard<'_, Option<Arc<Sources>>> {
         // The data is consistent after every step, so a poisoned lock can be used.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Returns the minimum time between two exports of so many targets.
+/// Returns the time between two exports of so many targets while they keep changing.
 fn pause(targets: usize) -> Duration {
     let targets = u32::try_from(targets).unwrap_or(u32::MAX);
     (PAUSE_PER_TARGET * targets).clamp(PAUSE_MIN, PAUSE_MAX)
-}
-
-impl LastEvaluation {
-    /// Creates the targets of new and changed objects. Returns true if the targets have changed.
-    fn update<T: Object>(
-        &mut self,
-        objects: Vec<(Box<str>, Arc<T>)>,
-        make: impl Fn(&T) -> Vec<Target>,
-    ) -> bool {
-        let keys: BTreeSet<&str> = objects.iter().map(|(key, _)| &**key).collect();
-        let mut has_changed = false;
-        self.groups.retain(|key, (_, targets)| {
-            let stays = keys.contains(&**key);
-            has_changed |= !stays && !targets.is_empty();
-            stays
-        });
-        for (key, object) in objects {
-            let old = self.groups.get(&key);
-            let place = |any: &Arc<dyn Any + Send + Sync>| Arc::as_ptr(any).addr();
-            if old.is_some_and(|(made_of, _)| place(made_of) == Arc::as_ptr(&object).addr()) {
-                continue;
-            }
-            let mut targets = make(&object);
-            targets.sort_unstable();
-            let before = old.map_or(&[][..], |(_, targets)| targets);
-            let targets = target_values(&targets, before);
-            has_changed |= targets != before;
-            self.groups.insert(key, (object, targets));
-        }
-        has_changed
-    }
 }

@@ -14,14 +14,15 @@ use tokio_util::sync::CancellationToken;
 use self::follow::Follower;
 use self::position::Position;
 use self::silence::Silence;
-use self::targets::{Container, containers};
+use self::targets::{Container, Containers};
 use super::reach::reach;
-use alloy_component::Target;
+use alloy_component::internal::{TargetList, long_work};
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
 use alloy_component::{Context, Fanout, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
 use alloy_kube_client::{Access, Api};
+use alloy_ownership::internal::KeyChanges;
 use alloy_ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_system::finished;
 use alloy_tailing::alloy_times;
@@ -40,7 +41,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The containers, and the receivers of their lines.
 #[derive(Clone)]
 pub struct Arguments {
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: TargetList,
     pub(super) forward_to: Vec<LogsReceiver>,
     pub(super) access: Access,
     pub(super) sharing: Sharing,
@@ -116,12 +117,11 @@ impl ContainerLogs {
 }
 
 struct Driver {
-    component: Arc<str>,
     arguments: Arc<Arguments>,
     api: Arc<Api>,
     shard: LogShard,
     fanout: Fanout<LogBatch>,
-    containers: BTreeMap<u64, Container>,
+    containers: Containers,
     followed: HashMap<u64, Followed>,
     readers: Readers<Position>,
     begins: Arc<Semaphore>,
@@ -157,8 +157,7 @@ impl Driver {
             shard,
             readers,
             fanout,
-            containers: containers(&arguments, &context.id),
-            component: context.id.clone(),
+            containers: Containers::new(context.id.clone()),
             arguments,
             api,
             followed: HashMap::new(),
@@ -173,7 +172,7 @@ impl Driver {
         arguments: &mut watch::Receiver<Arc<Arguments>>,
         stop: &CancellationToken,
     ) {
-        self.set_keys();
+        long_work(|| self.update_containers());
         let mut report_at = Instant::now() + REPORT_INTERVAL;
         loop {
             tokio::select! {
@@ -187,8 +186,8 @@ impl Driver {
                         break;
                     }
                     arguments.mark_unchanged();
-                    self.set_containers(&new);
                     self.arguments = new;
+                    long_work(|| self.update_containers());
                 }
                 turn = self.shard.next() => self.handle_turn(turn),
                 () = tokio::time::sleep_until(report_at), if self.shard.shares_positions() => {
@@ -225,22 +224,19 @@ impl Driver {
         shard.close().await;
     }
 
-    fn set_containers(&mut self, arguments: &Arguments) {
-        self.containers = containers(arguments, &self.component);
-        for (key, Followed { labels, .. }) in &self.followed {
-            if let Some(container) = self.containers.get(key) {
-                labels.send_replace(container.labels.clone());
+    fn update_containers(&mut self) {
+        let mut changes = KeyChanges::default();
+        for key in self.containers.update(&self.arguments) {
+            let Some(container) = self.containers.container(key) else {
+                changes.remove(key);
+                continue;
+            };
+            changes.add(key, container.title().into(), None);
+            if let Some(followed) = self.followed.get(&key) {
+                followed.labels.send_replace(container.labels);
             }
         }
-        self.set_keys();
-    }
-
-    fn set_keys(&self) {
-        let keys = self
-            .containers
-            .iter()
-            .map(|(key, container)| (*key, container.title()));
-        self.shard.set_keys(keys.collect());
+        self.shard.update_keys(changes);
     }
 
     fn handle_turn(&mut self, turn: Turn) {
@@ -256,7 +252,7 @@ impl Driver {
             self.shard.shard().end_period(key, None);
             return;
         };
-        if self.containers.contains_key(&key) {
+        if self.containers.contains(key) {
             followed.stop.cancel();
             return;
         }
@@ -271,9 +267,8 @@ impl Driver {
     fn try_container(&mut self, key: u64) {
         let Some(container) = self
             .containers
-            .get(&key)
+            .container(key)
             .filter(|_| self.trying.insert(key))
-            .cloned()
         else {
             return;
         };
@@ -284,7 +279,7 @@ impl Driver {
     }
 
     fn start(&mut self, key: u64, state: Option<&Bytes>) {
-        let Some(container) = self.containers.get(&key).cloned() else {
+        let Some(container) = self.containers.container(key) else {
             // The container was removed from the targets after the turn was created.
             self.shard.shard().end_period(key, state.cloned());
             return;

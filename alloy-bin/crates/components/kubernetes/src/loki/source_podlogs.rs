@@ -1,6 +1,6 @@
 //! `loki.source.podlogs`: reads the logs of the pods that PodLogs resources select, like `loki.source.kubernetes`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -10,12 +10,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::podlogs::{PodLogs, Selected, targets};
+use self::podlogs::{PodLogs, Resource, offer};
 use super::container_logs::{self, ContainerLogs};
 use crate::prometheus::operator::LabelSelector;
-use alloy_component::{Component, Context, ExportType, Health, LogsReceiver, Target};
+use alloy_component::internal::{TargetList, long_work};
+use alloy_component::{Component, Context, ExportType, Health, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, write_metrics};
+use alloy_kube_client::internal::TargetGroups;
 use alloy_kube_client::{
     Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
 };
@@ -108,7 +110,10 @@ impl Component for SourcePodlogs {
             health: source_health.clone(),
             ..context
         };
-        let source = ContainerLogs::new(of_source(&arguments, Vec::new(), since_ns), context)?;
+        let source = ContainerLogs::new(
+            of_source(&arguments, TargetList::default(), since_ns),
+            context,
+        )?;
         let arguments = watch::Sender::new(Arc::new(arguments));
         let selected = AtomicUsize::new(0);
         Ok(SourcePodlogs {
@@ -143,7 +148,7 @@ impl Component for SourcePodlogs {
 
 fn of_source(
     arguments: &Arguments,
-    targets: Vec<Target>,
+    targets: TargetList,
     since_ns: i64,
 ) -> container_logs::Arguments {
     container_logs::Arguments {
@@ -160,7 +165,9 @@ fn of_source(
 struct Watched {
     podlogs: Arc<Store<PodLogs>>,
     namespaces: Arc<Store<Namespace>>,
-    pods: Sources,
+    pods: TargetGroups,
+    /// The selected resources by key, or `None` until all objects are known.
+    resources: Option<BTreeMap<Box<str>, Resource>>,
 }
 
 impl Watched {
@@ -194,31 +201,44 @@ impl Watched {
         Ok(Watched {
             podlogs: api.store(selection),
             namespaces: api.store(Selection::default()),
-            pods: Sources::new(&Arc::new(wanted), id)?,
+            pods: TargetGroups::new(Arc::new(Sources::new(&Arc::new(wanted), id)?)),
+            resources: None,
         })
     }
 
-    fn are_complete(&self) -> bool {
-        self.podlogs.is_complete() && self.namespaces.is_complete() && self.pods.are_complete()
-    }
-
     fn have_answered(&self) -> bool {
-        self.podlogs.has_answered() && self.namespaces.has_answered() && self.pods.have_answered()
+        self.podlogs.has_answered()
+            && self.namespaces.has_answered()
+            && self.pods.sources().have_answered()
     }
 
-    /// Returns the number of resources in these namespaces, and the containers that they select.
-    fn select(&self, namespaces: &LabelSelector) -> (usize, Selected) {
-        let is_wanted = |podlogs: &PodLogs| {
+    /// Applies the events since the last call. Returns the containers of the resources in these namespaces if they have
+    /// changed, and all objects are known.
+    fn update(&mut self, namespaces: &LabelSelector) -> Option<TargetList> {
+        let changes = self.pods.update().filter(|_| self.podlogs.is_complete())?;
+        let mut has_changed = self.resources.is_none();
+        let mut before = self.resources.take().unwrap_or_default();
+        let (mut kept, mut new) = (BTreeMap::new(), BTreeMap::new());
+        for (key, podlogs) in self.podlogs.all() {
             let namespace = self.namespaces.get(&podlogs.metadata.namespace);
-            namespace.is_some_and(|namespace| namespaces.selects(&namespace.metadata.labels))
-        };
-        let all = self.podlogs.all();
-        let wanted: Vec<&PodLogs> = all
-            .iter()
-            .map(|(_, podlogs)| &**podlogs)
-            .filter(|podlogs| is_wanted(podlogs))
-            .collect();
-        (wanted.len(), targets(&wanted, &self.pods, &self.namespaces))
+            if !namespace.is_some_and(|namespace| namespaces.selects(&namespace.metadata.labels)) {
+                continue;
+            }
+            match before.remove(&key).filter(|old| old.is_of(&podlogs)) {
+                Some(old) => kept.insert(key, old),
+                None => new.insert(key, Resource::new(podlogs)),
+            };
+        }
+        has_changed |= !before.is_empty() || !new.is_empty();
+        has_changed |= offer(&mut kept, changes.keys.iter(), &self.pods, &self.namespaces);
+        offer(&mut new, self.pods.keys(), &self.pods, &self.namespaces);
+        kept.append(&mut new);
+        self.resources = Some(kept);
+        has_changed.then(|| self.resources().flat_map(Resource::targets).collect())
+    }
+
+    fn resources(&self) -> impl Iterator<Item = &Resource> {
+        self.resources.iter().flat_map(BTreeMap::values)
     }
 
     fn troubles(&self) -> Vec<String> {
@@ -226,12 +246,10 @@ impl Watched {
             .podlogs
             .trouble()
             .map(|trouble| format!("podlogs: {trouble}"));
-        podlogs.into_iter().chain(self.pods.troubles()).collect()
-    }
-
-    /// Returns a number that changes whenever the containers may have changed.
-    fn generation(&self) -> u64 {
-        self.podlogs.generation() + self.namespaces.generation() + self.pods.number()
+        podlogs
+            .into_iter()
+            .chain(self.pods.sources().troubles())
+            .collect()
     }
 }
 
@@ -240,12 +258,12 @@ impl SourcePodlogs {
     async fn find(&self, stop: CancellationToken) {
         let mut arguments = self.arguments.subscribe();
         let mut shown = BTreeSet::new();
-        let mut targets = Vec::new();
+        let mut targets = TargetList::default();
         loop {
             let now = arguments.borrow_and_update().clone();
             // Other receivers take effect at once. The containers stay until the new ones are known.
             self.hand_over(&now, &targets);
-            let watched = match Watched::new(&now, &self.id) {
+            let mut watched = match Watched::new(&now, &self.id) {
                 Ok(watched) => watched,
                 Err(error) => {
                     // The address was found when the arguments were set, but is no longer available.
@@ -257,23 +275,23 @@ impl SourcePodlogs {
                     }
                 }
             };
-            let (mut seen, mut problems, mut look_at) = (None, Vec::new(), Instant::now());
+            let (mut problems, mut look_at) = (Vec::new(), Instant::now());
+            let mut changes = watched.pods.sources().api.changes();
             loop {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     _ = arguments.changed() => break,
                     () = tokio::time::sleep_until(look_at) => look_at = Instant::now() + COLLECT,
                 }
-                let (have_answered, generation) = (watched.have_answered(), watched.generation());
-                if watched.are_complete() && seen != Some(generation) {
-                    seen = Some(generation);
-                    let (count, found) = watched.select(&now.namespaces);
-                    self.selected.store(count, Relaxed);
-                    if found.targets != targets {
-                        targets = found.targets;
-                        self.hand_over(&now, &targets);
-                    }
-                    problems = found.problems;
+                let have_answered = watched.have_answered();
+                let has_news = changes.borrow_and_update().has_changed();
+                if (has_news || watched.resources.is_none())
+                    && let Some(found) = long_work(|| watched.update(&now.namespaces))
+                {
+                    self.selected.store(watched.resources().count(), Relaxed);
+                    targets = found;
+                    self.hand_over(&now, &targets);
+                    problems = watched.resources().filter_map(Resource::problem).collect();
                     for problem in problems.iter().filter(|problem| !shown.contains(*problem)) {
                         tracing::warn!(
                             component_id = &*self.id,
@@ -291,8 +309,8 @@ impl SourcePodlogs {
         }
     }
 
-    fn hand_over(&self, arguments: &Arguments, targets: &[Target]) {
-        let arguments = of_source(arguments, targets.to_vec(), self.since_ns);
+    fn hand_over(&self, arguments: &Arguments, targets: &TargetList) {
+        let arguments = of_source(arguments, targets.clone(), self.since_ns);
         if let Err(error) = self.source.update(arguments) {
             self.health.unhealthy(format!("{error:#}"));
         }

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::Target;
-use alloy_component::{Component, Context, ExportType, Exports, MadeOf, SharedTarget, export};
-use alloy_config::{Body, Capsule, Decode, Value};
+use alloy_component::internal::{Derived, Pairs, TargetList, Texts, long_work, read_label_set};
+use alloy_component::{Component, Context, ExportType, Exports, SharedTarget, export};
+use alloy_config::{Body, Capsule, Decode};
 use alloy_relabel::{LabelSet, Rules};
 
 /// The arguments of the block.
 pub struct Arguments {
-    targets: Vec<SharedTarget>,
+    targets: TargetList,
     rules: Rules,
 }
 
@@ -34,13 +34,11 @@ pub struct Relabel {
 /// The result of the last update.
 #[derive(Default)]
 struct Done {
-    /// The targets before the rules, for status pages.
-    targets: Vec<SharedTarget>,
     /// The exported rules. They are exported again only when they change, so that their users are
     /// notified only then.
     rules: Arc<Rules>,
     /// The result of the rules for each target.
-    outputs: MadeOf<Option<Value>>,
+    outputs: Derived<Option<SharedTarget>>,
 }
 
 #[async_trait]
@@ -77,38 +75,53 @@ impl Component for Relabel {
             self.exports
                 .set("rules", Capsule::new(done.rules.clone()).into());
         }
-        let (outputs, output) = MadeOf::new(&targets, &done.outputs, |target| {
-            relabel(&done.rules, target)
+        let Done { rules, outputs } = &mut *done;
+        long_work(|| {
+            outputs.update(targets.objects(), |target| relabel(rules, target));
+            let entries = outputs.entries().iter();
+            let kept: TargetList = entries.filter_map(|(_, output)| output.as_ref()).collect();
+            self.exports.set("output", kept.into());
         });
-        done.outputs = outputs;
-        done.targets = targets;
-        self.exports
-            .set("output", Value::array(output.into_iter().flatten()));
         Ok(())
     }
 
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
         let done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
-        Some((done.targets.clone(), (*done.rules).clone()))
+        let inputs = done
+            .outputs
+            .entries()
+            .iter()
+            .map(|(input, _)| input.clone());
+        Some((inputs.collect(), (*done.rules).clone()))
     }
 }
 
 /// Applies the rules to a target. Returns `None` if they drop it, or leave no label.
-fn relabel(rules: &Rules, target: &Target) -> Option<Value> {
-    let mut labels = LabelSet::new(
-        target
-            .0
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-    );
-    if !rules.apply(&mut labels) {
-        return None;
+fn relabel(rules: &Rules, input: &SharedTarget) -> Option<SharedTarget> {
+    let is_kept = input.read(|pairs| {
+        let mut labels = LabelSet::new(pairs.iter().copied());
+        rules.apply(&mut labels) && !labels.into_pairs().is_empty()
+    });
+    is_kept.then(|| {
+        SharedTarget::computed(Relabeled {
+            input: input.clone(),
+            rules: rules.clone(),
+        })
+    })
+}
+
+/// A target that the rules keep. They are applied again when its labels are read, which happens about twice in its life.
+struct Relabeled {
+    input: SharedTarget,
+    rules: Rules,
+}
+
+impl Texts for Relabeled {
+    fn compute(&self, take: &mut dyn FnMut(&Pairs<'_>)) {
+        self.input.read(|pairs| {
+            let mut labels = LabelSet::new(pairs.iter().copied());
+            self.rules.apply(&mut labels);
+            read_label_set(labels, take);
+        });
     }
-    let labels = labels
-        .into_pairs()
-        .into_iter()
-        .map(|(name, value)| (name, Value::from(&*value)));
-    let mut labels = labels.peekable();
-    labels.peek()?;
-    Some(Value::object(labels))
 }

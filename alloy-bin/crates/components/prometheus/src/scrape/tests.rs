@@ -1,6 +1,7 @@
 //! Tests of the component in a graph of three: a component that discovers targets, the scraper, and
 //! a component that receives samples.
 
+use std::collections::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::LazyLock;

@@ -1,14 +1,8 @@
-//! Converts endpoints and endpoint slices to targets, with the labels of their services, pods and
-//! nodes, as in Prometheus.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! The labels of the addresses in endpoints and endpoint slices, as in Prometheus.
 
 use super::labels::Labels;
-use super::objects::{Address, Endpoint, EndpointSlice, Endpoints, Pod, Port, Reference, Service};
-use super::roles::{containers, pod_labels, service_labels, set_container, set_port};
-use super::sources::Sources;
-use alloy_component::Target;
+use super::objects::{Endpoint, EndpointSlice, Pod, Port, Service, Subset};
+use super::roles::{containers, set_container, set_port};
 use alloy_go_compat::address::join_host_port;
 
 /// The label that contains the name of a slice's service.
@@ -26,7 +20,7 @@ impl EndpointSlice {
 
 impl Service {
     /// A dual-stack service has each pod in a slice of each IP family. As in Prometheus, only its first family counts.
-    fn has_as_second_family(&self, family: &str) -> bool {
+    pub(super) fn has_as_second_family(&self, family: &str) -> bool {
         let first = self.spec.ip_families.first();
         matches!(
             &*self.spec.ip_family_policy,
@@ -35,162 +29,39 @@ impl Service {
     }
 }
 
-/// The pods for which targets were created, with the ports of these targets.
-type Seen = BTreeMap<(Box<str>, Box<str>), (Arc<Pod>, Vec<u32>)>;
-
-impl Sources {
-    /// Returns one target for each address and port, and one for each container port of the same
-    /// pods that is not an endpoint.
-    pub fn endpoints(&self, endpoints: &Endpoints) -> Vec<Target> {
-        let meta = &endpoints.metadata;
-        let mut group = self.of_service(&meta.namespace, &meta.name);
-        group.set_meta("endpoints", meta);
-        let (mut targets, mut seen) = (Vec::new(), Seen::new());
-        for subset in &endpoints.subsets {
-            for port in &subset.ports {
-                let number = port.port.unwrap_or(0);
-                let ready = subset.addresses.iter().map(|address| (address, "true"));
-                for (address, ready) in ready.chain(
-                    subset
-                        .not_ready_addresses
-                        .iter()
-                        .map(|address| (address, "false")),
-                ) {
-                    let mut labels = group.clone();
-                    set_address(&mut labels, address, port, ready);
-                    match (&address.target_ref, &*address.node_name) {
-                        (Some(target), "") if &*target.kind == "Node" => {
-                            self.attach_node(&mut labels, &target.name)
-                        }
-                        (_, node) => self.attach_node(&mut labels, node),
-                    }
-                    self.join_pod(
-                        &mut labels,
-                        address.target_ref.as_ref(),
-                        Some(number),
-                        Some(&port.protocol),
-                        &mut seen,
-                    );
-                    targets.push(labels.at(join_host_port(&address.ip, number)));
-                }
-            }
-        }
-        other_ports(self, &group, seen, &mut targets);
-        targets
-    }
-
-    /// Returns the targets of an endpoint slice, in the same way as `endpoints`.
-    pub fn slice(&self, slice: &EndpointSlice) -> Vec<Target> {
-        let service = self
-            .services
-            .get(&slice.metadata.namespace, slice.service());
-        if service.is_some_and(|service| service.has_as_second_family(&slice.address_type)) {
-            return Vec::new();
-        }
-        let meta = &slice.metadata;
-        let mut group = self.of_service(&meta.namespace, slice.service());
-        group.set_meta("endpointslice", meta);
-        group.set("endpointslice_address_type", &*slice.address_type);
-        let (mut targets, mut seen) = (Vec::new(), Seen::new());
-        for endpoint in &slice.endpoints {
-            for port in &slice.ports {
-                for address in &endpoint.addresses {
-                    let mut labels = group.clone();
-                    set_endpoint(&mut labels, endpoint, port);
-                    match &endpoint.target_ref {
-                        Some(target) if &*target.kind == "Node" => {
-                            self.attach_node(&mut labels, &target.name)
-                        }
-                        _ => self.attach_node(&mut labels, &endpoint.node_name),
-                    }
-                    self.join_pod(
-                        &mut labels,
-                        endpoint.target_ref.as_ref(),
-                        port.port,
-                        None,
-                        &mut seen,
-                    );
-                    targets.push(
-                        labels.at(port
-                            .port
-                            .map_or(address.to_string(), |port| join_host_port(address, port))),
-                    );
-                }
-            }
-        }
-        other_ports(self, &group, seen, &mut targets);
-        targets
-    }
-
-    fn of_service(&self, namespace: &str, name: &str) -> Labels {
-        let mut labels = self
-            .services
-            .get(namespace, name)
-            .map(|service| service_labels(&service))
-            .unwrap_or_default();
-        self.set_namespace(&mut labels, namespace);
-        labels
-    }
-
-    /// Adds the labels of the pod that has the address, and of the container that has the port. If
-    /// `protocol` is given, it replaces the protocol of the container's port.
-    fn join_pod(
-        &self,
-        labels: &mut Labels,
-        reference: Option<&Reference>,
-        number: Option<u32>,
-        protocol: Option<&str>,
-        seen: &mut Seen,
-    ) {
-        let Some(reference) = reference.filter(|reference| &*reference.kind == "Pod") else {
-            return;
-        };
-        let Some(pod) = self.pods.get(&reference.namespace, &reference.name) else {
-            return;
-        };
-        *labels = labels.and(&pod_labels(&pod));
-        for (container, is_init) in containers(&pod) {
-            let port = container
-                .ports
-                .iter()
-                .find(|port| Some(port.container_port) == number);
-            if let Some(port) = port {
-                set_container(labels, container, is_init);
-                set_port(labels, port, protocol.unwrap_or(&port.protocol));
-            }
-        }
-        let key = (reference.namespace.clone(), reference.name.clone());
-        seen.entry(key)
-            .or_insert_with(|| (pod, Vec::new()))
-            .1
-            .extend(number);
-    }
-}
-
-/// Adds targets for container ports that are not endpoints, because a service does not have to list
-/// the port with the metrics.
-fn other_ports(sources: &Sources, group: &Labels, seen: Seen, targets: &mut Vec<Target>) {
-    for (pod, known) in seen
-        .values()
-        .filter(|(pod, _)| !pod.status.pod_ip.is_empty())
-    {
-        for (container, is_init) in containers(pod) {
-            for port in container
-                .ports
-                .iter()
-                .filter(|port| !known.contains(&port.container_port))
-            {
-                let mut labels = group.and(&pod_labels(pod));
-                sources.attach_zone(&mut labels, &pod.spec.node_name);
-                set_container(&mut labels, container, is_init);
-                set_port(&mut labels, port, &port.protocol);
-                targets.push(labels.at(join_host_port(&pod.status.pod_ip, port.container_port)));
-            }
+/// Sets the labels of the container that has the port. If `protocol` is given, it replaces the protocol of the
+/// container's port.
+fn set_backend(
+    labels: &mut Labels,
+    pod: Option<&Pod>,
+    number: Option<u32>,
+    protocol: Option<&str>,
+) {
+    for (container, is_init) in pod.into_iter().flat_map(containers) {
+        let mut ports = container.ports.iter();
+        if let Some(port) = ports.find(|port| Some(port.container_port) == number) {
+            set_container(labels, container, is_init);
+            set_port(labels, port, protocol.unwrap_or(&port.protocol));
         }
     }
 }
 
-fn set_address(labels: &mut Labels, address: &Address, port: &Port, ready: &str) {
+/// Sets the labels of an address in a subset. The indexes of the ready addresses come first.
+pub(super) fn set_address(
+    labels: &mut Labels,
+    subset: &Subset,
+    address: u32,
+    port: u32,
+    pod: Option<&Pod>,
+) {
+    let (address, ready) = match (address as usize).checked_sub(subset.addresses.len()) {
+        None => (&subset.addresses[address as usize], "true"),
+        Some(index) => (&subset.not_ready_addresses[index], "false"),
+    };
+    let port = &subset.ports[port as usize];
+    let number = port.port.unwrap_or(0);
+    labels.set_address(&join_host_port(&address.ip, number));
+    set_backend(labels, pod, Some(number), Some(&port.protocol));
     labels.set("endpoint_port_name", &*port.name);
     labels.set("endpoint_port_protocol", &*port.protocol);
     labels.set("endpoint_ready", ready);
@@ -202,7 +73,19 @@ fn set_address(labels: &mut Labels, address: &Address, port: &Port, ready: &str)
     }
 }
 
-fn set_endpoint(labels: &mut Labels, endpoint: &Endpoint, port: &Port) {
+pub(super) fn set_endpoint(
+    labels: &mut Labels,
+    endpoint: &Endpoint,
+    address: u32,
+    port: &Port,
+    pod: Option<&Pod>,
+) {
+    let address = &endpoint.addresses[address as usize];
+    match port.port {
+        Some(number) => labels.set_address(&join_host_port(address, number)),
+        None => labels.set_address(address),
+    }
+    set_backend(labels, pod, port.port, None);
     labels.set("endpointslice_port_name", &*port.name);
     labels.set("endpointslice_port_protocol", &*port.protocol);
     labels.set_some("endpointslice_port", port.port);
@@ -227,8 +110,8 @@ fn set_endpoint(labels: &mut Labels, endpoint: &Endpoint, port: &Port) {
         labels.set("endpointslice_address_target_name", &*target.name);
     }
     labels.set_map(
-        "endpointslice_endpoint_topology_",
-        "endpointslice_endpoint_topology_present_",
+        "endpointslice_endpoint",
+        ["_topology_", "_topology_present_"],
         &endpoint.deprecated_topology,
     );
 }

@@ -20,7 +20,6 @@ macro_rules! object {
     };
 }
 
-object!(Pod, "/api/v1", "pods");
 object!(Node, "/api/v1", "nodes");
 object!(Namespace, "/api/v1", "namespaces");
 object!(Service, "/api/v1", "services");
@@ -29,7 +28,7 @@ object!(EndpointSlice, "/apis/discovery.k8s.io/v1", "endpointslices");
 object!(Ingress, "/apis/networking.k8s.io/v1", "ingresses");
 
 /// A pod.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Pod {
     /// The metadata.
     pub metadata: Meta,
@@ -42,7 +41,7 @@ pub struct Pod {
 }
 
 /// The wanted state of a pod.
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodSpec {
     /// The node on which the pod runs.
@@ -60,7 +59,7 @@ pub struct PodSpec {
 }
 
 /// A container of a pod.
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub struct Container {
     /// The name, which is unique within the pod.
@@ -71,7 +70,7 @@ pub struct Container {
     pub(super) ports: Box<[ContainerPort]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct ContainerPort {
     pub(super) container_port: u32,
@@ -80,7 +79,7 @@ pub(super) struct ContainerPort {
 }
 
 /// The current state of a pod.
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodStatus {
     pub(super) phase: Box<str>,
@@ -104,7 +103,7 @@ pub struct PodStatus {
 }
 
 /// The current state of a container.
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ContainerStatus {
     /// The name of the container.
@@ -130,7 +129,7 @@ fn readiness<'de, D: Deserializer<'de>>(from: D) -> Result<Box<str>, D::Error> {
 }
 
 /// A node.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Node {
     /// The metadata.
     pub metadata: Meta,
@@ -140,14 +139,14 @@ pub struct Node {
     pub(super) status: NodeStatus,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct NodeSpec {
     #[serde(rename = "providerID")]
     pub(super) provider_id: Box<str>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct NodeStatus {
     #[serde(deserialize_with = "null_is_empty")]
@@ -158,26 +157,26 @@ pub(super) struct NodeStatus {
 }
 
 /// A condition of a pod or a node. The status of `Ready` is `True`, `False` or `Unknown`.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub(super) struct Condition {
     pub(super) r#type: Box<str>,
     #[serde(default)]
     pub(super) status: Box<str>,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub(super) struct NodeAddress {
     pub(super) r#type: Box<str>,
     pub(super) address: Box<str>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct DaemonEndpoints {
     pub(super) kubelet_endpoint: KubeletEndpoint,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct KubeletEndpoint {
     #[serde(rename = "Port")]
@@ -185,20 +184,20 @@ pub(super) struct KubeletEndpoint {
 }
 
 /// A namespace.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Namespace {
     /// The metadata.
     pub metadata: Meta,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Service {
     pub(super) metadata: Meta,
     #[serde(default)]
     pub(super) spec: ServiceSpec,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct ServiceSpec {
     pub(super) r#type: Box<str>,
@@ -216,7 +215,7 @@ pub(super) struct ServiceSpec {
 
 /// A port of a service, of endpoints, or of an endpoint slice. Fields that a kind of object does
 /// not have are empty.
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Port {
     pub(super) name: Box<str>,
@@ -225,14 +224,14 @@ pub(super) struct Port {
     pub(super) app_protocol: Box<str>,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Endpoints {
     pub(super) metadata: Meta,
     #[serde(default, deserialize_with = "null_is_empty")]
     pub(super) subsets: Box<[Subset]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Subset {
     #[serde(deserialize_with = "null_is_empty")]
@@ -243,7 +242,7 @@ pub(super) struct Subset {
     pub(super) ports: Box<[Port]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Address {
     pub(super) ip: Box<str>,
@@ -252,7 +251,7 @@ pub(super) struct Address {
     pub(super) target_ref: Option<Reference>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct Reference {
     pub(super) kind: Box<str>,
@@ -260,7 +259,7 @@ pub(super) struct Reference {
     pub(super) namespace: Box<str>,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EndpointSlice {
     pub(super) metadata: Meta,
@@ -272,7 +271,7 @@ pub struct EndpointSlice {
     pub(super) ports: Box<[Port]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Endpoint {
     #[serde(deserialize_with = "null_is_empty")]
@@ -286,7 +285,7 @@ pub(super) struct Endpoint {
     pub(super) deprecated_topology: BTreeMap<Box<str>, Box<str>>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct Conditions {
     pub(super) ready: Option<bool>,
@@ -294,14 +293,14 @@ pub(super) struct Conditions {
     pub(super) terminating: Option<bool>,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Ingress {
     pub(super) metadata: Meta,
     #[serde(default)]
     pub(super) spec: IngressSpec,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct IngressSpec {
     pub(super) ingress_class_name: Box<str>,
@@ -311,28 +310,28 @@ pub(super) struct IngressSpec {
     pub(super) rules: Box<[IngressRule]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct IngressTls {
     #[serde(deserialize_with = "null_is_empty")]
     pub(super) hosts: Box<[Box<str>]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct IngressRule {
     pub(super) host: Box<str>,
     pub(super) http: Option<IngressPaths>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct IngressPaths {
     #[serde(deserialize_with = "null_is_empty")]
     pub(super) paths: Box<[IngressPath]>,
 }
 
-#[derive(Debug, PartialEq, Deserialize, Default)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Default)]
 #[serde(default)]
 pub(super) struct IngressPath {
     pub(super) path: Box<str>,

@@ -1,10 +1,7 @@
-//! Converts pods, nodes, services and ingresses to targets, as in Prometheus.
+//! The labels of pods, nodes, services and ingresses, as in Prometheus.
 
 use super::labels::{Labels, sanitized};
-use super::objects::{Container, ContainerPort, ContainerStatus, Ingress, Node, Pod, Service};
-use super::sources::Sources;
-use crate::zones::{TARGET_ZONE_LABEL, discovers_zones, zone};
-use alloy_component::Target;
+use super::objects::{Container, ContainerPort, Ingress, Node, Pod, Service};
 use alloy_go_compat::address::join_host_port;
 
 /// The types of a node's addresses, by priority. The first type that the node has is used.
@@ -17,159 +14,79 @@ const NODE_ADDRESSES: [&str; 6] = [
     "Hostname",
 ];
 
-impl Sources {
-    /// Returns one target for each container port, and one for each container without ports. A pod
-    /// without an IP address has no targets yet.
-    pub fn pod(&self, pod: &Pod) -> Vec<Target> {
-        if pod.status.pod_ip.is_empty() {
-            return Vec::new();
-        }
-        let mut group = pod_labels(pod);
-        self.set_namespace(&mut group, &pod.metadata.namespace);
-        self.attach_node(&mut group, &pod.spec.node_name);
-        let mut targets = Vec::new();
-        for (container, is_init) in containers(pod) {
-            let statuses = if is_init {
-                &pod.status.init_container_statuses
-            } else {
-                &pod.status.container_statuses
-            };
-            let status = statuses.iter().find(|status| status.name == container.name);
-            let mut labels = group.clone();
-            labels.set(
-                "pod_container_id",
-                status.map_or("", |ContainerStatus { container_id, .. }| container_id),
-            );
-            set_container(&mut labels, container, is_init);
-            if container.ports.is_empty() {
-                targets.push(labels.at(&*pod.status.pod_ip));
-                continue;
-            }
-            for port in &container.ports {
-                let mut labels = labels.clone();
-                set_port(&mut labels, port, &port.protocol);
-                targets.push(labels.at(join_host_port(&pod.status.pod_ip, port.container_port)));
-            }
-        }
-        targets
-    }
+/// Sets the address and the labels of a container, or of one of its ports.
+pub(super) fn set_container_target(
+    labels: &mut Labels,
+    pod: &Pod,
+    container: u32,
+    port: Option<u32>,
+) {
+    let (container, is_init) = container_at(pod, container);
+    set_container(labels, container, is_init);
+    let Some(port) = port.map(|port| &container.ports[port as usize]) else {
+        return labels.set_address(&pod.status.pod_ip);
+    };
+    set_port(labels, port, &port.protocol);
+    labels.set_address(&join_host_port(&pod.status.pod_ip, port.container_port));
+}
 
-    /// Returns one target for the node's kubelet.
-    pub fn node(&self, node: &Node) -> Vec<Target> {
-        let mut target = kubelet(node);
-        if let (Some(target), Some(zone)) = (
-            &mut target,
-            zone(&node.metadata).filter(|_| discovers_zones()),
-        ) {
-            target
-                .0
-                .insert(TARGET_ZONE_LABEL.to_owned(), zone.to_owned());
-        }
-        target.into_iter().collect()
-    }
-
-    /// Returns one target for each port, with the service's name as host.
-    pub fn service(&self, service: &Service) -> Vec<Target> {
-        let (meta, spec) = (&service.metadata, &service.spec);
-        let mut group = service_labels(service);
-        self.set_namespace(&mut group, &meta.namespace);
-        group.set("service_type", &*spec.r#type);
-        match &*spec.r#type {
-            "ExternalName" => group.set("service_external_name", &*spec.external_name),
-            _ => group.set("service_cluster_ip", &*spec.cluster_ip),
-        }
-        if &*spec.r#type == "LoadBalancer" {
-            group.set("service_loadbalancer_ip", &*spec.load_balancer_ip);
-        }
-        let target = |port: &super::objects::Port| {
-            let mut labels = group.clone();
-            let number = port.port.unwrap_or(0);
-            labels.set("service_port_name", &*port.name);
-            labels.set("service_port_number", number.to_string());
-            labels.set("service_port_protocol", &*port.protocol);
-            labels.at(join_host_port(
-                &format!("{}.{}.svc", meta.name, meta.namespace),
-                number,
-            ))
-        };
-        spec.ports.iter().map(target).collect()
-    }
-
-    /// Returns one target for each path of each rule.
-    pub fn ingress(&self, ingress: &Ingress) -> Vec<Target> {
-        let spec = &ingress.spec;
-        let mut group = Labels::default();
-        group.set_meta("ingress", &ingress.metadata);
-        self.set_namespace(&mut group, &ingress.metadata.namespace);
-        group.set("ingress_class_name", &*spec.ingress_class_name);
-        let mut targets = Vec::new();
-        for rule in &spec.rules {
-            let is_secure = spec
-                .tls
-                .iter()
-                .flat_map(|tls| &tls.hosts)
-                .any(|host| is_host(host, &rule.host));
-            group.set("ingress_scheme", if is_secure { "https" } else { "http" });
-            group.set("ingress_host", &*rule.host);
-            let paths = rule
-                .http
-                .iter()
-                .flat_map(|http| &http.paths)
-                .map(|path| &*path.path);
-            let paths: Vec<&str> = if rule.http.is_some() {
-                paths.collect()
-            } else {
-                vec!["/"]
-            };
-            for path in paths {
-                let mut labels = group.clone();
-                labels.set("ingress_path", if path.is_empty() { "/" } else { path });
-                targets.push(labels.at(&*rule.host));
-            }
-        }
-        targets
-    }
-
-    /// Adds the label with the namespace's name, and the labels with its metadata if they are
-    /// wanted.
-    pub(super) fn set_namespace(&self, labels: &mut Labels, name: &str) {
-        labels.set("namespace", name);
-        if let Some(namespace) = self.namespaces.get("", name) {
-            labels.set_described("namespace", &namespace.metadata);
-        }
-    }
-
-    /// Adds the label with the node's zone, if it is wanted.
-    pub(super) fn attach_zone(&self, labels: &mut Labels, name: &str) {
-        if let Some(node) = self.zones.get("", name) {
-            labels.set_plain(
-                TARGET_ZONE_LABEL.to_owned(),
-                zone(&node.metadata).unwrap_or_default().to_owned(),
-            );
-        }
-    }
-
-    /// Adds the labels with the node's zone and metadata, if they are wanted.
-    pub(super) fn attach_node(&self, labels: &mut Labels, name: &str) {
-        self.attach_zone(labels, name);
-        if let Some(node) = Some(name)
-            .filter(|_| self.wanted.attach.node)
-            .and_then(|name| self.nodes.get("", name))
-        {
-            labels.set_meta("node", &node.metadata);
-        }
+pub(super) fn set_container_id(labels: &mut Labels, pod: &Pod, container: u32) {
+    let (container, is_init) = container_at(pod, container);
+    let statuses = if is_init {
+        &pod.status.init_container_statuses
+    } else {
+        &pod.status.container_statuses
+    };
+    if let Some(status) = statuses.iter().find(|status| status.name == container.name) {
+        labels.set("pod_container_id", &status.container_id);
     }
 }
 
-fn kubelet(node: &Node) -> Option<Target> {
+/// Sets the labels of a service's port, with the service's name as host.
+pub(super) fn set_service_port(labels: &mut Labels, service: &Service, port: u32) {
+    let (meta, spec) = (&service.metadata, &service.spec);
+    labels.set("service_type", &*spec.r#type);
+    match &*spec.r#type {
+        "ExternalName" => labels.set("service_external_name", &*spec.external_name),
+        _ => labels.set("service_cluster_ip", &*spec.cluster_ip),
+    }
+    if &*spec.r#type == "LoadBalancer" {
+        labels.set("service_loadbalancer_ip", &*spec.load_balancer_ip);
+    }
+    let port = &spec.ports[port as usize];
+    let number = port.port.unwrap_or(0);
+    labels.set("service_port_name", &*port.name);
+    labels.set("service_port_number", number.to_string());
+    labels.set("service_port_protocol", &*port.protocol);
+    let host = format!("{}.{}.svc", meta.name, meta.namespace);
+    labels.set_address(&join_host_port(&host, number));
+}
+
+pub(super) fn set_ingress_path(labels: &mut Labels, ingress: &Ingress, rule: u32, path: u32) {
+    let spec = &ingress.spec;
+    let rule = &spec.rules[rule as usize];
+    let mut secure_hosts = spec.tls.iter().flat_map(|tls| &tls.hosts);
+    let is_secure = secure_hosts.any(|host| is_host(host, &rule.host));
+    let path = rule
+        .http
+        .as_ref()
+        .map_or("", |http| &http.paths[path as usize].path);
+    labels.set("ingress_class_name", &*spec.ingress_class_name);
+    labels.set("ingress_scheme", if is_secure { "https" } else { "http" });
+    labels.set("ingress_host", &*rule.host);
+    labels.set("ingress_path", if path.is_empty() { "/" } else { path });
+    labels.set_address(&rule.host);
+}
+
+pub(super) fn kubelet_address(node: &Node) -> Option<String> {
     let addresses = &node.status.addresses;
     let of = |kind: &str| addresses.iter().find(|address| &*address.r#type == kind);
-    let Some(address) = NODE_ADDRESSES.into_iter().find_map(of) else {
-        tracing::warn!(node = &*node.metadata.name, "the node has no address");
-        return None;
-    };
-    let mut labels = Labels::default();
-    labels.set_meta("node", &node.metadata);
+    let address = NODE_ADDRESSES.into_iter().find_map(of)?;
+    let port = node.status.daemon_endpoints.kubelet_endpoint.port;
+    Some(join_host_port(&address.address, port))
+}
+
+pub(super) fn set_kubelet(labels: &mut Labels, node: &Node) {
     labels.set("node_provider_id", &*node.spec.provider_id);
     for condition in &node.status.conditions {
         let name = sanitized(&condition.r#type.to_lowercase());
@@ -178,23 +95,19 @@ fn kubelet(node: &Node) -> Option<Target> {
             condition.status.to_lowercase(),
         );
     }
-    labels.set_plain("instance".to_owned(), node.metadata.name.to_string());
+    labels.set_plain("instance", &node.metadata.name);
     // If there are several addresses of the same type, the first one is used.
-    for address in addresses.iter().rev() {
+    for address in node.status.addresses.iter().rev() {
         labels.set(
             &format!("node_address_{}", sanitized(&address.r#type)),
             &*address.address,
         );
     }
-    Some(labels.at(join_host_port(
-        &address.address,
-        node.status.daemon_endpoints.kubelet_endpoint.port,
-    )))
+    labels.set_address(&kubelet_address(node).unwrap_or_default());
 }
 
-pub(super) fn pod_labels(pod: &Pod) -> Labels {
+pub(super) fn set_pod(labels: &mut Labels, pod: &Pod) {
     let status = &pod.status;
-    let mut labels = Labels::default();
     labels.set_meta("pod", &pod.metadata);
     labels.set("pod_ip", &*status.pod_ip);
     labels.set(
@@ -218,13 +131,12 @@ pub(super) fn pod_labels(pod: &Pod) -> Labels {
         labels.set("pod_controller_kind", &*owner.kind);
         labels.set("pod_controller_name", &*owner.name);
     }
-    labels
 }
 
-pub(super) fn service_labels(service: &Service) -> Labels {
-    let mut labels = Labels::default();
-    labels.set_meta("service", &service.metadata);
-    labels
+fn container_at(pod: &Pod, index: u32) -> (&Container, bool) {
+    containers(pod)
+        .nth(index as usize)
+        .expect("the index is of this very pod")
 }
 
 /// Returns all containers, each with true if it is an init container.
@@ -272,7 +184,9 @@ mod tests {
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}, "conditions": [
             {"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z"}, {"type": "MemoryPressure", "status": "False"},
             {"type": "example.com/Disk", "status": "Unknown"}]}}"#;
-        let Target(labels) = kubelet(&serde_json::from_str(node).unwrap()).unwrap();
+        let mut labels = Labels::new();
+        set_kubelet(&mut labels, &serde_json::from_str(node).unwrap());
+        let labels = alloy_component::Target::from_pairs(labels.pairs()).0;
         let conditions = labels.iter().filter_map(|(name, value)| {
             Some((
                 name.strip_prefix("__meta_kubernetes_node_condition_")?,

@@ -1,15 +1,16 @@
 //! The Kubernetes objects from which the targets of a role are derived: which of them are watched,
 //! and how they are found.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use super::discovered::Subject;
 use super::objects::{EndpointSlice, Endpoints, Ingress, Namespace, Node, Pod, Service};
 use super::wanted::{Role, Wanted};
+use crate::store::ChangedKeys;
+use crate::stored::Stored;
 use crate::zones::discovers_zones;
 use crate::{Api, Object, Selection, Store, Tally};
-use alloy_component::Target;
 
 /// The environment variable with the name of the agent's node, for clusters with one agent on each
 /// node. Each agent then discovers only the objects on its own node.
@@ -21,7 +22,7 @@ pub struct Sources {
     pub api: Arc<Api>,
     /// The configuration of the wanted targets.
     pub wanted: Arc<Wanted>,
-    number: u64,
+    pub(super) number: u64,
     /// The pods.
     pub pods: Stores<Pod>,
     /// The nodes.
@@ -165,80 +166,51 @@ impl Sources {
         troubles
     }
 
-    /// Returns a number that changes whenever the labels of targets may change because of other
-    /// objects than their own.
-    pub fn others(&self) -> u64 {
-        let mut others = self.namespaces.generation() + self.zones.generation();
+    /// Notes each further change of an object in `changed`.
+    pub(super) fn subscribe(&self, changed: &Arc<ChangedKeys>) {
+        self.pods.subscribe(changed);
+        self.nodes.subscribe(changed);
+        self.zones.subscribe(changed);
+        self.namespaces.subscribe(changed);
+        self.services.subscribe(changed);
+        self.endpoints.subscribe(changed);
+        self.slices.subscribe(changed);
+        self.ingresses.subscribe(changed);
+    }
+
+    /// Returns the kind of the role's own objects.
+    pub(super) fn subject_kind(&self) -> &'static str {
         match self.wanted.role {
-            Role::Endpoints | Role::EndpointSlice => {
-                others +=
-                    self.pods.generation() + self.services.generation() + self.nodes.generation();
-            }
-            Role::Pod => others += self.nodes.generation(),
-            Role::Node | Role::Service | Role::Ingress => {}
+            Role::Pod => Pod::PLURAL,
+            Role::Node => Node::PLURAL,
+            Role::Service => Service::PLURAL,
+            Role::Endpoints => Endpoints::PLURAL,
+            Role::EndpointSlice => EndpointSlice::PLURAL,
+            Role::Ingress => Ingress::PLURAL,
         }
-        others
     }
 
-    /// Returns the targets whose object is wanted; for endpoints, their service counts. `is_wanted`
-    /// decides by namespace and labels.
-    pub fn select(
-        &self,
-        is_wanted: impl Fn(&str, &BTreeMap<Box<str>, Box<str>>) -> bool,
-    ) -> Vec<Target> {
-        let none = BTreeMap::new();
-        let of_service = |namespace: &str, name: &str| {
-            let service = self.services.get(namespace, name);
-            is_wanted(
-                namespace,
-                service
-                    .as_ref()
-                    .map_or(&none, |service| &service.metadata.labels),
-            )
-        };
-        let mut targets = Vec::new();
-        let role = self.wanted.role;
-        for (_, pod) in self.pods.all().iter().filter(|_| role == Role::Pod) {
-            if is_wanted(&pod.metadata.namespace, &pod.metadata.labels) {
-                targets.extend(self.pod(pod));
-            }
+    /// Returns the keys of the role's own objects.
+    pub(super) fn subject_keys(&self) -> Vec<Arc<str>> {
+        match self.wanted.role {
+            Role::Pod => self.pods.keys(),
+            Role::Node => self.nodes.keys(),
+            Role::Service => self.services.keys(),
+            Role::Endpoints => self.endpoints.keys(),
+            Role::EndpointSlice => self.slices.keys(),
+            Role::Ingress => self.ingresses.keys(),
         }
-        for (_, node) in self.nodes.all().iter().filter(|_| role == Role::Node) {
-            if is_wanted("", &node.metadata.labels) {
-                targets.extend(self.node(node));
-            }
-        }
-        for (_, service) in self.services.all().iter().filter(|_| role == Role::Service) {
-            if is_wanted(&service.metadata.namespace, &service.metadata.labels) {
-                targets.extend(self.service(service));
-            }
-        }
-        for (_, ingress) in self.ingresses.all() {
-            if is_wanted(&ingress.metadata.namespace, &ingress.metadata.labels) {
-                targets.extend(self.ingress(&ingress));
-            }
-        }
-        for (_, endpoints) in self.endpoints.all() {
-            if of_service(&endpoints.metadata.namespace, &endpoints.metadata.name) {
-                targets.extend(self.endpoints(&endpoints));
-            }
-        }
-        for (_, slice) in self.slices.all() {
-            if of_service(&slice.metadata.namespace, slice.service()) {
-                targets.extend(self.slice(&slice));
-            }
-        }
-        targets
     }
 
-    /// Returns a number that changes whenever targets may have changed, and that differs between
-    /// instances.
-    pub fn number(&self) -> u64 {
-        let own =
-            self.endpoints.generation() + self.slices.generation() + self.ingresses.generation();
-        let shared = self.pods.generation() + self.nodes.generation() + self.services.generation();
-        (own + shared + self.zones.generation() + self.namespaces.generation())
-            .wrapping_add(self.number << 32)
+    pub(super) fn subject(&self, key: &str) -> Option<Subject> {
+        Some(match self.wanted.role {
+            Role::Pod => Subject::Pod(self.pods.stored(key)?),
+            Role::Node => Subject::Node(self.nodes.stored(key)?.read()),
+            Role::Service => Subject::Service(self.services.stored(key)?.read()),
+            Role::Endpoints => Subject::Endpoints(self.endpoints.stored(key)?.read()),
+            Role::EndpointSlice => Subject::Slice(self.slices.stored(key)?.read()),
+            Role::Ingress => Subject::Ingress(self.ingresses.stored(key)?.read()),
+        })
     }
 
     /// Returns the counters for the changes of objects, by role.
@@ -339,17 +311,20 @@ impl<T: Object> Stores<T> {
         self.0.iter().flat_map(|store| store.all()).collect()
     }
 
-    /// Returns the object with this name. For cluster-wide objects, the namespace is empty.
-    pub(super) fn get(&self, namespace: &str, name: &str) -> Option<Arc<T>> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let key = if namespace.is_empty() {
-            name.to_owned()
-        } else {
-            format!("{namespace}/{name}")
-        };
-        self.0.iter().find_map(|store| store.get(&key))
+    pub(super) fn are_watched(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    pub(super) fn stored(&self, key: &str) -> Option<Stored<T>> {
+        self.0.iter().find_map(|store| store.stored(key))
+    }
+
+    fn keys(&self) -> Vec<Arc<str>> {
+        self.0.iter().flat_map(|store| store.keys()).collect()
+    }
+
+    fn subscribe(&self, changed: &Arc<ChangedKeys>) {
+        self.0.iter().for_each(|store| store.subscribe(changed));
     }
 
     fn answers(&self) -> Vec<Answer> {
@@ -370,7 +345,7 @@ impl<T: Object> Stores<T> {
         );
     }
 
-    fn generation(&self) -> u64 {
+    pub(super) fn generation(&self) -> u64 {
         self.0.iter().map(|store| store.generation()).sum()
     }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::groups::{self, BYTES_MAX, Format};
 use super::{KeptClient, Listing, Looked, Outcome};
 use alloy_component::Target;
+use alloy_component::internal::long_work;
 use alloy_config::{Body, Decode};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, read};
 
@@ -101,9 +102,6 @@ async fn ask(client: &HttpClient, arguments: &Arguments) -> anyhow::Result<Vec<T
         bail!("unsupported content type {content_type:?}");
     }
     let body = read(response, BYTES_MAX).await?;
-    groups::targets(
-        &body,
-        Format::Json,
-        ("__meta_url", &arguments.url.to_string()),
-    )
+    let url = arguments.url.to_string();
+    long_work(|| groups::targets(&body, Format::Json, ("__meta_url", &url)))
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::refreshed::{Discover, Looked, Outcome};
-use alloy_component::Target;
+use alloy_component::internal::{long_work, replace_targets};
+use alloy_component::{SharedTarget, Target};
 
 /// A list of targets, which is kept up to date as long as this value exists.
 pub struct Listing {
@@ -18,7 +19,7 @@ pub struct Listing {
 #[derive(Default)]
 struct Contents {
     /// The last good targets of each place, and the reason if they may be out of date.
-    places: BTreeMap<String, (Vec<Target>, Option<String>)>,
+    places: BTreeMap<String, (Vec<SharedTarget>, Option<String>)>,
     /// A number that increases with each change of the targets. It is 0 until the first look has
     /// ended.
     generation: u64,
@@ -71,6 +72,13 @@ impl Listing {
 
     /// Returns the targets, or `None` until the first look has ended.
     pub fn targets(&self) -> Option<Vec<Target>> {
+        let targets = self.shared_targets()?;
+        Some(targets.iter().map(SharedTarget::target).collect())
+    }
+
+    /// Does the same as [`Listing::targets`]. A target that stays is the same object each time.
+    #[doc(hidden)]
+    pub fn shared_targets(&self) -> Option<Vec<SharedTarget>> {
         let contents = lock(&self.contents);
         let all = contents
             .places
@@ -110,21 +118,16 @@ impl Contents {
             (self.generation == 0 || self.places.len() < count, false);
         for (place, outcome) in looked {
             let (targets, trouble) = self.places.entry(place).or_default();
-            let (new, problem) = match outcome {
+            let problem = match outcome {
                 Outcome::Unchanged => continue,
-                Outcome::Targets(mut new) => {
-                    new.sort_unstable();
-                    new.dedup();
-                    (Some(new), None)
+                Outcome::Targets(found) => {
+                    is_other |= long_work(|| replace_targets(targets, found));
+                    None
                 }
-                Outcome::Failed(problem) => (None, Some(problem)),
+                Outcome::Failed(problem) => Some(problem),
             };
             has_news |= *trouble != problem;
             *trouble = problem;
-            if let Some(new) = new.filter(|new| new != targets) {
-                *targets = new;
-                is_other = true;
-            }
         }
         self.generation += u64::from(is_other);
         is_other || has_news
@@ -150,7 +153,9 @@ mod tests {
                     .collect();
                 assert_eq!(contents.handle(looked), is_news);
                 let targets = contents.places.values().flat_map(|(targets, _)| targets);
+                let targets: Vec<Target> = targets.map(SharedTarget::target).collect();
                 let found: Vec<&str> = targets
+                    .iter()
                     .filter_map(|target| target.get("__address__"))
                     .collect();
                 assert_eq!(

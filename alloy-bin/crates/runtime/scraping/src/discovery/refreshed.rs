@@ -10,8 +10,10 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::Target;
-use alloy_component::{Component, Context, ExportType, Exports, Health, export, target_values};
+use alloy_component::internal::{TargetList, long_work, replace_targets};
+use alloy_component::{
+    Component, Context, ExportType, Exports, Health, SharedTarget, Target, export,
+};
 use alloy_config::{Decode, Value};
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
 
@@ -75,7 +77,7 @@ pub struct DiscoveryMetrics {
 struct PlaceResult {
     /// The targets as they are exported, sorted and without duplicates. The values are shared with
     /// the export.
-    targets: Vec<Value>,
+    targets: Vec<SharedTarget>,
     trouble: Option<String>,
     has_answered: bool,
 }
@@ -180,21 +182,15 @@ impl<D: Discover> Refreshed<D> {
             let before = known.entry(place.clone()).or_default();
             match outcome {
                 Outcome::Unchanged => {}
-                Outcome::Targets(mut targets) => {
+                Outcome::Targets(targets) => {
                     before.has_answered = true;
-                    targets.sort_unstable();
-                    targets.dedup();
-                    let targets = target_values(&targets, &before.targets);
+                    has_changed |= long_work(|| replace_targets(&mut before.targets, targets));
                     if before.trouble.take().is_some() {
                         tracing::info!(
                             component_id = &*self.id,
                             place,
                             "targets can be read again"
                         );
-                    }
-                    if before.targets != targets {
-                        before.targets = targets;
-                        has_changed = true;
                     }
                 }
                 Outcome::Failed(error) => {
@@ -222,13 +218,9 @@ impl<D: Discover> Refreshed<D> {
         }
         if has_changed {
             // No target is found in two places, because each target has a label with its origin.
-            let targets: Vec<Value> = known
-                .values()
-                .flat_map(|known| &known.targets)
-                .cloned()
-                .collect();
-            self.metrics.targets.store(targets.len(), Relaxed);
-            self.exports.set("targets", Value::array(targets));
+            let targets: TargetList = known.values().flat_map(|known| &known.targets).collect();
+            self.metrics.targets.store(targets.count(), Relaxed);
+            self.exports.set("targets", targets.into());
         }
         if known.values().all(|known| known.has_answered) {
             self.health

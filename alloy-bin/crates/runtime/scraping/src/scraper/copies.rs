@@ -95,6 +95,11 @@ impl Copies {
         }
     }
 
+    /// Notes that the targets with these keys were added, changed or removed.
+    pub(super) fn note_changed(&self, keys: impl Iterator<Item = u64>) {
+        self.held.note_changed(keys);
+    }
+
     /// Removes and returns the copy of a target that starts or stops here.
     pub(super) fn take(&self, key: u64) -> Option<Bytes> {
         self.held.take(key)
@@ -143,13 +148,14 @@ impl Copies {
         if self.keeper.is_cut_off_from_several() {
             return;
         }
-        let plan = scraper.current();
-        let orphans = self.held.take_orphans(&plan, &self.keeper, Instant::now());
+        let listed = |key| scraper.current().listed(key);
+        let orphans = self.held.take_orphans(listed, &self.keeper, Instant::now());
         if orphans.is_empty() {
             return;
         }
-        let lanes = plan.lanes();
-        for Orphan { spec, way, series } in orphans {
+        let lanes = scraper.current().table.lanes();
+        for Orphan { target, series } in orphans {
+            let (spec, way) = target.resolve();
             let lane = spec.labels.lane();
             // Another target goes on with the series.
             if lanes.contains(&lane) {

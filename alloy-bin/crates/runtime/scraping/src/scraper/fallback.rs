@@ -104,9 +104,9 @@ impl<'a> Fallback<'a> {
                 }
             }
             () = tokio::time::sleep_until(self.look_again) => {
-                let plan = self.scrape.current();
-                self.look_again = Instant::now() + plan.fallback.unwrap_or(LOOK_AGAIN);
-                if plan.fallback.is_some() {
+                let interval = self.scrape.current().fallback;
+                self.look_again = Instant::now() + interval.unwrap_or(LOOK_AGAIN);
+                if interval.is_some() {
                     self.waiting.extend(self.scrape.shard.lent());
                 }
             }
@@ -115,17 +115,12 @@ impl<'a> Fallback<'a> {
     }
 
     fn begin(&mut self) {
-        let plan = self.scrape.current();
+        let is_on = self.scrape.current().fallback.is_some();
         while self.tries.len() < TRIES_MAX
             && let Some(key) = self.waiting.pop_first()
         {
             // If `fallback` is off on this node, the node does not try the target.
-            let Some((spec, way)) = plan
-                .targets
-                .get(&key)
-                .filter(|_| plan.fallback.is_some())
-                .cloned()
-            else {
+            let Some((spec, way)) = self.scrape.resolve(key).filter(|_| is_on) else {
                 continue;
             };
             let (settings, fetcher) = (way.settings.clone(), way.fetcher.clone());
@@ -137,7 +132,7 @@ impl<'a> Fallback<'a> {
 
     fn succeeded(&self, key: u64) {
         if self.scrape.shard.can(key)
-            && let Some((spec, _)) = self.scrape.current().targets.get(&key)
+            && let Some((spec, _)) = self.scrape.resolve(key)
         {
             tracing::info!(target = %spec.name, "this member can scrape a target, and takes it");
         }

@@ -32,7 +32,7 @@ struct Farewell {
 impl Farewells {
     /// Offers the markers of a target whose labels have this lane.
     pub(super) async fn offer(&self, scraper: &Scraper, lane: u64, markers: SampleBatch) {
-        let Err(error) = scraper.current().receivers.offer(&markers).await else {
+        let Err(error) = scraper.receivers().offer(&markers).await else {
             return;
         };
         tracing::debug!(component_id = &*scraper.id, %error, "the end of a target's series was refused");
@@ -52,13 +52,13 @@ impl Farewells {
         loop {
             self.refused.notified().await;
             tokio::time::sleep(RETRY_WAIT).await;
-            let plan = scraper.current();
+            let receivers = scraper.receivers();
             // The series of a target that has come back go on.
-            let lanes = plan.lanes();
+            let lanes = scraper.current().table.lanes();
             self.waiting()
                 .retain(|farewell| !lanes.contains(&farewell.lane));
             while let Some(farewell) = self.next() {
-                if plan.receivers.hand_on(&farewell.markers).await.is_err() {
+                if receivers.hand_on(&farewell.markers).await.is_err() {
                     self.waiting().push_front(farewell);
                     self.refused.notify_one();
                     break;

@@ -15,7 +15,7 @@ use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 
 /// The decoded arguments.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct Options {
     /// The label `job` of targets that have no such label.
     pub job_name: Option<String>,

@@ -2,51 +2,47 @@
 //! another address. The old target stops first, and its series get no staleness markers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
 
-use super::{Plan, RunningTarget, Scraper, ended};
+use super::{RunningTarget, Scraper, ended};
 use crate::Before;
 
 /// The state of removed targets, until their successors start.
 #[derive(Default)]
 pub(super) struct Successors {
-    /// The last plan that was followed, and its keys in ascending order.
-    plan: Weak<Plan>,
-    keys: Vec<u64>,
     /// The state for each successor, by its key. There is at most one for each target of the plan.
     waiting: HashMap<u64, Before>,
 }
 
 impl Successors {
-    /// Stops the running targets that the current plan replaces by new ones with the same labels.
+    /// Stops the running targets that are replaced by new ones with the same labels. `touched` has the keys that have
+    /// changed, each with true if it was listed before.
     pub(super) async fn follow(
         &mut self,
         scraper: &Scraper,
+        touched: &HashMap<u64, bool>,
         targets: &mut HashMap<u64, RunningTarget>,
     ) {
-        let plan = scraper.current();
-        if self.plan.as_ptr() == Arc::as_ptr(&plan) {
-            return;
+        let mut added = HashMap::new();
+        let mut removed = Vec::new();
+        for (key, was_listed) in touched {
+            let lane = scraper.current().table.entry(*key).map(|entry| entry.lane);
+            match lane {
+                Some(_) if *was_listed => {}
+                Some(lane) => _ = added.insert(lane, *key),
+                None => {
+                    self.waiting.remove(key);
+                    removed.extend(
+                        targets
+                            .get(key)
+                            .map(|running| (*key, running.spec.labels.lane())),
+                    );
+                }
+            }
         }
-        let added = plan
-            .targets
-            .iter()
-            .filter(|(key, _)| self.keys.binary_search(key).is_err());
-        let mut added: HashMap<u64, u64> = added
-            .map(|(key, (spec, _))| (spec.labels.lane(), *key))
-            .collect();
-        let removed = targets
-            .iter()
-            .filter(|(key, _)| !plan.targets.contains_key(key));
         let replaced: Vec<(u64, u64)> = removed
-            .filter_map(|(key, running)| Some((*key, added.remove(&running.spec.labels.lane())?)))
+            .into_iter()
+            .filter_map(|(key, lane)| Some((key, added.remove(&lane)?)))
             .collect();
-        (self.plan, self.keys) = (
-            Arc::downgrade(&plan),
-            plan.targets.keys().copied().collect(),
-        );
-        self.keys.sort_unstable();
-        self.waiting.retain(|key, _| plan.targets.contains_key(key));
         for (key, _) in &replaced {
             targets[key].stop.cancel();
         }

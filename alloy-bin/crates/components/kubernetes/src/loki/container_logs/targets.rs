@@ -1,10 +1,12 @@
 //! Converts targets to containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
+use std::sync::Arc;
 
 use super::Arguments;
-use alloy_component::Target;
+use alloy_component::SharedTarget;
+use alloy_component::internal::{Derived, Pairs, label};
 use alloy_formats::telemetry::Labels;
 use alloy_http::escape;
 
@@ -32,12 +34,11 @@ pub(super) fn key_of(parts: [&str; 4]) -> u64 {
 
 impl Container {
     /// Returns the container, or `None` if the target does not identify one.
-    fn new(target: &Target, job: &str, keeps_discovered_labels: bool) -> Option<Self> {
+    fn new(target: &Pairs<'_>, job: &str, keeps_discovered_labels: bool) -> Option<Self> {
         let value = |own: &str, found: &str| {
-            let either = target
-                .get(own)
+            let either = label(target, own)
                 .filter(|value| !value.is_empty())
-                .or_else(|| target.get(found));
+                .or_else(|| label(target, found));
             either.unwrap_or_default().to_owned()
         };
         let namespace = value("__pod_namespace__", "__meta_kubernetes_namespace");
@@ -54,13 +55,12 @@ impl Container {
         let defaults = [("instance", instance.as_str()), ("job", job)];
         let defaults = defaults
             .into_iter()
-            .filter(|(name, _)| target.get(name).unwrap_or_default().is_empty());
+            .filter(|(name, _)| label(target, name).unwrap_or_default().is_empty());
         let discovered = target
-            .0
             .iter()
             .filter(|(name, _)| keeps_discovered_labels && name.starts_with("__meta_kubernetes_"));
-        let discovered = discovered.map(|(name, value)| (name.as_str(), value.as_str()));
-        let labels = Labels::new(target.public_labels().chain(defaults).chain(discovered));
+        let public = target.iter().filter(|(name, _)| !name.starts_with("__"));
+        let labels = Labels::new(public.copied().chain(defaults).chain(discovered.copied()));
         Some(Container {
             namespace,
             pod,
@@ -91,42 +91,80 @@ impl Container {
     }
 }
 
-/// Returns the containers by key. Discovery creates a target for each port, but each container is
-/// used only once, with the labels of its first target.
-pub(super) fn containers(arguments: &Arguments, id: &str) -> BTreeMap<u64, Container> {
-    let mut containers = BTreeMap::new();
-    for target in &arguments.targets {
-        match Container::new(target, id, arguments.keeps_discovered_labels) {
-            Some(container) => _ = containers.entry(container.key()).or_insert(container),
-            None => {
-                tracing::warn!(component_id = id, labels = ?target.0,
-                    "target does not say which container of which pod it is, it is left out");
-            }
+/// All containers of a component, whichever member reads them. Discovery creates a target for each port, but each
+/// container is used only once, with the labels of its first target.
+pub(super) struct Containers {
+    component: Arc<str>,
+    keeps_discovered_labels: bool,
+    /// The key of each target's container.
+    keys: Derived<Option<u64>>,
+    first_targets: BTreeMap<u64, SharedTarget>,
+}
+
+impl Containers {
+    pub(super) fn new(component: Arc<str>) -> Self {
+        Containers {
+            component,
+            keeps_discovered_labels: false,
+            keys: Derived::default(),
+            first_targets: BTreeMap::new(),
         }
     }
-    containers
+
+    pub(super) fn contains(&self, key: u64) -> bool {
+        self.first_targets.contains_key(&key)
+    }
+
+    pub(super) fn container(&self, key: u64) -> Option<Container> {
+        let target = self.first_targets.get(&key)?;
+        target.read(|pairs| Container::new(pairs, &self.component, self.keeps_discovered_labels))
+    }
+
+    /// Takes new targets. Returns the keys of the containers that have come, have gone, or may have other labels.
+    pub(super) fn update(&mut self, arguments: &Arguments) -> BTreeSet<u64> {
+        let mut changed = BTreeSet::new();
+        if self.keeps_discovered_labels != arguments.keeps_discovered_labels {
+            self.keeps_discovered_labels = arguments.keeps_discovered_labels;
+            changed.extend(self.first_targets.keys());
+        }
+        let gone = self.keys.update(arguments.targets.objects(), |target| {
+            let key = target.read(|pairs| Some(Container::new(pairs, "", false)?.key()));
+            if key.is_none() {
+                tracing::warn!(component_id = &*self.component, labels = ?target.target().0,
+                    "target does not say which container of which pod it is, it is left out");
+            }
+            changed.extend(key);
+            key
+        });
+        changed.extend(gone.into_iter().flatten());
+        let mut open = changed.clone();
+        for (target, key) in self.keys.entries() {
+            if let Some(key) = key.filter(|key| open.remove(key)) {
+                self.first_targets.insert(key, target.clone());
+            }
+        }
+        for key in open {
+            self.first_targets.remove(&key);
+        }
+        changed
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn arguments(targets: Vec<Target>) -> Arguments {
+    fn arguments(targets: &[SharedTarget]) -> Arguments {
         let text = serde_json::json!({"targets": [], "forward_to": []});
         let arguments = alloy_config::decode_foreign(text.as_object().unwrap(), &[]).unwrap();
         Arguments {
-            targets,
+            targets: targets.iter().collect(),
             ..arguments
         }
     }
 
-    fn target(pairs: &[(&str, &str)]) -> Target {
-        Target(
-            pairs
-                .iter()
-                .map(|(name, value)| (name.to_string(), value.to_string()))
-                .collect(),
-        )
+    fn target(pairs: &[(&str, &str)]) -> SharedTarget {
+        alloy_component::Target::from_pairs(pairs.iter().copied()).into()
     }
 
     #[test]
@@ -145,13 +183,12 @@ mod tests {
             ("__pod_container_name__", "side"),
             ("__pod_uid__", "u"),
         ]);
-        let found = containers(
-            &arguments(vec![one, other, own, target(&[("a", "b")])]),
-            "id",
-        );
+        let targets = [one, other, own, target(&[("a", "b")])];
+        let mut containers = Containers::new("id".into());
+        let found = containers.update(&arguments(&targets));
         let labels: Vec<String> = found
-            .values()
-            .map(|container| format!("{:?}", container.labels))
+            .iter()
+            .map(|key| format!("{:?}", containers.container(*key).unwrap().labels))
             .collect();
         assert_eq!(found.len(), 2, "{labels:?}");
         assert!(
@@ -162,5 +199,14 @@ mod tests {
             labels.contains(&r#"{instance="shop/web-0:side", job="id"}"#.to_owned()),
             "{labels:?}"
         );
+
+        let web = key_of(["shop", "web-0", "web", "u"]);
+        assert_eq!(containers.update(&arguments(&targets[1..])), [web].into());
+        assert_eq!(
+            containers.container(web).unwrap().labels.get("job"),
+            Some("b")
+        );
+        assert_eq!(containers.update(&arguments(&targets[2..])), [web].into());
+        assert!(!containers.contains(web));
     }
 }

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 
 use self::Answer::{BrokenOff, Failed, Whole};
 use super::*;
+use alloy_component::Target;
 use alloy_component::readers::Reader;
 use alloy_testing::{LogSink, Scripted};
 
@@ -35,14 +36,16 @@ fn container(url: &str) -> (u64, Container) {
             .collect(),
     );
     let arguments = Arguments {
-        targets: vec![target],
+        targets: [target.into()].iter().collect(),
         forward_to: Vec::new(),
         access: Access::at(url),
         sharing: Sharing::Alone,
         keeps_discovered_labels: false,
         since_ns: None,
     };
-    containers(&arguments, "id").pop_first().unwrap()
+    let mut containers = Containers::new("id".into());
+    let key = containers.update(&arguments).pop_first().unwrap();
+    (key, containers.container(key).unwrap())
 }
 
 /// Follows that container at this API server.

@@ -9,6 +9,8 @@ use hyper::body::Incoming;
 use serde_json::json;
 
 use super::*;
+use alloy_component::Target;
+use alloy_config::FromValue;
 
 /// An API server without changes: lists are answered, watches never end.
 struct Objects;
@@ -78,6 +80,11 @@ impl Handler for Objects {
     }
 }
 
+struct Selected {
+    targets: Vec<Target>,
+    problems: Vec<String>,
+}
+
 async fn selected(more: serde_json::Value) -> (usize, Selected) {
     let server = Server::start(([127, 0, 0, 1], 0).into(), Arc::new(Objects))
         .await
@@ -90,17 +97,22 @@ async fn selected(more: serde_json::Value) -> (usize, Selected) {
         .extend(more.as_object().unwrap().clone());
     let arguments: Arguments =
         decode_foreign(fields.as_object().unwrap(), &["match_labels"]).unwrap();
-    let watched = Watched::new(&arguments, "id").unwrap();
+    let mut watched = Watched::new(&arguments, "id").unwrap();
     let mut changes = Api::shared(&arguments.access).unwrap().changes();
     let wait = async {
-        while !watched.are_complete() {
+        while !watched.have_answered() {
             changes.changed().await.unwrap();
         }
     };
     tokio::time::timeout(Duration::from_secs(60), wait)
         .await
         .expect("the lists are read");
-    watched.select(&arguments.namespaces)
+    let found = watched.update(&arguments.namespaces).unwrap();
+    assert!(watched.update(&arguments.namespaces).is_none());
+    let mut targets = Vec::<Target>::from_value(&found.into()).unwrap();
+    targets.sort_by_key(|target| target.0["job"].clone());
+    let problems = watched.resources().filter_map(Resource::problem).collect();
+    (watched.resources().count(), Selected { targets, problems })
 }
 
 #[tokio::test]
@@ -151,9 +163,17 @@ fn lines_before_the_start_are_left_out_if_the_arguments_say_so() {
             .extend(more.as_object().unwrap().clone());
         decode_foreign(fields.as_object().unwrap(), &[]).unwrap()
     };
-    assert_eq!(of_source(&decode(json!({})), Vec::new(), 5).since_ns, None);
     assert_eq!(
-        of_source(&decode(json!({"tail_from_end": true})), Vec::new(), 5).since_ns,
+        of_source(&decode(json!({})), TargetList::default(), 5).since_ns,
+        None
+    );
+    assert_eq!(
+        of_source(
+            &decode(json!({"tail_from_end": true})),
+            TargetList::default(),
+            5
+        )
+        .since_ns,
         Some(5)
     );
     assert_eq!(

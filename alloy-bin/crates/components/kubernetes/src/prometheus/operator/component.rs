@@ -12,14 +12,16 @@ use tokio_util::sync::CancellationToken;
 use super::arguments::Arguments;
 use super::monitor::Monitors;
 use super::state::State;
-use alloy_component::{Component, Context, Current, ExportType, Health};
+use crate::rounds::next_round;
+use alloy_component::internal::long_work;
+use alloy_component::{Component, Context, Current, ExportType, Health, SharedTarget};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);
-/// The minimum time between two plans, as in Prometheus' discovery.
+/// The time between two updates of targets that keep changing, as in Prometheus' discovery.
 const PLAN_EVERY: Duration = Duration::from_secs(5);
 /// The time in which all members notice a change: the usual interval of the discovery in a `ScrapeConfig`.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
@@ -70,6 +72,10 @@ impl<M: Monitors> Component for Operator<M> {
         Ok(())
     }
 
+    fn target(&self, key: u64) -> Option<SharedTarget> {
+        self.scraper.discovered(key)
+    }
+
     fn collect(&self, page: &mut Page) {
         self.scraper.collect(page);
         write_metrics! { page,
@@ -115,7 +121,11 @@ impl<M: Monitors> Operator<M> {
         loop {
             changes.mark_unchanged();
             let has_changed = self.look(state).await;
-            let soonest = Instant::now() + if has_changed { PLAN_EVERY } else { COLLECT };
+            let soonest = if has_changed {
+                next_round(PLAN_EVERY)
+            } else {
+                Instant::now()
+            };
             let sync = (!state.has_begun).then(|| state.since + state.arguments.sync_timeout);
             let until = [state.secrets.until(), sync].into_iter().flatten().min();
             let wait = async {
@@ -132,7 +142,7 @@ impl<M: Monitors> Operator<M> {
         }
     }
 
-    /// Evaluates the current state. Returns true if there is a new plan.
+    /// Evaluates the current state. Returns true if targets or jobs have changed.
     async fn look(&self, state: &mut State<M>) -> bool {
         // Monitors that are listed after this line may have no jobs yet.
         let has_monitors = state.has_answer_on_monitors();
@@ -147,11 +157,8 @@ impl<M: Monitors> Operator<M> {
             return false;
         }
         state.has_begun = true;
-        let has_changed = state.find(self.scraper.zone_labels());
+        let has_changed = long_work(|| state.find(&self.scraper));
         self.show(state);
-        if has_changed {
-            self.scraper.adopt_with_zones(state.plan(), state.zones());
-        }
         if is_known {
             self.health.discovered(REFRESH_INTERVAL);
         }

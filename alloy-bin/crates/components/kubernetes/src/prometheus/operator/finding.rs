@@ -13,7 +13,7 @@ use alloy_kube_client::{Meta, Role, Wanted};
 use alloy_scraping::discovery::{Listing, dns, http};
 
 /// The way in which a job finds its targets.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) enum Finding {
     /// Objects of the API are selected by their labels.
     Selected(Selection),
@@ -26,7 +26,7 @@ pub(super) enum Finding {
 }
 
 /// A selection of objects.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Selection {
     /// The namespaces of the objects, or `None` for all namespaces.
     pub(super) namespaces: Option<Vec<String>>,

@@ -1,9 +1,7 @@
 //! Converts a scrape configuration to a job, which finds targets and determines how they are
 //! scraped.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde_json::{Map, Value as Json};
 
@@ -14,34 +12,30 @@ use super::finding::{Finding, Selection, namespaces};
 use super::monitor::{Kind, Monitor, Monitors, Selector};
 use super::secrets::Secrets;
 use super::{generate, probe, scrape_config};
-use alloy_component::Target;
 use alloy_config::{Body, Decode, decode_foreign};
 use alloy_ownership::ZoneLabels;
-use alloy_relabel::{LabelSet, Rules};
-use alloy_scraping::scraper::{Options, Pace, duration};
-use alloy_scraping::{SeriesRules, Spec};
+use alloy_relabel::Rules;
+use alloy_scraping::SeriesRules;
+use alloy_scraping::internal::Preparation;
+use alloy_scraping::scraper::{Options, duration};
 
 /// The job for one endpoint of a monitor, or for one origin of targets.
-#[derive(Clone)]
 pub(super) struct Job {
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
     pub(super) finding: Finding,
     rules: Rules,
-    pub(super) options: Options,
+    pub(super) options: Arc<Options>,
 }
 
 /// The result of converting a monitor.
 #[derive(Default)]
 pub(super) struct Made {
-    pub(super) jobs: Vec<Job>,
+    pub(super) jobs: Vec<Arc<Job>>,
     /// Errors of endpoints that can't be scraped, or of the whole monitor.
     pub(super) problems: Vec<String>,
     /// Unknown fields, which are ignored.
     pub(super) unknown: Vec<String>,
 }
-
-/// A target with its scrape interval and timeout.
-pub(super) type PacedTarget = (Spec, Pace, Option<Arc<str>>);
 
 /// Settings that have different names in Prometheus and in `prometheus.scrape`.
 const RENAMED: [(&str, &str); 2] = [
@@ -164,17 +158,17 @@ impl Made {
         arguments: &Arguments<M>,
     ) {
         let job = generated.and_then(|(config, finding)| {
-            let name = config["job_name"].as_str().unwrap_or_default().to_owned();
+            let name = config["job_name"].as_str().unwrap_or_default().into();
             let (rules, options) = understood(config, arguments)?;
             Ok(Job {
                 name,
                 finding,
                 rules,
-                options,
+                options: Arc::new(options),
             })
         });
         match job {
-            Ok(job) => self.jobs.push(job),
+            Ok(job) => self.jobs.push(Arc::new(job)),
             Err(problem) if place.is_empty() => self.problems.push(problem),
             Err(problem) => self.problems.push(format!("{place}: {problem}")),
         }
@@ -255,79 +249,14 @@ fn rename(fields: &mut Map<String, Json>, names: &[(&str, &str)]) {
 }
 
 impl Job {
-    /// Applies the relabeling rules to the discovered targets. The rules of the component come
-    /// first, as in Alloy. The rules see the scrape settings of a target as labels and may change
-    /// them, as in Prometheus. Returns the targets by key, and the problems.
-    pub(super) fn targets(
+    /// Returns the way from a discovered target to its URL and labels. The rules of the component come first, as in Alloy.
+    pub(super) fn preparation(
         &self,
         first: &Rules,
-        found: Vec<Target>,
         excluded_labels: &[String],
         zone_labels: &ZoneLabels,
-    ) -> (HashMap<u64, PacedTarget>, Vec<String>) {
-        let mut common = self.options.common(&self.name, excluded_labels);
-        let pace = self.options.pace();
-        let written = |duration: Duration| format!("{}ms", duration.as_millis());
-        let mut defaults = vec![
-            ("job".to_owned(), self.name.clone()),
-            ("__scheme__".to_owned(), std::mem::take(&mut common.scheme)),
-            (
-                "__metrics_path__".to_owned(),
-                std::mem::take(&mut common.path),
-            ),
-            ("__scrape_interval__".to_owned(), written(pace.interval)),
-            ("__scrape_timeout__".to_owned(), written(pace.timeout)),
-        ];
-        let params = self.options.params.iter();
-        let param = |(name, values): (&String, &Vec<String>)| {
-            Some((format!("__param_{name}"), values.first()?.clone()))
-        };
-        defaults.extend(params.filter_map(param));
-        let (mut targets, mut problems) = (HashMap::new(), Vec::new());
-        for target in found {
-            let mut labels = target.0;
-            for (name, value) in &defaults {
-                labels.entry(name.clone()).or_insert_with(|| value.clone());
-            }
-            let mut set = LabelSet::new(
-                labels
-                    .iter()
-                    .map(|(name, value)| (name.as_str(), value.as_str())),
-            );
-            if !first.apply(&mut set) || !self.rules.apply(&mut set) {
-                continue;
-            }
-            let own = |(name, value): (std::borrow::Cow<'_, str>, std::borrow::Cow<'_, str>)| {
-                (!name.starts_with("__meta_")).then(|| (name.into_owned(), value.into_owned()))
-            };
-            let pairs = set.into_pairs();
-            let zone = zone_labels.zone(|wanted| {
-                pairs
-                    .iter()
-                    .find(|(name, _)| name == wanted)
-                    .map(|(_, value)| &**value)
-            });
-            let mut target = Target(pairs.into_iter().filter_map(own).collect());
-            // The parameter is not part of the target's key, unless a rule has changed it.
-            for (name, values) in self
-                .options
-                .params
-                .iter()
-                .filter(|(_, values)| values.len() > 1)
-            {
-                let label = format!("__param_{name}");
-                if target.get(&label) == values.first().map(String::as_str) {
-                    target.0.remove(&label);
-                }
-            }
-            let spec = Spec::new(&target, &common).map_err(|error| error.to_string());
-            match Pace::of(&target, pace).and_then(|pace| Ok((spec?, pace))) {
-                Ok((spec, pace)) => {
-                    targets.insert(spec.key, (spec, pace, zone));
-                }
-                Err(problem) => problems.push(problem),
-            }
-        }
-        (targets, problems)
+    ) -> Preparation {
+        Preparation::new(&self.name, &self.options, excluded_labels, zone_labels)
+            .with_rules(vec![first.clone(), self.rules.clone()])
     }
 }

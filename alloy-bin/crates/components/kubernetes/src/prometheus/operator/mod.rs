@@ -12,8 +12,9 @@
 //! | `secrets.rs` | the Secrets and ConfigMaps that monitors refer to |
 //! | `job.rs` | a scrape configuration -> a job that finds targets |
 //! | `finding.rs`, `places.rs` | where a job finds targets, and how these places are watched |
-//! | `state.rs` | the known monitors and the resulting plan |
-//! | `component.rs` | the component: watches for changes, and passes plans to the scraper |
+//! | `state.rs` | the known monitors and their jobs |
+//! | `matching.rs` | the targets of each job; passes a changed object to the jobs that select it |
+//! | `component.rs` | the component: watches for changes, and passes them to the scraper |
 
 mod arguments;
 mod component;
@@ -22,6 +23,7 @@ mod fields;
 mod finding;
 mod generate;
 mod job;
+mod matching;
 mod monitor;
 mod places;
 mod probe;

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::finding::{Finding, Polled, Selection};
 use super::job::Job;
-use alloy_component::Target;
+use alloy_component::SharedTarget;
+use alloy_kube_client::internal::TargetGroups;
 use alloy_kube_client::{Access, Api, Attach, Namespaces, Role, Sources, Wanted};
 use alloy_scraping::discovery::Listing;
 
@@ -17,24 +19,76 @@ const NAMESPACES_MAX: usize = 20;
 /// The origins of targets.
 #[derive(Default)]
 pub(super) struct Places {
-    selected: BTreeMap<Place, Arc<Sources>>,
-    discovered: Vec<Arc<Sources>>,
+    selected: BTreeMap<Place, Watch>,
+    discovered: Vec<Watch>,
     polled: Vec<(Arc<Polled>, Arc<Listing>)>,
     /// True if selected objects are watched in the whole cluster instead of single namespaces.
     is_whole: bool,
+    /// The sum of the generations of `polled` at the last update.
+    generations: u64,
 }
 
 /// The location of selected objects: the role, true if node labels are needed, and the namespace.
 /// An empty name means all namespaces.
 type Place = (Role, bool, String);
 
-/// A number that changes whenever the targets of a job may have changed, with a function that returns
-/// these targets.
-type VersionedTargets<'a> = (u64, Box<dyn Fn() -> Vec<Target> + 'a>);
+/// The targets of some objects in the API.
+pub(super) struct Watch {
+    /// A number that no other watch has.
+    pub(super) id: u64,
+    pub(super) groups: TargetGroups,
+    /// The keys of the groups that the last update has changed.
+    pub(super) changed: BTreeSet<Arc<str>>,
+    answer: Answer,
+}
+
+/// The answer of the server to the lists of a watch, at the last update.
+#[derive(Clone, Copy, PartialEq)]
+enum Answer {
+    Awaited,
+    Refused,
+    Listed,
+}
+
+/// The origin of a job's targets.
+pub(super) enum Origin {
+    /// The job selects from the watches with these IDs.
+    Watches(BTreeSet<u64>),
+    /// These are all of its targets.
+    Polled(Vec<SharedTarget>),
+    /// The monitor lists the targets.
+    Monitor,
+}
+
+impl Watch {
+    fn new(sources: Sources) -> Self {
+        static IDS: AtomicU64 = AtomicU64::new(0);
+        Watch {
+            id: IDS.fetch_add(1, Relaxed),
+            groups: TargetGroups::new(Arc::new(sources)),
+            changed: BTreeSet::new(),
+            answer: Answer::Awaited,
+        }
+    }
+
+    /// Applies the events since the last call. Returns true if the server's answer has changed.
+    fn update(&mut self) -> bool {
+        // NOTE: In the other order, a list that arrives between the two calls would look like a refusal.
+        let has_answered = self.groups.sources().have_answered();
+        let changes = self.groups.update();
+        let answer = match (&changes, has_answered) {
+            (Some(_), _) => Answer::Listed,
+            (None, true) => Answer::Refused,
+            (None, false) => Answer::Awaited,
+        };
+        self.changed = changes.unwrap_or_default().keys;
+        std::mem::replace(&mut self.answer, answer) != answer
+    }
+}
 
 impl Places {
     /// Watches the origins of the targets of these jobs, and no others. `reads_all` is true if
-    /// monitors are read in all namespaces. `id` is the ID of the component.
+    /// monitors are read in all namespaces. `id` is the ID of the component. Returns false if one could not be started.
     pub(super) fn watch(
         &mut self,
         jobs: &[&Job],
@@ -42,7 +96,7 @@ impl Places {
         api: &Arc<Api>,
         reads_all: bool,
         id: &str,
-    ) {
+    ) -> bool {
         let selections = || {
             jobs.iter().filter_map(|job| match &job.finding {
                 Finding::Selected(selection) => Some(selection),
@@ -60,22 +114,26 @@ impl Places {
             .collect();
         // What is no longer needed is dropped only at the end, so that watches which both need
         // continue.
-        let before = std::mem::take(self);
+        let mut before = std::mem::take(self);
         self.is_whole = before.is_whole;
+        let mut errors = Vec::new();
         for place in wanted {
-            let known = before.selected.get(&place).cloned().map(Ok);
-            if let Some(sources) =
-                noted(known.unwrap_or_else(|| sources_at(&place, access, id)), id)
-            {
+            let known = before.selected.remove(&place).map(Ok);
+            if let Some(sources) = noted(
+                known.unwrap_or_else(|| sources_at(&place, access, id)),
+                &mut errors,
+            ) {
                 self.selected.insert(place, sources);
             }
         }
         for job in jobs {
             match &job.finding {
-                Finding::Discovered(wanted) if self.sources(wanted).is_none() => {
-                    let new = || Sources::new(wanted, id).map(Arc::new);
-                    let known = before.sources(wanted).cloned().map(Ok);
-                    self.discovered.extend(noted(known.unwrap_or_else(new), id));
+                Finding::Discovered(wanted) if self.discovered(wanted).is_none() => {
+                    let new = || Sources::new(wanted, id).map(Watch::new);
+                    let known = before.discovered(wanted);
+                    let known = known.map(|index| Ok(before.discovered.swap_remove(index)));
+                    self.discovered
+                        .extend(noted(known.unwrap_or_else(new), &mut errors));
                 }
                 Finding::Polled(polled) if self.listing(polled).is_none() => {
                     let api = api.clone();
@@ -86,19 +144,42 @@ impl Places {
                             .map_err(anyhow::Error::msg)
                     };
                     let known = before.listing(polled).cloned().map(Ok);
-                    let listing = noted(known.unwrap_or_else(new), id);
+                    let listing = noted(known.unwrap_or_else(new), &mut errors);
                     self.polled
                         .extend(listing.map(|listing| (polled.clone(), listing)));
                 }
                 _ => {}
             }
         }
+        for error in &errors {
+            tracing::error!(component_id = id, error, "cannot watch");
+        }
+        errors.is_empty()
     }
 
-    fn sources(&self, wanted: &Arc<Wanted>) -> Option<&Arc<Sources>> {
+    /// Applies the events since the last call. Returns true if the [origin](Places::origin) of a job may have changed.
+    pub(super) fn update(&mut self) -> bool {
+        let generations = self
+            .polled
+            .iter()
+            .map(|(_, listing)| listing.generation())
+            .sum();
+        let mut has_changed = std::mem::replace(&mut self.generations, generations) != generations;
+        for watch in self.selected.values_mut().chain(&mut self.discovered) {
+            has_changed |= watch.update();
+        }
+        has_changed
+    }
+
+    pub(super) fn watches(&self) -> impl Iterator<Item = &Watch> {
+        self.selected.values().chain(&self.discovered)
+    }
+
+    /// Returns the index of a watch in `discovered`.
+    fn discovered(&self, wanted: &Arc<Wanted>) -> Option<usize> {
         self.discovered
             .iter()
-            .find(|sources| sources.wanted == *wanted)
+            .position(|watch| watch.groups.sources().wanted == *wanted)
     }
 
     fn listing(&self, polled: &Arc<Polled>) -> Option<&Arc<Listing>> {
@@ -126,10 +207,8 @@ impl Places {
 
     /// Returns true if all origins are known or refused.
     pub(super) fn have_answered(&self) -> bool {
-        self.selected
-            .values()
-            .chain(&self.discovered)
-            .all(|sources| sources.have_answered())
+        self.watches()
+            .all(|watch| watch.groups.sources().have_answered())
             && self
                 .polled
                 .iter()
@@ -139,10 +218,8 @@ impl Places {
     /// Returns the reasons why targets may be out of date.
     pub(super) fn troubles(&self) -> Vec<String> {
         let sources = self
-            .selected
-            .values()
-            .chain(&self.discovered)
-            .flat_map(|sources| sources.troubles());
+            .watches()
+            .flat_map(|watch| watch.groups.sources().troubles());
         sources
             .chain(
                 self.polled
@@ -152,67 +229,35 @@ impl Places {
             .collect()
     }
 
-    /// Returns the targets of a job, or `None` while they are unknown.
-    pub(super) fn find<'a>(&'a self, finding: &'a Finding) -> Option<VersionedTargets<'a>> {
-        match finding {
-            Finding::Listed(targets) => Some((0, Box::new(|| targets.clone()))),
-            Finding::Discovered(wanted) => {
-                let sources = self
-                    .sources(wanted)
-                    .filter(|sources| sources.are_complete())?;
-                Some((sources.number(), Box::new(|| sources.select(|_, _| true))))
-            }
+    /// Returns the origin of a job's targets, or `None` while they are unknown.
+    pub(super) fn origin(&self, finding: &Finding) -> Option<Origin> {
+        let watches: Vec<&Watch> = match finding {
+            Finding::Listed(_) => return Some(Origin::Monitor),
             Finding::Polled(polled) => {
-                let listing = self.listing(polled)?;
-                listing.targets()?;
-                Some((
-                    listing.generation(),
-                    Box::new(|| listing.targets().unwrap_or_default()),
-                ))
+                return self.listing(polled)?.shared_targets().map(Origin::Polled);
             }
-            Finding::Selected(selection) => self.select(selection),
-        }
-    }
-
-    fn select<'a>(&'a self, selection: &'a Selection) -> Option<VersionedTargets<'a>> {
-        let mut sources: Vec<&Arc<Sources>> = Vec::new();
-        for place in self.places(selection) {
-            let one = self
-                .selected
-                .get(&place)
-                .filter(|one| one.have_answered())?;
-            // A namespace that is refused does not hide the targets of the others.
-            sources.extend(one.are_complete().then_some(one));
-        }
-        if sources.is_empty() {
-            return None;
-        }
-        let number = sources.iter().map(|sources| sources.number()).sum();
-        let Selection {
-            namespaces,
-            selector,
-            ..
-        } = selection;
-        let is_wanted = |namespace: &str| {
-            namespaces
-                .as_ref()
-                .is_none_or(|names| names.iter().any(|name| name == namespace))
+            Finding::Discovered(wanted) => vec![&self.discovered[self.discovered(wanted)?]],
+            Finding::Selected(selection) => {
+                let places = self.places(selection).into_iter();
+                places
+                    .map(|place| self.selected.get(&place))
+                    .collect::<Option<_>>()?
+            }
         };
-        let targets = move || {
-            let selected = |sources: &&Arc<Sources>| {
-                sources.select(|namespace, labels| is_wanted(namespace) && selector.selects(labels))
-            };
-            sources.iter().flat_map(selected).collect()
-        };
-        Some((number, Box::new(targets)))
+        let mut ids = BTreeSet::new();
+        for watch in watches {
+            match watch.answer {
+                Answer::Awaited => return None,
+                // A namespace that is refused does not hide the targets of the others.
+                Answer::Refused => {}
+                Answer::Listed => _ = ids.insert(watch.id),
+            }
+        }
+        (!ids.is_empty()).then_some(Origin::Watches(ids))
     }
 }
 
-fn sources_at(
-    (role, node, namespace): &Place,
-    access: &Access,
-    id: &str,
-) -> anyhow::Result<Arc<Sources>> {
+fn sources_at((role, node, namespace): &Place, access: &Access, id: &str) -> anyhow::Result<Watch> {
     let names = if namespace.is_empty() {
         Vec::new()
     } else {
@@ -229,17 +274,11 @@ fn sources_at(
         },
         all_nodes: true,
     };
-    Sources::new(&Arc::new(wanted), id).map(Arc::new)
+    Sources::new(&Arc::new(wanted), id).map(Watch::new)
 }
 
-/// Logs an error.
-fn noted<T>(result: anyhow::Result<T>, id: &str) -> Option<T> {
-    let note = |error| {
-        tracing::error!(
-            component_id = id,
-            error = format!("{error:#}"),
-            "cannot watch"
-        )
-    };
-    result.map_err(note).ok()
+fn noted<T>(result: anyhow::Result<T>, errors: &mut Vec<String>) -> Option<T> {
+    result
+        .map_err(|error| errors.push(format!("{error:#}")))
+        .ok()
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -24,6 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct Secrets {
     known: BTreeMap<Place, CachedContents>,
     wanted: Mutex<BTreeSet<Place>>,
+    lookups: AtomicU64,
 }
 
 /// The location of an object: its kind, the namespace, and the name.
@@ -72,6 +74,11 @@ impl Secrets {
         secret.or(config_map).transpose()
     }
 
+    /// Returns the number of values that were asked for so far.
+    pub(super) fn lookups(&self) -> u64 {
+        self.lookups.load(Relaxed)
+    }
+
     fn value(
         &self,
         kind: DataKind,
@@ -80,6 +87,7 @@ impl Secrets {
     ) -> Result<String, String> {
         let Reference { name, key } = reference;
         let place = (kind, namespace.to_owned(), name.clone());
+        self.lookups.fetch_add(1, Relaxed);
         let known = self.known.get(&place);
         self.wanted
             .lock()
@@ -95,7 +103,7 @@ impl Secrets {
         value.ok_or_else(|| format!("{kind} {namespace}/{name}: has no key {key:?}"))
     }
 
-    /// Clears the list of needed objects before all monitors are evaluated again. The next refresh
+    /// Clears the list of needed objects before their monitors are evaluated again. The next refresh
     /// removes the objects that are no longer needed.
     pub(super) fn begin_anew(&mut self) {
         self.wanted

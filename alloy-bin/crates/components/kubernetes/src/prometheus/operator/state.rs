@@ -1,21 +1,21 @@
-//! The known monitors, the objects that they select, and the plan that results from them.
+//! The known monitors, the objects that they select, and the targets that result from them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::arguments::Arguments;
 use super::job::{Job, Made, jobs};
+use super::matching::Matching;
 use super::monitor::{Monitor, Monitors};
 use super::places::Places;
 use super::secrets::Secrets;
 use alloy_component::Fanout;
+use alloy_component::internal::long_work;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_kube_client::{Api, Selection, Store};
-use alloy_ownership::ZoneLabels;
-use alloy_scraping::Spec;
-use alloy_scraping::scraper::{Pace, Plan, Way};
+use alloy_scraping::scraper::Scraper;
 
 /// The current state of a component.
 pub(super) struct State<M: Monitors> {
@@ -32,30 +32,22 @@ pub(super) struct State<M: Monitors> {
     stores: BTreeMap<String, Arc<Store<Monitor<M>>>>,
     /// The jobs of each monitor.
     made: BTreeMap<Box<str>, Jobs<M>>,
-    /// The last number that was assigned to the jobs of a monitor.
-    number: u64,
+    /// A number that changes with the stores of monitors, as it was when `made` was updated.
+    generations: Option<u64>,
+    /// The namespaces in `stores` whose monitors were unknown at that time.
+    unlisted: BTreeSet<String>,
     places: Places,
-    /// The results of the jobs, by name.
-    found: HashMap<String, JobResult>,
+    /// True if `places` may lack some origins of targets.
+    has_unwatched_jobs: bool,
+    matching: Matching,
+    /// True if `matching` may have other jobs than `made`.
+    has_unmatched_jobs: bool,
 }
 
 struct Jobs<M> {
     monitor: Arc<Monitor<M>>,
-    number: u64,
+    uses_secrets: bool,
     made: Made,
-}
-
-/// The last result of a job.
-struct JobResult {
-    /// The namespace of the monitor.
-    namespace: Box<str>,
-    /// The numbers of the monitor's jobs and of the place from which the targets were selected.
-    /// If they are unchanged, so are the targets.
-    made_of: (u64, u64),
-    targets: HashMap<u64, (Arc<Spec>, Arc<Way>)>,
-    zones: Vec<(u64, Arc<str>)>,
-    ways: HashMap<Pace, Arc<Way>>,
-    problem: Option<String>,
 }
 
 impl<M: Monitors> State<M> {
@@ -90,9 +82,12 @@ impl<M: Monitors> State<M> {
             has_begun: false,
             shown: BTreeSet::new(),
             made: BTreeMap::new(),
-            number: 0,
+            generations: None,
+            unlisted: BTreeSet::new(),
+            has_unwatched_jobs: true,
+            has_unmatched_jobs: true,
             places: Places::default(),
-            found: HashMap::new(),
+            matching: Matching::default(),
         };
         let Some(before) = before else {
             return Ok(state);
@@ -100,9 +95,8 @@ impl<M: Monitors> State<M> {
         let State {
             has_begun,
             shown,
-            number,
             places,
-            found,
+            matching,
             ..
         } = before;
         let is_same = before.arguments.access == state.arguments.access;
@@ -110,39 +104,47 @@ impl<M: Monitors> State<M> {
         Ok(State {
             has_begun,
             shown,
-            number,
             places,
-            found,
+            matching,
             ..state
         })
     }
 
-    /// Creates the jobs of new and changed monitors. If Secrets may have changed, the jobs of all
-    /// monitors are created again.
+    /// Creates the jobs of new and changed monitors. If Secrets may have changed, the jobs of the
+    /// monitors that refer to some are created again.
     pub(super) async fn make(&mut self) {
         let is_due = self
             .secrets
             .until()
             .is_some_and(|until| until <= Instant::now());
-        self.make_now(is_due);
+        let state = |store: &Arc<Store<_>>| store.generation() + u64::from(store.is_complete());
+        let generations = Some(self.stores.values().map(state).sum());
+        if is_due || self.generations != generations {
+            self.generations = generations;
+            long_work(|| self.make_now(is_due));
+        }
         // A monitor may refer to several Secrets, but reading it stops at the first one that is
         // unknown. Therefore this is repeated until nothing changes.
         while self.secrets.refresh(&self.api).await {
-            self.make_now(true);
+            long_work(|| self.make_now(true));
         }
     }
 
     fn make_now(&mut self, anew: bool) {
+        self.has_unwatched_jobs = true;
         if anew {
             self.secrets.begin_anew();
         }
+        // NOTE: This comes first, because a list may arrive at any moment.
+        let unlisted = self.stores.iter().filter(|(_, store)| !store.is_complete());
+        self.unlisted = unlisted.map(|(namespace, _)| namespace.clone()).collect();
         let mut before = std::mem::take(&mut self.made);
         for (key, monitor) in self.stores.values().flat_map(|store| store.all()) {
-            let known = before
-                .remove(&key)
-                .filter(|jobs| !anew && Arc::ptr_eq(&jobs.monitor, &monitor));
+            let known = before.remove(&key).filter(|jobs| {
+                !(anew && jobs.uses_secrets) && Arc::ptr_eq(&jobs.monitor, &monitor)
+            });
             let jobs = known.unwrap_or_else(|| {
-                self.number += 1;
+                let lookups = self.secrets.lookups();
                 let made = jobs(&monitor, &self.arguments, &self.secrets);
                 if !made.unknown.is_empty() && !anew {
                     let fields = made.unknown.join(", ");
@@ -154,7 +156,7 @@ impl<M: Monitors> State<M> {
                 }
                 Jobs {
                     monitor,
-                    number: self.number,
+                    uses_secrets: self.secrets.lookups() != lookups,
                     made,
                 }
             });
@@ -164,16 +166,15 @@ impl<M: Monitors> State<M> {
 
     /// Watches the origins of the jobs' targets, and no others.
     pub(super) fn watch(&mut self, id: &str) {
-        let State {
-            made,
-            places,
-            arguments,
-            api,
-            stores,
-            ..
-        } = self;
-        let jobs: Vec<&Job> = made.values().flat_map(|jobs| &jobs.made.jobs).collect();
-        places.watch(&jobs, &arguments.access, api, stores.contains_key(""), id);
+        if !self.has_unwatched_jobs {
+            return;
+        }
+        let jobs = self.made.values().flat_map(|jobs| &jobs.made.jobs);
+        let jobs: Vec<&Job> = jobs.map(|job| &**job).collect();
+        let reads_all = self.stores.contains_key("");
+        let access = &self.arguments.access;
+        self.has_unwatched_jobs = !self.places.watch(&jobs, access, &self.api, reads_all, id);
+        self.has_unmatched_jobs = true;
     }
 
     /// Returns true if all monitors are known or refused.
@@ -186,115 +187,35 @@ impl<M: Monitors> State<M> {
         self.places.have_answered()
     }
 
-    /// Updates the targets of jobs if anything has changed. Returns true if it has.
-    pub(super) fn find(&mut self, zone_labels: &ZoneLabels) -> bool {
-        let mut before = std::mem::take(&mut self.found);
-        let mut found = HashMap::with_capacity(before.len());
-        let mut has_changed = false;
-        for jobs in self.made.values() {
-            for job in &jobs.made.jobs {
-                let old = before.remove(&job.name);
-                let (now, is_other) = self.find_one(job, jobs, old, zone_labels);
-                has_changed |= is_other;
-                found.extend(now.map(|now| (job.name.clone(), now)));
-            }
-        }
-        // If the monitors of a namespace are currently unknown, the targets of this namespace are
-        // kept.
-        let stays = |found: &JobResult| {
-            let store = self
-                .stores
-                .get("")
-                .or_else(|| self.stores.get(&*found.namespace));
-            store.is_some_and(|store| !store.is_complete())
-        };
-        let (stay, gone): (HashMap<_, _>, HashMap<_, _>) =
-            before.into_iter().partition(|(_, found)| stays(found));
-        has_changed |= !gone.is_empty();
-        found.extend(stay);
-        self.found = found;
-        has_changed
-    }
-
-    /// Returns the result of a job, and true if it differs from the previous one.
-    fn find_one(
-        &self,
-        job: &Job,
-        jobs: &Jobs<M>,
-        old: Option<JobResult>,
-        zone_labels: &ZoneLabels,
-    ) -> (Option<JobResult>, bool) {
-        let Some((number, targets)) = self.places.find(&job.finding) else {
-            return (old, false);
-        };
-        let made_of = (jobs.number, number);
-        if old.as_ref().is_some_and(|old| old.made_of == made_of) {
-            return (old, false);
+    /// Passes the changes of jobs and targets to the scraper. Returns true if there were any.
+    pub(super) fn find(&mut self, scraper: &Scraper) -> bool {
+        self.has_unmatched_jobs |= self.places.update();
+        self.matching.follow(&self.places);
+        if std::mem::take(&mut self.has_unmatched_jobs) {
+            let jobs = self.made.values().flat_map(|jobs| {
+                let namespace = &*jobs.monitor.metadata.namespace;
+                jobs.made.jobs.iter().map(move |job| (namespace, job))
+            });
+            let is_unknown =
+                |namespace: &str| self.unlisted.contains("") || self.unlisted.contains(namespace);
+            self.matching.set_jobs(jobs, &self.places, is_unknown);
         }
         let Arguments {
             rules, clustering, ..
         } = &*self.arguments;
-        let (targets, problems) =
-            job.targets(rules, targets(), &clustering.excluded_labels, zone_labels);
-        let zones = targets
-            .iter()
-            .filter_map(|(key, (_, _, zone))| Some((*key, zone.clone()?)))
-            .collect();
-        let count = targets.len();
-        let mut ways = HashMap::new();
-        let targets = targets.into_iter().map(|(key, (spec, pace, _))| {
-            let way = ways.entry(pace).or_insert_with(|| {
-                let before = old.as_ref().and_then(|old| old.ways.get(&pace));
-                let settings = job.options.settings_for(count, pace);
-                Arc::new(Way::new(
-                    settings,
-                    self.receivers.clone(),
-                    before.map(|way| &**way),
-                ))
-            });
-            (key, (Arc::new(spec), way.clone()))
-        });
-        let targets = targets.collect();
-        let problem = problems.first().map(|first| {
-            format!(
-                "{}: {} targets cannot be scraped; the first: {first}",
-                job.name,
-                problems.len()
-            )
-        });
-        let namespace = jobs.monitor.metadata.namespace.clone();
-        (
-            Some(JobResult {
-                namespace,
-                made_of,
-                targets,
-                zones,
-                ways,
-                problem,
-            }),
-            true,
-        )
-    }
-
-    /// Returns the plan with all targets.
-    pub(super) fn plan(&self) -> Plan {
-        let all = self.found.values().flat_map(|found| &found.targets);
-        let targets = all.map(|(key, target)| (*key, target.clone())).collect();
-        let falls_back = self.arguments.clustering.falls_back;
-        Plan {
-            targets,
-            receivers: self.receivers.clone(),
-            fallback: falls_back.then(|| self.arguments.interval()),
-        }
-    }
-
-    /// Returns the zones of the targets that have one.
-    pub(super) fn zones(&self) -> Vec<(u64, Arc<str>)> {
-        self.found
-            .values()
-            .flat_map(|found| &found.zones)
-            .cloned()
-            .collect()
+        let preparation =
+            |job: &Job| job.preparation(rules, &clustering.excluded_labels, scraper.zone_labels());
+        let Some(changes) = self.matching.take_changes(preparation, &self.receivers) else {
+            return false;
+        };
+        let fallback = clustering.falls_back.then(|| self.arguments.interval());
+        scraper.update(
+            changes,
+            self.receivers.clone(),
+            fallback,
+            self.matching.interval_max(),
+        );
+        true
     }
 
     /// Returns the problems of monitors and of the targets that they select.
@@ -306,12 +227,7 @@ impl<M: Monitors> State<M> {
                 .iter()
                 .map(move |problem| format!("{key}: {problem}"))
         });
-        made.chain(
-            self.found
-                .values()
-                .filter_map(|found| found.problem.clone()),
-        )
-        .collect()
+        made.chain(self.matching.problems()).collect()
     }
 
     pub(super) fn monitors(&self) -> usize {

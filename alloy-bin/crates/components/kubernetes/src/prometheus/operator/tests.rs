@@ -1,6 +1,8 @@
 //! Compares the scrape configurations of monitors with those that the Prometheus operator generates
 //! (`table.json`, created by `alloy-bin/tests/system/tables.py`), and tests invalid monitors.
 
+use std::collections::HashMap;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json, json};
@@ -9,6 +11,7 @@ use super::credentials::Reader;
 use super::fields::Fields;
 use super::finding::Finding;
 use super::generate::Common;
+use super::job::Job;
 use super::job::{Made, jobs};
 use super::monitor::{Kind, Monitor, Selector};
 use super::secrets::Secrets;
@@ -21,6 +24,8 @@ use alloy_component::Target;
 use alloy_config::decode_foreign;
 use alloy_kube_client::{Access, Meta, Role};
 use alloy_relabel::Rules;
+use alloy_scraping::Spec;
+use alloy_scraping::scraper::Pace;
 use alloy_scraping::scraper::duration;
 
 /// The configuration of a job, and the way to its targets.
@@ -244,6 +249,23 @@ fn what_a_monitor_leaves_open_is_as_the_block_says() {
     check(often, defaults, (5, 5, 7));
 }
 
+/// Returns the targets of a job by key, and the problems.
+fn prepared(
+    job: &Job,
+    first: &Rules,
+    found: &[Target],
+) -> (HashMap<u64, (Spec, Pace)>, Vec<String>) {
+    let preparation = job.preparation(first, &[], &Default::default());
+    let (mut targets, mut problems) = (HashMap::new(), Vec::new());
+    for target in found {
+        match preparation.prepare(&target.clone().into()) {
+            Ok(kept) => targets.extend(kept.map(|kept| (kept.spec.key, (kept.spec, kept.pace)))),
+            Err(error) => problems.push(error.to_string()),
+        }
+    }
+    (targets, problems)
+}
+
 fn targets<M: Monitors>(spec: Json) -> Vec<(String, String)> {
     let monitor = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": spec});
     let made = made::<M>(&monitor, json!({}), &Secrets::default());
@@ -253,13 +275,12 @@ fn targets<M: Monitors>(spec: Json) -> Vec<(String, String)> {
         let Finding::Listed(targets) = &job.finding else {
             panic!("the targets are listed")
         };
-        let (targets, problems) =
-            job.targets(&Rules::default(), targets.clone(), &[], &Default::default());
+        let (targets, problems) = prepared(job, &Rules::default(), targets);
         assert_eq!(problems, [""; 0]);
         found.extend(
             targets
                 .into_values()
-                .map(|(spec, ..)| (spec.name.to_string(), format!("{:?}", spec.labels))),
+                .map(|(spec, _)| (spec.name.to_string(), format!("{:?}", spec.labels))),
         );
     }
     found.sort();
@@ -395,17 +416,17 @@ fn targets_are_made_as_prometheus_makes_them() {
             .unwrap()
             .rules
     };
-    let (targets, problems) = job.targets(&rules, found.to_vec(), &[], &Default::default());
+    let (targets, problems) = prepared(job, &rules, &found);
     assert_eq!(problems.len(), 1, "{problems:?}");
     let mut paces: Vec<u64> = targets
         .values()
-        .map(|(_, pace, _)| pace.interval.as_secs())
+        .map(|(_, pace)| pace.interval.as_secs())
         .collect();
     paces.sort_unstable();
     assert_eq!(paces, [30, 60]);
     let (spec, ..) = targets
         .values()
-        .find(|(_, pace, _)| pace.interval.as_secs() == 30)
+        .find(|(_, pace)| pace.interval.as_secs() == 30)
         .unwrap();
     assert_eq!(&*spec.name, "http://10.0.0.1:80/m?a=1&a=2&b=3");
     let expected = [

@@ -1,15 +1,14 @@
 //! Keeps the series of targets that other members scrape, and finds the targets that have ended with their owner.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Member, message};
-use crate::Spec;
-use crate::scraper::{Plan, Way};
+use crate::scraper::listed::Listed;
 use alloy_formats::SharedValues;
 use alloy_ownership::{Keeper, Recipient, Relay};
 use alloy_system::internal::{StatePool, StateShare};
@@ -28,21 +27,17 @@ pub(super) struct Held {
 struct State {
     copies: HashMap<u64, HeldCopy>,
     series: SharedValues<HeldSeries>,
-    /// Set if the last check found the target and the owner of every copy, and no copy has come since.
-    settled: Option<Settled>,
-}
-
-/// The plan and the members with which no copy has to be checked again.
-struct Settled {
-    plan: Weak<Plan>,
-    owners: Vec<Member>,
+    /// The keys to check: their copy or their target has changed, or the last check missed the target or the owner.
+    unsettled: HashSet<u64>,
+    /// The other members at the last check. If one of them is gone, all copies are checked.
+    members: Vec<Member>,
 }
 
 struct HeldCopy {
     owner: Member,
     series: Arc<HeldSeries>,
-    /// The target as the last plan that had it describes it.
-    target: Option<(Arc<Spec>, Arc<Way>)>,
+    /// The target as it was last listed.
+    target: Option<Listed>,
     /// The time since which the target or its owner is gone.
     doubted_since: Option<Instant>,
 }
@@ -55,8 +50,7 @@ struct HeldSeries {
 
 /// A removed target whose owner has failed before it ended the series.
 pub(super) struct Orphan {
-    pub(super) spec: Arc<Spec>,
-    pub(super) way: Arc<Way>,
+    pub(super) target: Listed,
     pub(super) series: Bytes,
 }
 
@@ -76,52 +70,49 @@ impl Held {
         Some(copy.series.bytes.clone()).filter(|series| !series.is_empty())
     }
 
+    /// Makes the next check look at the copies of these keys.
+    pub(super) fn note_changed(&self, keys: impl Iterator<Item = u64>) {
+        let State {
+            copies, unsettled, ..
+        } = &mut *self.state();
+        unsettled.extend(keys.filter(|key| copies.contains_key(key)));
+    }
+
     /// Removes the copies that are no longer needed, and returns those whose target and owner are both gone.
     pub(super) fn take_orphans(
         &self,
-        plan: &Arc<Plan>,
+        listed: impl Fn(u64) -> Option<Listed>,
         keeper: &Keeper,
         now: Instant,
     ) -> Vec<Orphan> {
         let (route, mut orphans) = (self.relay.route(), Vec::new());
         let mut state = self.state();
-        if let Some(settled) = &state.settled
-            && settled.plan.as_ptr() == Arc::as_ptr(plan)
-            && settled.owners.iter().all(|owner| owner.is_in(&route))
-        {
-            return orphans;
+        let mut keys = std::mem::take(&mut state.unsettled);
+        if !state.members.iter().all(|member| member.is_in(&route)) {
+            keys.extend(state.copies.keys());
         }
-        state.copies.retain(|key, copy| {
-            let listed = plan.targets.get(key);
-            if listed.is_some() {
-                copy.target = listed.cloned();
-            }
-            match (listed.is_some(), copy.owner.is_in(&route)) {
+        state.members = Member::all(&route);
+        for key in keys {
+            let Some(mut copy) = state.copies.remove(&key) else {
+                continue;
+            };
+            let target = listed(key);
+            let is_listed = target.is_some();
+            copy.target = target.or(copy.target);
+            match (is_listed, copy.owner.is_in(&route)) {
                 (true, true) => copy.doubted_since = None,
                 (false, false) => {
                     let series = copy.series.bytes.clone();
-                    orphans.extend(copy.target.take().map(|(spec, way)| Orphan {
-                        spec,
-                        way,
-                        series,
-                    }));
-                    return false;
+                    orphans.extend(copy.target.map(|target| Orphan { target, series }));
+                    continue;
                 }
                 // Other members own and follow the target now.
-                (true, false) if !keeper.may_inherit(*key) => return false,
-                _ => _ = copy.doubted_since.get_or_insert(now),
+                (true, false) if !keeper.may_inherit(key) => continue,
+                _ if now >= *copy.doubted_since.get_or_insert(now) + DOUBT_MAX => continue,
+                _ => _ = state.unsettled.insert(key),
             }
-            copy.doubted_since
-                .is_none_or(|since| now < since + DOUBT_MAX)
-        });
-        let has_doubts = state
-            .copies
-            .values()
-            .any(|copy| copy.doubted_since.is_some());
-        state.settled = (!has_doubts).then(|| Settled {
-            plan: Arc::downgrade(plan),
-            owners: Member::all(&route),
-        });
+            state.copies.insert(key, copy);
+        }
         orphans
     }
 
@@ -174,7 +165,6 @@ impl Recipient for Held {
             message::decode(content).ok_or("the copies of series have an unknown format")?;
         let owner = Member::find(&self.relay.route(), &sender).ok_or("the sender is no member")?;
         let mut state = self.state();
-        state.settled = None;
         for entry in entries {
             let series = (!entry.series.is_empty()).then(|| state.share(&entry.series));
             for key in entry.keys {
@@ -189,6 +179,7 @@ impl Recipient for Held {
                     doubted_since: None,
                 };
                 state.copies.insert(key, copy);
+                state.unsettled.insert(key);
             }
         }
         Ok(())

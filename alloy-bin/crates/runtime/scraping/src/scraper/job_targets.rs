@@ -1,0 +1,160 @@
+//! [`JobTargets`]: turns each new list of a job's targets into changes for the scraper.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Options;
+use super::job::{Job, JobSettings};
+use super::listed::Listed;
+use super::preparation::Preparation;
+use super::table::TargetChanges;
+use crate::SpecError;
+use alloy_component::internal::Derived;
+use alloy_component::{Fanout, SharedTarget};
+use alloy_config::Object;
+use alloy_formats::telemetry::SampleBatch;
+
+/// The discovered targets of one job.
+#[derive(Default)]
+#[doc(hidden)]
+pub struct JobTargets {
+    job: Option<Arc<Job>>,
+    outcomes: Derived<Outcome>,
+    interval_max: Duration,
+    problem: Option<(usize, Box<SpecError>)>,
+}
+
+/// The result of preparing a target.
+enum Outcome {
+    Dropped,
+    Invalid(Box<SpecError>),
+    Accepted { key: u64, interval_ms: u32 },
+}
+
+impl Outcome {
+    fn key(&self) -> Option<u64> {
+        match self {
+            Outcome::Accepted { key, .. } => Some(*key),
+            Outcome::Dropped | Outcome::Invalid(_) => None,
+        }
+    }
+}
+
+impl JobTargets {
+    /// Takes the present arguments and targets of the job. Only new targets are prepared, unless the preparation has
+    /// changed. Of several targets with the same key, the last one counts.
+    pub fn update<'a>(
+        &mut self,
+        preparation: Preparation,
+        options: &Arc<Options>,
+        receivers: &Fanout<SampleBatch>,
+        targets: impl Iterator<Item = &'a Arc<Object>>,
+        changes: &mut TargetChanges,
+    ) {
+        let mut settings = JobSettings {
+            options: options.clone(),
+            receivers: receivers.clone(),
+            excess: None,
+        };
+        let job = match self.job.clone() {
+            Some(job) if job.preparation == preparation => job,
+            before => {
+                std::mem::take(self).remove(changes);
+                let job = Job::new(preparation, settings.clone(), before.as_deref());
+                self.job.insert(Arc::new(job)).clone()
+            }
+        };
+        self.set_targets(&job, targets, changes);
+        self.summarize();
+        if options.target_limit > 0 {
+            let count = self.keys().collect::<HashSet<u64>>().len();
+            settings.excess = (count > options.target_limit).then_some(count);
+        }
+        if job.configure(settings) {
+            changes.reconfigured.extend(self.keys());
+        }
+    }
+
+    /// Removes all targets of the job.
+    pub fn remove(self, changes: &mut TargetChanges) {
+        if let Some(job) = &self.job {
+            let removals = self.keys().map(|key| (key, Some(job.clone())));
+            changes.removed.extend(removals);
+        }
+    }
+
+    /// Returns the longest interval of a target.
+    pub fn interval_max(&self) -> Duration {
+        self.interval_max
+    }
+
+    /// Returns the number of targets that cannot be scraped, with the reason for the first one.
+    pub fn problem(&self) -> Option<(usize, &SpecError)> {
+        let (count, first) = self.problem.as_ref()?;
+        Some((*count, first))
+    }
+
+    fn keys(&self) -> impl Iterator<Item = u64> {
+        let entries = self.outcomes.entries().iter();
+        entries.filter_map(|(_, outcome)| outcome.key())
+    }
+
+    fn set_targets<'a>(
+        &mut self,
+        job: &Arc<Job>,
+        targets: impl Iterator<Item = &'a Arc<Object>>,
+        changes: &mut TargetChanges,
+    ) {
+        let listed = |target: &SharedTarget| Listed::Discovered(target.clone(), job.clone());
+        let mut new = HashMap::new();
+        let gone = self
+            .outcomes
+            .update(targets, |target| match job.preparation.prepare(target) {
+                Ok(None) => Outcome::Dropped,
+                Err(error) => Outcome::Invalid(Box::new(error)),
+                Ok(Some(prepared)) => {
+                    let key = prepared.spec.key;
+                    let interval_ms = prepared
+                        .pace
+                        .interval
+                        .as_millis()
+                        .try_into()
+                        .unwrap_or(u32::MAX);
+                    new.insert(key, listed(target).describe_as(prepared));
+                    Outcome::Accepted { key, interval_ms }
+                }
+            });
+        let mut open: BTreeSet<u64> = new.keys().copied().collect();
+        open.extend(gone.iter().filter_map(Outcome::key));
+        for (target, outcome) in self.outcomes.entries().iter().rev() {
+            let Some(key) = outcome.key().filter(|key| open.remove(key)) else {
+                continue;
+            };
+            let described = new
+                .remove(&key)
+                .filter(|new| new.entry.listed == listed(target));
+            changes
+                .added
+                .push(described.unwrap_or_else(|| listed(target).describe()));
+        }
+        changes
+            .removed
+            .extend(open.into_iter().map(|key| (key, Some(job.clone()))));
+    }
+
+    fn summarize(&mut self) {
+        let mut longest_ms = 0;
+        self.problem = None;
+        for (_, outcome) in self.outcomes.entries() {
+            match outcome {
+                Outcome::Dropped => {}
+                Outcome::Invalid(error) => {
+                    self.problem.get_or_insert_with(|| (0, error.clone())).0 += 1
+                }
+                Outcome::Accepted { interval_ms, .. } => longest_ms = longest_ms.max(*interval_ms),
+            }
+        }
+        self.interval_max = Duration::from_millis(longest_ms.into());
+    }
+}

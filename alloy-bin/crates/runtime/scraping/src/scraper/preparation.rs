@@ -1,0 +1,116 @@
+//! [`Preparation`]: turns the labels of a discovered target into its URL, labels, pace and zone.
+
+use std::sync::Arc;
+
+use super::{Options, Pace};
+use crate::{Common, Spec, SpecError};
+use alloy_component::internal::{Pairs, label, read_label_set};
+use alloy_component::{SharedTarget, Target};
+use alloy_ownership::ZoneLabels;
+use alloy_relabel::{LabelSet, Rules};
+
+/// The arguments of a job that determine its targets. The result for a target depends on nothing else, so it can be
+/// computed again instead of being kept.
+#[derive(PartialEq)]
+#[doc(hidden)]
+pub struct Preparation {
+    /// The name of the job, which is unique within its component.
+    pub(super) name: Box<str>,
+    common: Common,
+    pace: Pace,
+    zone_labels: ZoneLabels,
+    rules: Vec<Rules>,
+}
+
+/// A target that can be scraped.
+#[doc(hidden)]
+pub struct Prepared {
+    /// The key, the URL and the labels.
+    pub spec: Spec,
+    /// The interval and the timeout.
+    pub pace: Pace,
+    /// The zone whose members are preferred.
+    pub zone: Option<Arc<str>>,
+}
+
+impl Preparation {
+    /// Creates the preparation of a job without relabeling rules.
+    pub fn new(
+        name: &str,
+        options: &Options,
+        excluded_labels: &[String],
+        zone_labels: &ZoneLabels,
+    ) -> Self {
+        Preparation {
+            name: name.into(),
+            common: options.common(name, excluded_labels),
+            pace: options.pace(),
+            zone_labels: zone_labels.clone(),
+            rules: Vec::new(),
+        }
+    }
+
+    /// Adds relabeling rules. As in Prometheus, they see the job's settings as labels, and may change them.
+    #[must_use]
+    pub fn with_rules(self, rules: Vec<Rules>) -> Self {
+        Preparation { rules, ..self }
+    }
+
+    /// Returns the prepared target, or `None` if a rule drops it.
+    pub fn prepare(&self, target: &SharedTarget) -> Result<Option<Prepared>, SpecError> {
+        target.read(|pairs| {
+            if self.rules.is_empty() {
+                return self.finish(pairs, &self.common).map(Some);
+            }
+            self.relabel(pairs)
+        })
+    }
+
+    fn relabel(&self, pairs: &Pairs<'_>) -> Result<Option<Prepared>, SpecError> {
+        let interval = format!("{}ms", self.pace.interval.as_millis());
+        let timeout = format!("{}ms", self.pace.timeout.as_millis());
+        let mut settings = vec![
+            ("job", &*self.name),
+            ("__scheme__", &self.common.scheme),
+            ("__metrics_path__", &self.common.path),
+            ("__scrape_interval__", &interval),
+            ("__scrape_timeout__", &timeout),
+        ];
+        let params = self.common.params.chunk_by(|one, other| one.0 == other.0);
+        let params: Vec<_> = params
+            .map(|values| (format!("__param_{}", values[0].0), values))
+            .collect();
+        settings.extend(params.iter().map(|(name, values)| (&**name, &*values[0].1)));
+        settings.retain(|(name, _)| label(pairs, name).is_none());
+
+        let mut labels = LabelSet::new(pairs.iter().copied().chain(settings));
+        if !self.rules.iter().all(|rules| rules.apply(&mut labels)) {
+            return Ok(None);
+        }
+        // A parameter with several values is no part of the target's key, unless a rule has changed it.
+        for (name, values) in &params {
+            if values.len() > 1 && labels.get(name) == values[0].1 {
+                labels.set(name, "");
+            }
+        }
+        // A scheme or a path that a rule has removed does not come back.
+        let common = Common {
+            scheme: String::new(),
+            path: String::new(),
+            ..self.common.clone()
+        };
+        read_label_set(labels, |pairs| self.finish(pairs, &common)).map(Some)
+    }
+
+    fn finish(&self, pairs: &Pairs<'_>, common: &Common) -> Result<Prepared, SpecError> {
+        let lasting = pairs
+            .iter()
+            .filter(|(name, _)| !name.starts_with("__meta_"));
+        let target = Target::from_pairs(lasting.copied());
+        Ok(Prepared {
+            pace: Pace::of(&target, self.pace).map_err(|reason| SpecError::new(&target, reason))?,
+            spec: Spec::new(&target, common)?,
+            zone: self.zone_labels.zone(|name| label(pairs, name)),
+        })
+    }
+}

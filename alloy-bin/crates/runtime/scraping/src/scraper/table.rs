@@ -1,0 +1,157 @@
+//! [`Table`]: all targets of a component, including those that other members scrape.
+//!
+//! Targets can be listed twice. All members choose the same one, whatever the order of their events:
+//!
+//! | the targets have | the one that counts |
+//! | --- | --- |
+//! | the same key in different jobs | that of the job whose name comes first |
+//! | different keys and the same identity, as when one spells out a default | that with the lowest key. IMPORTANT: earlier versions choose it, too |
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use super::job::Job;
+use super::listed::{Described, Entry, Listed};
+use alloy_ownership::internal::KeyChanges;
+
+/// Changes of targets that take effect in one step.
+#[derive(Default)]
+#[doc(hidden)]
+pub struct TargetChanges {
+    /// The keys that a job no longer has. The targets of a [`Plan`](super::Plan) have no job.
+    pub(super) removed: Vec<(u64, Option<Arc<Job>>)>,
+    /// The new targets. Each replaces the one that its job had under the same key.
+    pub(super) added: Vec<Described>,
+    /// The keys whose job has other settings.
+    pub(super) reconfigured: Vec<u64>,
+}
+
+/// The effect of some [`TargetChanges`] on the targets that count.
+#[derive(Default)]
+pub(super) struct Effect {
+    pub(super) keys: KeyChanges,
+    /// The keys that may have changed, each with true if it counted before.
+    pub(super) touched: HashMap<u64, bool>,
+}
+
+#[derive(Default)]
+pub(super) struct Table {
+    entries: BTreeMap<u64, Entry>,
+    /// The targets of further jobs with the key of an entry.
+    shadowed: HashMap<u64, Vec<Entry>>,
+    /// The identity and the key of each entry.
+    identities: BTreeSet<(u64, u64)>,
+}
+
+impl Table {
+    /// Returns the target with this key, if it counts.
+    pub(super) fn entry(&self, key: u64) -> Option<&Entry> {
+        let entry = self.entries.get(&key)?;
+        (self.keys_of(entry.identity).next() == Some(key)).then_some(entry)
+    }
+
+    pub(super) fn contains(&self, key: u64) -> bool {
+        self.entry(key).is_some()
+    }
+
+    /// Returns all keys, also those that do not count.
+    pub(super) fn keys(&self) -> impl Iterator<Item = u64> {
+        self.entries.keys().copied()
+    }
+
+    pub(super) fn lanes(&self) -> HashSet<u64> {
+        self.entries.values().map(|entry| entry.lane).collect()
+    }
+
+    pub(super) fn apply(&mut self, changes: TargetChanges) -> Effect {
+        let mut effect = Effect::default();
+        let mut descriptions = HashMap::new();
+        for (key, job) in changes.removed {
+            let job_name = job.as_ref().map(|job| &*job.preparation.name);
+            self.replace(key, job_name, None, &mut effect);
+        }
+        for Described {
+            key,
+            entry,
+            name,
+            zone,
+        } in changes.added
+        {
+            descriptions.insert((key, entry.identity), (name, zone));
+            let listed = entry.listed.clone();
+            self.replace(key, listed.job_name(), Some(entry), &mut effect);
+        }
+        for key in effect.touched.keys() {
+            let Some(entry) = self.entry(*key) else {
+                effect.keys.remove(*key);
+                continue;
+            };
+            let (name, zone) = descriptions
+                .remove(&(*key, entry.identity))
+                .unwrap_or_else(|| {
+                    let described = Listed::describe(entry.listed.clone());
+                    (described.name, described.zone)
+                });
+            effect.keys.add(*key, name, zone);
+        }
+        for key in changes.reconfigured {
+            self.touch(key, &mut effect);
+        }
+        if effect.touched.len() > self.entries.len() / 2 {
+            // A tree that has grown by insertions is a third empty, and a collected one is full.
+            self.entries = std::mem::take(&mut self.entries).into_iter().collect();
+            self.identities = std::mem::take(&mut self.identities).into_iter().collect();
+        }
+        effect
+    }
+
+    /// Replaces or removes the target that a job has under a key.
+    fn replace(
+        &mut self,
+        key: u64,
+        job_name: Option<&str>,
+        new: Option<Entry>,
+        effect: &mut Effect,
+    ) {
+        self.touch(key, effect);
+        let mut candidates = self.shadowed.remove(&key).unwrap_or_default();
+        if let Some(identity) = self.entries.get(&key).map(|old| old.identity) {
+            self.touch_lowest(identity, effect);
+            self.identities.remove(&(identity, key));
+            candidates.extend(self.entries.remove(&key));
+        }
+        candidates.retain(|entry| entry.listed.job_name() != job_name);
+        candidates.extend(new);
+        candidates.sort_by(|one, other| other.listed.job_name().cmp(&one.listed.job_name()));
+        if let Some(first) = candidates.pop() {
+            self.touch_lowest(first.identity, effect);
+            self.identities.insert((first.identity, key));
+            self.entries.insert(key, first);
+        }
+        if !candidates.is_empty() {
+            self.shadowed.insert(key, candidates);
+        }
+    }
+
+    /// Notes the key that counts for an identity and the next one, before a key joins or leaves them.
+    fn touch_lowest(&self, identity: u64, effect: &mut Effect) {
+        for key in self.keys_of(identity).take(2) {
+            self.touch(key, effect);
+        }
+    }
+
+    fn touch(&self, key: u64, effect: &mut Effect) {
+        effect
+            .touched
+            .entry(key)
+            .or_insert_with(|| self.contains(key));
+    }
+
+    fn keys_of(&self, identity: u64) -> impl Iterator<Item = u64> {
+        let range = self.identities.range((identity, 0)..=(identity, u64::MAX));
+        range.map(|(_, key)| *key)
+    }
+}
+
+#[cfg(test)]
+mod tests;

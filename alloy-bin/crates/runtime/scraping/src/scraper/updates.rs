@@ -1,0 +1,115 @@
+//! Applies changes of targets and arguments to a [`Scraper`], and tells the cluster about its keys.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use super::listed::{Listed, Planned};
+use super::table::{Effect, Table, TargetChanges};
+use super::{Plan, Scraper};
+use alloy_component::{Fanout, SharedTarget};
+use alloy_formats::telemetry::SampleBatch;
+
+/// The present targets and arguments of a component. [`Plan`] describes `receivers` and `fallback`.
+pub(super) struct Current {
+    pub(super) table: Table,
+    pub(super) receivers: Fanout<SampleBatch>,
+    pub(super) fallback: Option<Duration>,
+    /// The keys that have changed since the running targets were last compared with the table, each with true if it was
+    /// listed at that time.
+    pub(super) touched: HashMap<u64, bool>,
+}
+
+impl Default for Current {
+    fn default() -> Self {
+        Current {
+            table: Table::default(),
+            receivers: Fanout::new(Vec::new()),
+            fallback: None,
+            touched: HashMap::new(),
+        }
+    }
+}
+
+impl Current {
+    pub(super) fn listed(&self, key: u64) -> Option<Listed> {
+        Some(self.table.entry(key)?.listed.clone())
+    }
+}
+
+pub(super) fn lock(current: &Mutex<Current>) -> MutexGuard<'_, Current> {
+    current.lock().expect("no code panics while holding it")
+}
+
+impl Scraper {
+    /// Replaces the targets. Targets that remain keep their connections and slots.
+    pub fn adopt(&self, plan: Plan) {
+        self.adopt_with_zones(plan, Vec::new());
+    }
+
+    /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
+    pub fn adopt_with_zones(&self, plan: Plan, zones: Vec<(u64, Arc<str>)>) {
+        let mut zones: HashMap<u64, Arc<str>> = zones.into_iter().collect();
+        let mut changes = TargetChanges::default();
+        let mut interval_max = Duration::ZERO;
+        changes
+            .removed
+            .extend(self.current().table.keys().map(|key| (key, None)));
+        for (key, (spec, way)) in plan.targets {
+            interval_max = interval_max.max(way.settings.interval);
+            let zone = zones.remove(&key);
+            let planned = Listed::Planned(Arc::new(Planned { spec, way, zone }));
+            changes.added.push(planned.describe());
+        }
+        self.update(changes, plan.receivers, plan.fallback, interval_max);
+    }
+
+    /// Changes some targets, and leaves the others alone. [`Plan`] describes `receivers` and `fallback`. `interval_max` is
+    /// the longest interval of all targets.
+    #[doc(hidden)]
+    pub fn update(
+        &self,
+        mut changes: TargetChanges,
+        receivers: Fanout<SampleBatch>,
+        fallback: Option<Duration>,
+        interval_max: Duration,
+    ) {
+        let begin = Instant::now();
+        self.account.counts().set_interval(interval_max);
+        // The table is changed first: a target that has to stop uses it to decide whether it is
+        // removed or only moves to another member.
+        let mut current = self.current();
+        if current.fallback.is_some() != fallback.is_some() {
+            changes.reconfigured.extend(current.table.keys());
+        }
+        current.receivers = receivers;
+        current.fallback = fallback;
+        let Effect { keys, touched } = current.table.apply(changes);
+        let mut added = Vec::new();
+        for (key, was_listed) in &touched {
+            current.touched.entry(*key).or_insert(*was_listed);
+            if !current.table.contains(*key) {
+                self.last_slots().remove(key);
+            } else if !was_listed {
+                added.push(*key);
+            }
+        }
+        drop(current);
+        self.additions().note(added.into_iter(), crate::now_ms());
+        if let Some(copies) = &self.copies {
+            copies.note_changed(touched.into_keys());
+        }
+        self.shard.update_keys(keys);
+        self.replanned.notify_one();
+        self.metrics.sync(begin.elapsed());
+    }
+
+    /// Returns a target as its job has got it.
+    #[doc(hidden)]
+    pub fn discovered(&self, key: u64) -> Option<SharedTarget> {
+        match self.current().listed(key)? {
+            Listed::Discovered(target, _) => Some(target),
+            Listed::Planned(_) => None,
+        }
+    }
+}
