@@ -13,6 +13,7 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use super::routes::State;
+use alloy_component::internal::long_work;
 use alloy_ownership::{
     Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem,
     SimulatedLoad, Simulation,
@@ -200,7 +201,7 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
         None => None,
     };
     let dropped = match &filter.key {
-        Some(name) => dropped::find(&*state.components, name),
+        Some(name) => long_work(|| dropped::find(&*state.components, name)),
         None => Vec::new(),
     };
     let keys = state.ownership.list(&filter);

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::routes::State;
+use alloy_component::internal::long_work;
 use alloy_ownership::{Fact, KeyFacts};
 
 /// The state of a target. The order is that of the page.
@@ -101,7 +102,7 @@ impl Counts {
 /// Returns the targets that match the search, those that are down first.
 pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
     let words = words_of(search);
-    let all = state.ownership.targets().into_iter();
+    let all = long_work(|| state.ownership.targets()).into_iter();
     let (owned, labels): (Vec<_>, Vec<_>) = all
         .filter(|(owned, labels)| {
             matches(

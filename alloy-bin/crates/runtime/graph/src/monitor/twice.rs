@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use alloy_component::MetricsReceiver;
+use alloy_component::internal::long_work;
 use alloy_config::{FromValue, Value};
 use alloy_ownership::Ownership;
 use alloy_ownership::internal::KeyCount;
@@ -18,6 +20,8 @@ use crate::normal::Finding;
 const COMPARED_TARGETS: usize = 4;
 /// The most components with the same target or file that are compared with each other.
 const RIVALS_MAX: usize = 8;
+/// The pause after a search. A key takes about a microsecond, so constant changes cost a thousandth of a core.
+const PAUSE_PER_KEY: Duration = Duration::from_millis(1);
 
 const TWICE: Fault = Fault::notice(
     "Collected twice",
@@ -28,8 +32,10 @@ const TWICE: Fault = Fault::notice(
 /// The search for targets and files that two components of this member have.
 #[derive(Default)]
 pub(super) struct Twice {
-    /// The keys at the last search that found nothing. A search reads all names, so it is repeated only after a change.
+    /// The keys at the last search. It reads all names, so one that found nothing is repeated only after a change.
     searched: BTreeMap<Arc<str>, KeyCount>,
+    found: Vec<Finding>,
+    next_search: Option<Instant>,
 }
 
 /// A target or a file of one component.
@@ -45,11 +51,16 @@ impl Twice {
         ownership: &Ownership,
     ) -> Vec<Finding> {
         let keys = ownership.key_counts();
-        if keys.len() < 2 || keys == self.searched {
+        if keys.len() < 2 || (keys == self.searched && self.found.is_empty()) {
             return Vec::new();
         }
+        if self.next_search.is_some_and(|next| super::now() < next) {
+            return self.found.clone();
+        }
+        let count: usize = keys.values().map(|keys| keys.count).sum();
+        self.next_search = Some(super::now() + PAUSE_PER_KEY.mul_f64(count as f64));
         let mut findings = Vec::new();
-        for ((one, other), (count, example)) in overlaps(pipelines, ownership) {
+        for ((one, other), (count, example)) in long_work(|| overlaps(pipelines, ownership)) {
             let (id, other_id) = (
                 pipelines.component(one).id(),
                 pipelines.component(other).id(),
@@ -64,9 +75,8 @@ impl Twice {
             }
             findings.push(finding);
         }
-        if findings.is_empty() {
-            self.searched = keys;
-        }
+        self.searched = keys;
+        self.found.clone_from(&findings);
         findings
     }
 }

@@ -43,7 +43,7 @@ pub(super) const STREAMS_MULTIPLY: Fault = Fault::notice(
 );
 
 /// A deviation of one component.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Finding {
     pub(crate) component: Arc<str>,
     pub(crate) fault: Fault,

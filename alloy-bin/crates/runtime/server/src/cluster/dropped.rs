@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::components::Components;
-use alloy_relabel::Labels;
+use alloy_component::internal::{Pairs, label};
 
 /// The most dropped targets in one answer.
 const DROPPED_MAX: usize = 100;
@@ -24,11 +24,10 @@ pub(super) fn find(components: &dyn Components, wanted: &str) -> Vec<Dropped> {
             continue;
         };
         for target in targets {
-            let labels = target.target().0;
-            let Some(name) = name_if_wanted(&labels, wanted) else {
+            let Some(name) = target.read(|labels| name_if_wanted(labels, wanted)) else {
                 continue;
             };
-            let explained = rules.explain(&labels);
+            let explained = rules.explain(&target.target().0);
             let reason = match explained.steps.last() {
                 _ if explained.result.is_some() => continue,
                 Some(step) if step.drops => format!("rule {} drops it: {}", step.number, step.rule),
@@ -36,7 +35,7 @@ pub(super) fn find(components: &dyn Components, wanted: &str) -> Vec<Dropped> {
             };
             dropped.push(Dropped {
                 component: component.clone(),
-                name: name.to_owned(),
+                name,
                 reason,
             });
             if dropped.len() == DROPPED_MAX {
@@ -47,13 +46,15 @@ pub(super) fn find(components: &dyn Components, wanted: &str) -> Vec<Dropped> {
     dropped
 }
 
-fn name_if_wanted<'a>(labels: &'a Labels, wanted: &str) -> Option<&'a str> {
+fn name_if_wanted(labels: &Pairs<'_>, wanted: &str) -> Option<String> {
     let wanted_address = match wanted.split_once("://") {
         Some((_, rest)) => rest.split('/').next(),
         None => Some(wanted),
     };
-    let label = |name: &str| labels.get(name).map(String::as_str);
+    let label = |name: &str| label(labels, name);
     let address = label("__address__").filter(|address| Some(*address) == wanted_address);
     let is_wanted = |path: &&str| *path == wanted || path.rsplit('/').next() == Some(wanted);
-    address.or(label("__path__").filter(is_wanted))
+    address
+        .or(label("__path__").filter(is_wanted))
+        .map(str::to_owned)
 }

@@ -6,6 +6,7 @@ use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
+use alloy_component::internal::{Pairs, long_work};
 use alloy_ownership::Owned;
 use alloy_relabel::{Explained, LabelSet, Labels, Rules, Step};
 
@@ -19,37 +20,37 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
         return Markup::default();
     };
     let words = words_of(search);
-    let mut rows: Vec<(Labels, Explained)> = targets
+    let (mut dropped, mut kept) = (Vec::new(), Vec::new());
+    long_work(|| {
+        for target in &targets {
+            target.read(|pairs| {
+                if !matches(&words, "", pairs.iter().copied()) {
+                    return;
+                }
+                let mut labels = LabelSet::new(pairs.iter().copied());
+                if rules.apply(&mut labels) && !labels.into_pairs().is_empty() {
+                    kept.push(target);
+                } else {
+                    dropped.push(target);
+                }
+            });
+        }
+    });
+    let count = dropped.len() + kept.len();
+    let rows = dropped
         .iter()
-        .map(|target| target.target().0)
-        .filter(|labels| {
-            matches(
-                &words,
-                "",
-                labels
-                    .iter()
-                    .map(|(name, value)| (name.as_str(), value.as_str())),
-            )
-        })
-        .map(|labels| {
-            let explained = rules.explain(&labels);
-            (labels, explained)
-        })
-        .collect();
-    rows.sort_by_key(|(_, explained)| explained.result.is_some());
-    let dropped = rows
-        .iter()
-        .filter(|(_, explained)| explained.result.is_none())
-        .count();
+        .chain(&kept)
+        .take(ROWS)
+        .map(|target| target.target().0);
     html! {
         h2 { "Relabeled targets" }
         form method="get" role="search" {
             label { "Search" input type="search" name="search" value=(search) placeholder="__meta_kubernetes_pod_name=web"; }
             button type="submit" { "Show" }
         }
-        p { (rows.len()) " targets, " (dropped) " dropped"
-            @if rows.len() > ROWS { "; the first " (ROWS) " are shown" } }
-        @for (labels, explained) in rows.iter().take(ROWS) { (row(labels, explained)) }
+        p { (count) " targets, " (dropped.len()) " dropped"
+            @if count > ROWS { "; the first " (ROWS) " are shown" } }
+        @for labels in rows { (row(&labels, &rules.explain(&labels))) }
     }
 }
 
@@ -68,10 +69,12 @@ pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
             continue;
         }
         if let Some((targets, rules)) = state.components.relabeled(&id) {
-            let mut inputs = targets.iter().map(|target| target.target().0);
-            let Some(input) = inputs.find(|input| gives(&rules, input, &labels)) else {
+            let is_input = |pairs: &Pairs<'_>| gives(&rules, pairs, &labels);
+            let Some(input) = long_work(|| targets.iter().find(|target| target.read(is_input)))
+            else {
                 continue;
             };
+            let input = input.target().0;
             stages.push((id, rules.explain(&input)));
             labels = input;
             earlier.clear();
@@ -90,12 +93,8 @@ pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
 }
 
 /// True if the rules turn `input` into `output`.
-fn gives(rules: &Rules, input: &Labels, output: &Labels) -> bool {
-    let mut labels = LabelSet::new(
-        input
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-    );
+fn gives(rules: &Rules, input: &Pairs<'_>, output: &Labels) -> bool {
+    let mut labels = LabelSet::new(input.iter().copied());
     if !rules.apply(&mut labels) {
         return false;
     }
