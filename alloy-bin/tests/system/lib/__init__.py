@@ -12,6 +12,7 @@
 | `podman.py` | the command of Podman |
 | `tools.py` | packages from registries |
 | `kubernetes.py` | an API server with etcd, and objects for it |
+| `mock_api.py` | a Kubernetes API in memory |
 """
 
 from .programs import (
