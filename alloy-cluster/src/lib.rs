@@ -75,6 +75,9 @@ pub mod membership {
 
 /// The sockets of a node, and the driver that serves them. A [`KeyRing`] encrypts packets and streams.
 pub mod network {
+    #[cfg(feature = "tokio")]
+    #[doc(hidden)]
+    pub use crate::net::pulse::Pulse;
     pub use crate::net::transport::Transport;
     pub use crate::wire::seal::KeyRing;
     #[cfg(feature = "tokio")]

@@ -425,12 +425,17 @@ impl Cluster {
 
     /// Returns the node's current lease, for [`Handover::may_act`](crate::Handover::may_act).
     pub fn lease(&self) -> Lease {
-        let lease = self
+        let mut lease = self
             .counters
             .lease
             .lock()
-            .expect("no code panics while holding it");
-        lease.clone().expect("it is set when the node is created")
+            .expect("no code panics while holding it")
+            .clone()
+            .expect("it is set when the node is created");
+        if let Some(pulse) = self.counters.pulse.get() {
+            lease.resumed = lease.resumed.max(pulse.stalled_until(Instant::now()));
+        }
+        lease
     }
 
     /// Returns true if [`ClusterConfig::join`] has led to an address of another node, or has a name that could not be

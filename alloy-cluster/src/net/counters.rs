@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::{Lease, Node, PeerProblem, Refused, SwimStats};
+use crate::{Lease, Node, PeerProblem, Pulse, Refused, SwimStats};
 
 /// The counters of a node since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub(crate) struct Counters {
     pub(crate) refused: Mutex<Refused>,
     /// The lease as of the driver's last step.
     pub(crate) lease: Mutex<Option<Lease>>,
+    /// The pulse of the caller's work, if the driver follows one.
+    pub(crate) pulse: OnceLock<Pulse>,
     pub(crate) frames_sent: AtomicU64,
     pub(crate) frames_received: AtomicU64,
     pub(crate) frames_dropped: AtomicU64,

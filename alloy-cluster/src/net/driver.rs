@@ -4,6 +4,7 @@
 mod checks;
 mod joining;
 mod leaving;
+mod pauses;
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -20,6 +21,7 @@ use tokio::time::{sleep, sleep_until};
 
 use self::checks::Checks;
 use self::leaving::Leaving;
+use self::pauses::Pauses;
 use crate::members::event::ClusterEvent;
 use crate::net::cluster::{ClusterConfig, Command};
 use crate::net::counters::Counters;
@@ -89,6 +91,7 @@ pub struct Driver {
     /// The callers that wait until this node has joined and becomes active.
     waiting: Vec<oneshot::Sender<()>>,
     leaving: Option<Leaving>,
+    pauses: Pauses,
     checks: Checks,
     /// False if the caller has its own transport, which may have no streams, and after the node has withdrawn.
     has_checks: bool,
@@ -175,6 +178,7 @@ impl Driver {
             is_looked_up: false,
             waiting: Vec::new(),
             leaving: None,
+            pauses: Pauses::default(),
             checks: Checks::new(Instant::now()),
             has_checks,
         }
@@ -206,6 +210,7 @@ impl Driver {
         self.started = rejoin_at;
         self.drain().await;
         while !self.may_leave() {
+            self.follow_pulse().await;
             let ready_at = (!self.waiting.is_empty()).then(|| self.started + self.patience());
             let leave_at = self.leaving.as_ref().map(|leaving| leaving.until);
             let check_at = self.has_checks.then_some(self.checks.at);
@@ -458,6 +463,7 @@ impl Driver {
             return;
         }
         let before = self.view.borrow().clone();
+        self.pauses.handle_view(Instant::now(), &before, &view);
         // TCP doubles its pauses while a node is cut off. An old connection would stay silent for as long again.
         let is_interrupted = view.interruptions > before.interruptions;
         self.outgoing.retain(|name, (queue, task)| {

@@ -10,6 +10,7 @@
 //! | `udp.rs` | a transport over UDP |
 //! | `link.rs` | TCP streams between peers |
 //! | `link_seal.rs` | encryption of links |
+//! | `pulse.rs`, `driver/pauses.rs` | a driver on its own thread follows the pauses of the caller's work |
 //! | `place.rs` | where members are found |
 //! | `dns.rs` | lookup of SRV records |
 //! | `findings.rs` | the faults that checks have found |
@@ -35,6 +36,8 @@ pub(crate) mod link;
 pub(crate) mod link_seal;
 #[cfg(feature = "tokio")]
 pub(crate) mod place;
+#[cfg(feature = "tokio")]
+pub(crate) mod pulse;
 pub(crate) mod transport;
 #[cfg(feature = "tokio")]
 pub(crate) mod udp;

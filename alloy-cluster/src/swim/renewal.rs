@@ -133,7 +133,7 @@ impl Swim {
         }
     }
 
-    fn interrupt(&mut self) {
+    pub(crate) fn interrupt(&mut self) {
         let View {
             epoch,
             interruptions,

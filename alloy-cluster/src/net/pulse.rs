@@ -1,0 +1,75 @@
+//! [`Pulse`]: how a driver on its own thread learns that the caller's work has paused.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// The signs of life of the task that runs a node's handovers. All clones refer to the same pulse.
+#[derive(Debug, Clone)]
+pub struct Pulse {
+    stall_min: Duration,
+    stuck_after: Duration,
+    beats: Arc<Mutex<Beats>>,
+}
+
+#[derive(Debug, Default)]
+struct Beats {
+    last: Option<Instant>,
+    /// The end of the last stall.
+    resumed: Option<Instant>,
+}
+
+impl Pulse {
+    /// Creates a pulse. A pause of `stall_min` is a [stall](crate::Lease::was_stalled), and after `stuck_after` the work
+    /// is stuck. The time before the first beat is no pause.
+    pub fn new(stall_min: Duration, stuck_after: Duration) -> Self {
+        Pulse {
+            stall_min,
+            stuck_after,
+            beats: Arc::default(),
+        }
+    }
+
+    /// Returns the interval at which the caller has to call [`Pulse::beat`].
+    pub fn interval(&self) -> Duration {
+        self.stall_min / 3
+    }
+
+    /// Notes that the work runs, and returns the time since the last beat.
+    pub fn beat(&self, now: Instant) -> Duration {
+        let mut beats = self.beats();
+        let pause = beats.pause(now);
+        if pause >= self.stall_min {
+            beats.resumed = Some(now);
+        }
+        beats.last = Some(now);
+        pause
+    }
+
+    /// Returns true if the work has paused for so long that other members have to take it over.
+    pub fn is_stuck(&self, now: Instant) -> bool {
+        self.beats().pause(now) >= self.stuck_after
+    }
+
+    pub(crate) fn last_beat(&self) -> Option<Instant> {
+        self.beats().last
+    }
+
+    /// Returns the last moment at which the work was stalled.
+    pub(crate) fn stalled_until(&self, now: Instant) -> Option<Instant> {
+        let beats = self.beats();
+        if beats.pause(now) >= self.stall_min {
+            return Some(now);
+        }
+        beats.resumed
+    }
+
+    fn beats(&self) -> MutexGuard<'_, Beats> {
+        self.beats.lock().expect("no code panics while holding it")
+    }
+}
+
+impl Beats {
+    fn pause(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.last.unwrap_or(now))
+    }
+}
