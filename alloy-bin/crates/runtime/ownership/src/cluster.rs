@@ -1,4 +1,5 @@
-//! The start of this node's cluster membership from the agent's flags.
+//! The start of this node's cluster membership from the agent's flags. The library's driver runs on a thread of its own,
+//! and shares only queues, counters and a pulse with the agent's work.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -8,13 +9,17 @@ use alloy_cluster::{
     Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Rendezvous,
     Solo, bind,
 };
+use alloy_system::internal::OwnThread;
+use alloy_system::{finished, inherit};
 use anyhow::Context;
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::flags::ClusterFlags;
 use super::keys::Keys;
 use super::last_view::LastView;
+use super::liveness;
 use super::service::{Ownership, Peers};
 
 /// A started node.
@@ -31,6 +36,7 @@ pub struct Joined {
 #[derive(Clone)]
 pub struct Links {
     cluster: Cluster,
+    thread: Handle,
 }
 
 impl Links {
@@ -39,7 +45,14 @@ impl Links {
 
     /// Accepts a stream that begins with [`Links::MAGIC`]; nothing has been read from it yet.
     pub async fn accept(&self, stream: TcpStream) {
-        self.cluster.accept(stream).await;
+        let moved = stream.into_std().and_then(|stream| {
+            let _entered = self.thread.enter();
+            TcpStream::from_std(stream)
+        });
+        // After an error the stream is closed, and the other member connects again.
+        if let Ok(stream) = moved {
+            self.cluster.accept(stream).await;
+        }
     }
 }
 
@@ -52,6 +65,7 @@ pub struct MemberTask {
 /// The network parts of a node in a cluster with more than one member.
 pub(super) struct Network {
     driver: Driver,
+    thread: OwnThread,
     cluster: Cluster,
     pub(super) keys: Keys,
     last_view: Option<LastView>,
@@ -74,12 +88,13 @@ pub async fn start(
     let address = flags.advertised(listen)?;
     let node = Node::new(name, address);
     let version = env!("CARGO_PKG_VERSION");
+    let pulse = liveness::pulse(flags);
     if !flags.enabled {
         let me = Member {
             version: version.into(),
             ..Member::new(node)
         };
-        let ownership = Ownership::new(Arc::new(Solo::new(me)), Arc::new(Rendezvous), None);
+        let ownership = Ownership::new(Arc::new(Solo::new(me)), Arc::new(Rendezvous), None, pulse);
         let member = MemberTask {
             ownership: ownership.clone(),
             network: None,
@@ -119,9 +134,12 @@ pub async fn start(
     } else {
         LinkListen::Shared
     };
-    let (cluster, driver) = bind_node(config, listen, links)
-        .await
-        .context("cannot start the cluster")?;
+    let thread = OwnThread::start("membership").context("cannot start the cluster's thread")?;
+    let binding = thread
+        .handle()
+        .spawn(inherit(bind_node(config, listen, links)));
+    let (cluster, mut driver) = finished(binding.await).context("cannot start the cluster")?;
+    driver.follow(pulse.clone());
     let peers = Peers {
         cluster: cluster.clone(),
         hint,
@@ -133,10 +151,20 @@ pub async fn start(
             flags.wait_timeout
         },
     };
-    let ownership = Ownership::new(Arc::new(cluster.clone()), Arc::new(Rendezvous), Some(peers));
+    let ownership = Ownership::new(
+        Arc::new(cluster.clone()),
+        Arc::new(Rendezvous),
+        Some(peers),
+        pulse,
+    );
+    let links = (links == LinkListen::Shared).then(|| Links {
+        cluster: cluster.clone(),
+        thread: thread.handle().clone(),
+    });
     let network = Network {
         driver,
-        cluster: cluster.clone(),
+        thread,
+        cluster,
         keys,
         last_view,
     };
@@ -144,7 +172,6 @@ pub async fn start(
         ownership: ownership.clone(),
         network: Some(network),
     };
-    let links = (links == LinkListen::Shared).then_some(Links { cluster });
     Ok(Joined {
         ownership,
         member,
@@ -184,15 +211,22 @@ impl MemberTask {
     /// Runs until `stop` is cancelled, or until the node has left the cluster.
     pub async fn run(self, stop: CancellationToken) {
         let MemberTask { ownership, network } = self;
+        let beats = liveness::beat(ownership.pulse());
         let Some(Network {
             driver,
+            thread,
             cluster,
             keys,
             last_view,
         }) = network
         else {
-            return ownership.run(None, stop).await;
+            tokio::select! {
+                () = ownership.run(None, stop) => {}
+                () = beats => {}
+            }
+            return;
         };
+        let mut driver = thread.handle().spawn(inherit(driver.run()));
         let incoming = cluster.incoming();
         let events = async {
             let Some(mut events) = cluster.events() else {
@@ -220,9 +254,13 @@ impl MemberTask {
             )
         };
         tokio::select! {
-            () = driver.run() => {}
+            ended = &mut driver => return finished(ended),
+            () = beats => {}
             () = ownership.run(incoming, stop) => {}
             _ = async { beside.await; std::future::pending().await } => {}
         }
+        // The ports are free when this function returns.
+        driver.abort();
+        let _cancelled = driver.await;
     }
 }

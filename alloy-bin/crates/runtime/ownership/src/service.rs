@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::{
     Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint,
-    Incoming, Member, MemberLoad, Membership, Phase, Sharder, View,
+    Incoming, Member, MemberLoad, Membership, Phase, Pulse, Sharder, View,
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -61,6 +61,7 @@ struct Inner {
     /// `None` in a cluster of one.
     peers: Option<Peers>,
     sharder: Arc<dyn Sharder>,
+    pulse: Pulse,
     shards: Mutex<Shards>,
     /// The last shard of each component, including removed components, because logs may still have
     /// records of theirs.
@@ -117,11 +118,13 @@ impl Ownership {
         membership: Arc<dyn Membership>,
         sharder: Arc<dyn Sharder>,
         peers: Option<Peers>,
+        pulse: Pulse,
     ) -> Self {
         let inner = Inner {
             membership,
             peers,
             sharder,
+            pulse,
             shards: Mutex::default(),
             last_shards: Mutex::default(),
             work: Arc::default(),
@@ -405,6 +408,10 @@ impl Ownership {
             Phase::Active => "participant",
             Phase::Leaving => "terminating",
         }
+    }
+
+    pub(super) fn pulse(&self) -> &Pulse {
+        &self.inner.pulse
     }
 
     pub(super) fn questions(&self) -> &Questions {

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 mod logs;
+mod pauses;
 mod relay;
 
 /// The limit for each wait; a longer wait means that the test hangs.

@@ -1,6 +1,7 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
 mod counts;
+mod own_thread;
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -13,6 +14,7 @@ pub fn fix_clock(at_ns: u64) {
 pub use crate::memory::state::{StatePool, StateShare};
 
 pub use counts::{Attempts, Counts, SCRAPES};
+pub use own_thread::OwnThread;
 
 /// A future whose code is compiled once, in the crate that makes it.
 ///

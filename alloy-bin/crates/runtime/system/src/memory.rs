@@ -113,7 +113,7 @@ impl Budget {
         }
     }
 
-    /// Runs work that computes, so that gossip, `/-/ready` and other requests go on meanwhile.
+    /// Runs work that computes, so that handovers and other requests go on meanwhile.
     ///
     /// IMPORTANT: `work` must not call this function again, or it waits for itself.
     async fn run<T>(&self, place: Place, work: impl Future<Output = T>) -> T {
