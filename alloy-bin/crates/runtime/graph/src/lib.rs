@@ -23,6 +23,7 @@
 //! | `stop.rs` | the order in which components stop |
 //! | `watch.rs` | detects changed files |
 //! | `status.rs` | metrics |
+//! | `health_board.rs` | the health of all nodes, which is read without the lock of the graph |
 //! | `shown.rs` | human-readable components: health, arguments, references |
 #![forbid(unsafe_code)]
 
@@ -32,6 +33,7 @@ mod discovery;
 mod expand;
 mod foreign;
 mod git;
+mod health_board;
 mod imports;
 #[doc(hidden)]
 pub mod internal;

@@ -27,6 +27,7 @@ use alloy_server::internal::Progress;
 use super::check::{Checkup, Original, Parsed, Settings};
 use super::discovery;
 use super::expand::Expansion;
+use super::health_board::HealthBoard;
 use super::imports::Contents;
 use super::live::{Given, Live, blocking};
 use super::load;
@@ -147,6 +148,7 @@ impl Checked {
             settings: Box::new(settings),
             changes: Arc::default(),
             state: Mutex::default(),
+            health: HealthBoard::default(),
             pollers: Mutex::default(),
             status: Status::default(),
         };
@@ -187,6 +189,7 @@ pub(super) struct Inner {
     settings: Box<dyn Fn(Settings) + Send + Sync>,
     changes: Arc<Changes>,
     state: Mutex<State>,
+    health: HealthBoard,
     /// The tasks that fetch imported modules periodically.
     pollers: Mutex<JoinSet<()>>,
     status: Status,
@@ -352,11 +355,8 @@ impl Graph {
         self.inner.live_components()
     }
 
-    /// Returns the nodes that are not components and cannot be evaluated, with the reasons.
-    pub(super) fn troubles(&self) -> Vec<(String, String)> {
-        let state = self.inner.state();
-        let trouble = |node: &Node| Some((node.id.to_string(), node.trouble.clone()?));
-        state.nodes.iter().filter_map(trouble).collect()
+    pub(super) fn health(&self) -> &HealthBoard {
+        &self.inner.health
     }
 }
 
@@ -534,6 +534,7 @@ impl Inner {
             .lock()
             .expect("no code panics while holding it") =
             next.contents.poll(&self.changes, &self.host.storage);
+        self.health.set(&next.nodes);
         std::mem::replace(&mut *self.state(), next).nodes
     }
 
@@ -583,6 +584,7 @@ impl Inner {
             if let Some(node) = state.nodes.iter_mut().find(|node| node.id == shape) {
                 node.trouble = Some(error);
             }
+            self.health.set(&state.nodes);
         }
     }
 
@@ -670,6 +672,7 @@ impl Inner {
                 live.refused(trouble);
             }
         }
+        self.health.set(&self.state().nodes);
         shape
     }
 

@@ -12,11 +12,7 @@ use super::running::{Graph, State};
 
 impl alloy_server::Components for Graph {
     fn unhealthy(&self) -> Vec<(String, String)> {
-        let live_components = self.live_components();
-        let components = live_components
-            .iter()
-            .filter_map(|live| Some((live.id().to_string(), live.context.health.trouble()?)));
-        components.chain(self.troubles()).collect()
+        self.health().unhealthy()
     }
 
     fn delayed(&self) -> Vec<(String, String)> {

@@ -224,3 +224,18 @@ async fn metrics_carry_the_name_of_their_component() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn health_is_known_while_the_graph_is_locked() {
+    let world = World::build(DIAMOND).await;
+    let graph = world.graph();
+    graph.live_components()[0].context.health.unhealthy("ill");
+    let (answer, answered) = std::sync::mpsc::channel();
+    let unhealthy = std::thread::scope(|scope| {
+        graph.look(|_| {
+            scope.spawn(|| answer.send(graph.unhealthy()));
+            answered.recv_timeout(PATIENCE)
+        })
+    });
+    assert_eq!(unhealthy, Ok(vec![("test.node.b".into(), "ill".into())]));
+}
