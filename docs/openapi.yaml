@@ -10,13 +10,13 @@ servers: [{ url: "http://127.0.0.1:12345" }]
 paths:
   /-/ready:
     get:
-      summary: Returns 200 when the configuration runs and the agent takes its share of the targets.
+      summary: Returns 200 when the configuration runs and the agent takes its share of the targets, unless its work is stuck.
       responses:
         "200": { $ref: "#/components/responses/Text" }
         "503": { $ref: "#/components/responses/Text" }
   /-/healthy:
     get:
-      summary: Returns 200 if all components are healthy, otherwise the unhealthy ones with the reasons.
+      summary: Returns 200 if all components are healthy and the work is not stuck, otherwise the reasons.
       responses:
         "200": { $ref: "#/components/responses/Text" }
         "500": { $ref: "#/components/responses/Text" }

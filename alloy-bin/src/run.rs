@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,9 @@ use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
 use crate::telemetry::{Collect, Page};
-use alloy_system::{Fault, report_panics, set_fault, spawn, supervise};
+use alloy_server::internal::leave_work_to;
+use alloy_system::internal::OwnThread;
+use alloy_system::{Fault, finished, inherit, report_panics, set_fault, spawn, supervise};
 
 /// The maximum time that a leaving agent waits for other members to claim its keys. After it, the
 /// agent stops anyway.
@@ -116,7 +119,10 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             flags.listen
         )
     };
-    let listener = open_port(&flags.listen).await.with_context(of)?;
+    let http_thread = OwnThread::start("http").context("cannot start the server's thread")?;
+    let listen = flags.listen.clone();
+    let opening = async move { open_port(&listen).await };
+    let listener = finished(http_thread.handle().spawn(inherit(opening)).await).with_context(of)?;
     let address = listener.address()?;
     if let Some(previous) = previous {
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
@@ -206,12 +212,13 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         CancellationToken::new(),
         CancellationToken::new(),
     );
-    let mut serving = Some(spawn(listener.serve(
-        more.ui_path_prefix.apply(server::router(state.clone())),
+    let routes = more.ui_path_prefix.apply(server::router(state.clone()));
+    let mut serving = Some(http_thread.handle().spawn(inherit(listener.serve(
+        leave_work_to(Handle::current(), routes),
         front,
         links.map(divert),
         stop_server.clone(),
-    )));
+    ))));
     let mut member = Some(spawn(member.run(stop_member.clone())));
     let mut running = Some(spawn({
         let (graph, stop) = (graph.clone(), stop_graph.clone());

@@ -20,6 +20,7 @@ mod fuzz_seeds;
 mod http_block;
 mod leaving;
 mod limits;
+mod liveness;
 mod log_sources;
 mod one_writer;
 mod operating;

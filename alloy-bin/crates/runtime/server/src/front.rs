@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
+use super::probes::log_aside;
 use super::settings::{AuthBlock, HttpBlock};
 use super::tls::Tls;
 use alloy_system::{Account, Fault, report};
@@ -111,7 +112,8 @@ pub(super) async fn authenticate(
     if Account::current().id().is_empty() {
         // Browsers begin without credentials.
         if has_credentials {
-            report(&WRONG_PASSWORD, format_args!("{method} {path}"));
+            let detail = format!("{method} {path}");
+            log_aside(move || report(&WRONG_PASSWORD, detail));
         }
     } else if !method.is_safe() {
         let fault = if has_credentials { "wrong" } else { "no" };

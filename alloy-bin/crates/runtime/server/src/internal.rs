@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::probes::leave_work_to;
+
 /// The state of one member that is no problem by itself: `alloy doctor` waits for it, or compares it between members.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

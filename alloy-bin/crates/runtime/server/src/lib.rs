@@ -10,7 +10,8 @@
 //! | `body.rs` | reads and decompresses the bodies of requests, within limits |
 //! | `intake.rs` | refusals and metrics of requests |
 //! | `cors.rs` | the answers to the CORS requests of browsers |
-//! | `routes.rs` | the routes, among them `/-/ready`, `/-/healthy`, `/-/reload`, `/metrics` |
+//! | `routes.rs` | the routes, among them `/-/reload` and `/metrics` |
+//! | `probes.rs` | `/-/ready` and `/-/healthy`, which wait for no work |
 //! | `passwords.rs` | hides the passwords of URLs in all answers |
 //! | `prefix.rs` | moves the pages below `--server.http.ui-path-prefix` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
@@ -44,6 +45,7 @@ mod listener;
 mod passwords;
 mod port;
 mod prefix;
+mod probes;
 mod problems;
 mod process;
 mod rates;

@@ -22,6 +22,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
+use super::probes::log_aside;
 use super::sockets::listen_tcp;
 use alloy_system::internal::BoxFuture;
 use alloy_system::{Account, Fault, inherit, report, spawn_blocking};
@@ -203,7 +204,7 @@ impl Listener {
                 Err(error) => {
                     // The usual reason is a lack of file descriptors. The pause keeps the loop
                     // from spinning.
-                    tracing::warn!(%error, "cannot accept a connection");
+                    log_aside(move || tracing::warn!(%error, "cannot accept a connection"));
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -279,14 +280,13 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 /// Reports a failed TLS handshake, unless the client has only tested that the port is open.
 pub fn report_handshake(error: &std::io::Error) {
     if error.kind() == std::io::ErrorKind::InvalidData {
-        report(
-            if Account::current().id().is_empty() {
-                &VISITOR_HANDSHAKE
-            } else {
-                &SENDER_HANDSHAKE
-            },
-            error,
-        );
+        let fault = if Account::current().id().is_empty() {
+            &VISITOR_HANDSHAKE
+        } else {
+            &SENDER_HANDSHAKE
+        };
+        let detail = error.to_string();
+        log_aside(move || report(fault, detail));
     }
 }
 

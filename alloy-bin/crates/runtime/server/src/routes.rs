@@ -1,7 +1,7 @@
 //! The routes of the server, and the state that they share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
 use axum::Router;
@@ -14,6 +14,7 @@ use serde::Deserialize;
 use super::cluster;
 use super::components::{self, Components};
 use super::events;
+use super::probes;
 use super::problems;
 use super::rates;
 use super::support::{Support, with_support};
@@ -98,8 +99,8 @@ pub trait Reload: Send + Sync {
 /// Creates the router with all routes.
 pub fn router(state: Arc<State>) -> Router {
     let router = Router::new()
-        .route("/-/ready", get(ready))
-        .route("/-/healthy", get(healthy))
+        .route(probes::READY, get(probes::ready))
+        .route(probes::HEALTHY, get(probes::healthy))
         .route("/-/reload", get(reload).post(reload))
         .route("/metrics", get(metrics))
         .route("/api/v0/component/{*path}", get(exported))
@@ -119,36 +120,6 @@ pub fn router(state: Arc<State>) -> Router {
         super::passwords::without_passwords,
     ));
     with_support(router.with_state(state.clone()), &state)
-}
-
-async fn ready(Extract(state): Extract<Arc<State>>) -> Response {
-    if let Some(reason) = state.ownership.withdrawn() {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("Alloy is not ready: {reason}.\n"),
-        )
-            .into_response()
-    } else if state.ready.load(Ordering::Relaxed) {
-        (StatusCode::OK, "Alloy is ready.\n").into_response()
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "Alloy is not ready.\n").into_response()
-    }
-}
-
-async fn healthy(Extract(state): Extract<Arc<State>>) -> Response {
-    let unhealthy = state.components.unhealthy();
-    if unhealthy.is_empty() {
-        return (StatusCode::OK, "All Alloy components are healthy.\n").into_response();
-    }
-    let reasons: Vec<String> = unhealthy
-        .iter()
-        .map(|(id, reason)| format!("{id}: {reason}"))
-        .collect();
-    (
-        StatusCode::INTERNAL_SERVER_ERROR,
-        format!("unhealthy components: {}\n", reasons.join("; ")),
-    )
-        .into_response()
 }
 
 /// The query of `/-/reload`.
