@@ -127,6 +127,7 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     if let Some(previous) = previous {
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
     }
+    let is_first_start = !storage::was_used(&flags.storage);
     let _locked = storage::open(&flags.storage)?;
     flags.limit_logs(&more)?;
     set_fault(
@@ -142,6 +143,9 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     } = ownership::start(&cluster, &hostname, shared_port).await?;
     if let Some(name) = more.installation.as_deref().filter(|name| !name.is_empty()) {
         member.set_installation(name);
+    }
+    if is_first_start {
+        ownership.set_initial_size(more.initial_size);
     }
     ownership.set_backlog_wait(more.backlog_wait);
     if !more.backlog_copies {

@@ -108,6 +108,14 @@ pub(crate) struct MoreFlags {
     /// rolling update can add this flag.
     #[arg(long = "cluster.installation", value_name = "NAME")]
     pub(crate) installation: Option<String>,
+    /// The members of a new cluster take no targets until so many are ready, or no further one has come for
+    /// --cluster.wait-timeout. A member does not wait if it has seen an active one, or if its storage was used before.
+    #[arg(
+        long = "cluster.initial-size",
+        value_name = "MEMBERS",
+        default_value_t = 1
+    )]
+    pub(crate) initial_size: usize,
     /// The network interfaces whose address other members use, separated by commas, or `all`. --cluster.advertise-address
     /// has priority.
     #[arg(
@@ -157,6 +165,7 @@ impl Default for MoreFlags {
             volume_bytes: None,
             is_storage_ephemeral: false,
             installation: None,
+            initial_size: 1,
             advertise_interfaces: Vec::new(),
             balance: true,
             zone_labels: Vec::new(),

@@ -133,6 +133,28 @@ fn two_agents_with_different_configurations_show_that_until_they_agree() {
     ));
 }
 
+#[test]
+fn only_the_first_start_waits_for_the_initial_size() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let addresses = free_addresses(1).expect("a free port");
+    let flags = Flags {
+        config: folder.path().join("config.alloy"),
+        folder: folder.path().to_owned(),
+        name: "one",
+        address: addresses[0],
+        join: &addresses,
+    };
+    std::fs::write(&flags.config, GOOD).expect("writable");
+    let mut start = Start::new(PROGRAM.into(), &flags);
+    start.arguments.push("--cluster.initial-size=3".into());
+    for state in ["viewer", "participant"] {
+        let agent = Process::start(start.clone()).expect("it starts");
+        until("it is ready", [&agent], || agent.is_ready());
+        let line = format!("cluster_node_peers{{state=\"{state}\"}}");
+        assert!(has_line(&agent, &line, " 1"), "{state}");
+    }
+}
+
 /// Two agents share targets that nobody answers for; the command asks one of them.
 #[test]
 fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {

@@ -3,7 +3,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use alloy_cluster::{
     Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Rendezvous,
@@ -145,11 +145,7 @@ pub async fn start(
         hint,
         started: Instant::now(),
         wanted: flags.wait_for_size,
-        patience: if flags.wait_timeout.is_zero() {
-            Duration::MAX
-        } else {
-            flags.wait_timeout
-        },
+        patience: Some(flags.wait_timeout).filter(|time| !time.is_zero()),
     };
     let ownership = Ownership::new(
         Arc::new(cluster.clone()),
@@ -250,6 +246,7 @@ impl MemberTask {
                 last_view,
                 keys.follow(&cluster),
                 ownership.admit(),
+                ownership.follow_founding(),
                 ownership.probe_storage()
             )
         };

@@ -163,8 +163,9 @@ impl Ownership {
             return (!clustered.is_empty()).then_some(Standing::NoCluster(clustered));
         };
         let members = self.membership().view().members().len();
-        if members < peers.wanted && self.is_joining() && !self.is_starting() {
-            return Some(Standing::TooFew(members, peers.wanted));
+        let (present, wanted) = self.founders().unwrap_or((members, peers.wanted));
+        if present < wanted && self.is_joining() && !self.is_starting() {
+            return Some(Standing::TooFew(present, wanted));
         }
         if members > 1 || !peers.cluster.expects_members() {
             return None;

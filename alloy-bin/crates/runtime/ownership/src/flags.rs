@@ -76,7 +76,7 @@ pub struct ClusterFlags {
         default_value_t = 0
     )]
     pub wait_for_size: usize,
-    /// The longest time to wait for them; 0: no limit.
+    /// The longest time to wait for them; 0: no limit, or 2m for --cluster.initial-size.
     #[arg(long = "cluster.wait-timeout", env = "ALLOY_CLUSTER_WAIT_TIMEOUT", value_name = "DURATION", default_value = "0s", value_parser = duration)]
     pub wait_timeout: Duration,
     /// The timing profile, the same on all members: how soon a crash is detected, and which stall is tolerated.

@@ -7,6 +7,7 @@
 //! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
 //! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
 //! | `readiness.rs` | a member waits for its discovery before it takes its share |
+//! | `founding.rs` | the members of a new cluster take their shares together |
 //! | `liveness.rs` | tells a busy agent from a stuck one |
 //! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
 //! | `facts.rs` | the last activity and error of each key, which any member can ask for |
@@ -37,6 +38,7 @@ mod cluster;
 mod diagnosis;
 mod facts;
 mod flags;
+mod founding;
 mod history;
 mod insight;
 mod intents;

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::backlogs::{BACKLOGS, Destinations};
 use super::diagnosis::{Diagnosis, PROBLEMS};
 use super::facts::{FACTS, Questions};
+use super::founding::{FOUNDING, Founding};
 use super::history::History;
 use super::intents::IntentStats;
 use super::internal::announcement::{Announcement, configuration_of};
@@ -69,6 +70,7 @@ struct Inner {
     work: Arc<Notify>,
     /// Notified when this node is ready for its share of the keys, but has to wait for other members.
     waits: Notify,
+    founding: Founding,
     is_leaving: AtomicBool,
     history: History,
     announcement: tokio::sync::Mutex<Announcement>,
@@ -101,8 +103,8 @@ pub(super) struct Peers {
     pub(super) started: Instant,
     /// The number of members that must exist before this node takes its share.
     pub(super) wanted: usize,
-    /// The longest time to wait for them.
-    pub(super) patience: Duration,
+    /// The longest time to wait for them, if a flag sets it.
+    pub(super) patience: Option<Duration>,
 }
 
 /// The suffix of a component's name that forms the channel for questions about periods.
@@ -129,6 +131,7 @@ impl Ownership {
             last_shards: Mutex::default(),
             work: Arc::default(),
             waits: Notify::new(),
+            founding: Founding::default(),
             is_leaving: AtomicBool::new(false),
             history: History::default(),
             announcement: tokio::sync::Mutex::default(),
@@ -198,10 +201,15 @@ impl Ownership {
         let cluster = self.network().map(|peers| &peers.cluster);
         let shards = Driven(self);
         let mut driver = HandoverDriver::new(self.membership(), cluster, &shards);
-        while let Some(message) = stop
-            .run_until_cancelled(driver.turn(receive(&mut incoming)))
-            .await
-        {
+        while !stop.is_cancelled() {
+            let message = tokio::select! {
+                message = driver.turn(receive(&mut incoming)) => message,
+                () = self.inner.founding.ended.notified() => {
+                    stop.run_until_cancelled(self.end_founding()).await;
+                    None
+                }
+                () = stop.cancelled() => return,
+            };
             if let Some(message) = message {
                 self.deliver(&message);
             }
@@ -251,11 +259,12 @@ impl Ownership {
     }
 
     /// Reports that this node's configuration and discovery are ready, so that it takes its share
-    /// of the keys. If it has to wait for other members, this returns at once, and the node's task
+    /// of the keys. If it has to wait for other members, this returns early, and the node's task
     /// does the waiting ([`admit`](Ownership::admit)): such an agent is as ready as it can be.
     pub async fn activate(&self) {
         match &self.inner.peers {
             Some(peers) if peers.wanted > 1 => self.inner.waits.notify_one(),
+            _ if self.founders().is_some() => self.begin_founding().await,
             _ => self.inner.membership.set_phase(Phase::Active).await,
         }
     }
@@ -280,7 +289,13 @@ impl Ownership {
             "waiting for members (--cluster.wait-for-size)"
         );
         // If too few members come, the cluster has reported this, and the node continues.
-        let _enough_or_logged = cluster.wait_for_size(*wanted, *patience).await;
+        let patience = patience.unwrap_or(Duration::MAX);
+        let _enough_or_logged = cluster.wait_for_size(*wanted, patience).await;
+        self.become_active().await;
+    }
+
+    /// Makes this node active, unless it leaves.
+    pub(super) async fn become_active(&self) {
         if !self.inner.is_leaving.load(Ordering::SeqCst) {
             self.inner.membership.set_phase(Phase::Active).await;
             if self.inner.is_leaving.load(Ordering::SeqCst) {
@@ -410,6 +425,10 @@ impl Ownership {
         }
     }
 
+    pub(super) fn founding(&self) -> &Founding {
+        &self.inner.founding
+    }
+
     pub(super) fn pulse(&self) -> &Pulse {
         &self.inner.pulse
     }
@@ -515,6 +534,8 @@ impl Ownership {
             self.deliver_facts(component, message);
         } else if message.channel == PROBLEMS {
             self.deliver_problems(message);
+        } else if message.channel == FOUNDING {
+            self.deliver_founding(&message.from);
         } else if message.channel == COSTS {
             self.deliver_costs(message);
         } else if message.channel.ends_with(BACKLOGS) {

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 
+mod founding;
 mod logs;
 mod pauses;
 mod relay;
