@@ -86,6 +86,7 @@ def facts(release: Release) -> dict[str, Any]:
         "ephemeral": "ALLOY_STORAGE_EPHEMERAL" in variables,
         "leaveTimeout": variables.get("ALLOY_CLUSTER_LEAVE_TIMEOUT"),
         "installation": variables.get("ALLOY_CLUSTER_INSTALLATION"),
+        "initialSize": from_config_map(release, "ALLOY_CLUSTER_INITIAL_SIZE"),
         "readiness": release.alloy.get("readinessProbe"),
         "startup": release.alloy.get("startupProbe"),
         "headlessPorts": [
@@ -116,6 +117,16 @@ def facts(release: Release) -> dict[str, Any]:
             for port in rule["ports"]
         ],
     }
+
+
+def from_config_map(release: Release, name: str) -> str | None:
+    """Returns the value that a variable gets from one of the release's ConfigMaps."""
+    maps = {thing["metadata"]["name"]: thing["data"] for thing in release.of_kind("ConfigMap")}
+    for variable in release.alloy["env"]:
+        if variable["name"] == name:
+            source = variable["valueFrom"]["configMapKeyRef"]
+            return maps.get(source["name"], {}).get(source["key"])
+    return None
 
 
 def place_of_data(release: Release) -> str:

@@ -259,3 +259,19 @@
     alloy: { clustering: { enabled: true } }
     networkPolicy: { enabled: true, ingress: [{ ports: [{ port: 12345, protocol: TCP }] }], egress: [{ ports: [{ port: 443, protocol: TCP }] }] }
   is: { openToAll: [12345/TCP], members: null }
+
+- name: a new cluster waits for its replicas, also if they start in order
+  values: { alloy: &founded { clustering: { enabled: true } }, controller: { type: statefulset, replicas: 3, parallelRollout: false } }
+  is: { initialSize: "3" }
+- name: a new cluster waits for the minimum of its autoscaler
+  values: { alloy: *founded, controller: { type: deployment, replicas: 4, autoscaling: { horizontal: { enabled: true, minReplicas: 2 } } } }
+  is: { initialSize: "2" }
+- name: the replicas do not count under another autoscaler
+  values: { alloy: *founded, controller: { type: deployment, replicas: 4, autoscaling: { horizontal: { externalHPA: true } } } }
+  is: { initialSize: null }
+- name: a single pod waits for nobody
+  values: { alloy: *founded, controller: { type: statefulset } }
+  is: { initialSize: null }
+- name: a DaemonSet waits for nobody
+  values: { alloy: *founded, controller: { replicas: 3 } }
+  is: { initialSize: null }

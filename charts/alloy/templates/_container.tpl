@@ -108,6 +108,14 @@
 - name: ALLOY_CLUSTER_INSTALLATION
   value: {{ . }}
 {{- end }}
+{{- with include "alloy.initialSizeMap" . }}
+- name: ALLOY_CLUSTER_INITIAL_SIZE
+  valueFrom:
+    configMapKeyRef:
+      name: {{ . }}
+      key: members
+      optional: true
+{{- end }}
 {{- with (include "alloy.budget" . | fromYaml).volumeSize }}
 - name: ALLOY_STORAGE_VOLUME_SIZE
   value: {{ . }}

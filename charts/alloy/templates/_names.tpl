@@ -23,6 +23,11 @@
 {{- include "alloy.fullname" . }}-cluster
 {{- end }}
 
+{{- /* The ConfigMap with the number of pods that a new cluster waits for. That of a DaemonSet is unknown. */}}
+{{- define "alloy.initialSizeMap" -}}
+{{- if and .Values.alloy.clustering.enabled (ne .Values.controller.type "daemonset") }}{{ include "alloy.fullname" . }}-initial-size{{ end -}}
+{{- end }}
+
 {{- /* The name that keeps other releases out of the cluster, whatever `clustering.name` is. A release that joins other addresses
        than its own Service has none, because it means to meet others. */}}
 {{- define "alloy.installation" -}}

@@ -18,6 +18,21 @@ data:
     	format = "logfmt"
     }
 ---
+# Source: alloy/templates/initial-size.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: r-alloy-initial-size
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
+data:
+  members: "3"
+---
 # Source: alloy/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -281,6 +296,12 @@ spec:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: ALLOY_CLUSTER_INSTALLATION
               value: monitoring/r-alloy
+            - name: ALLOY_CLUSTER_INITIAL_SIZE
+              valueFrom:
+                configMapKeyRef:
+                  key: members
+                  name: r-alloy-initial-size
+                  optional: true
             - name: ALLOY_STORAGE_VOLUME_SIZE
               value: 10GiB
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -374,6 +395,12 @@ spec:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: ALLOY_CLUSTER_INSTALLATION
               value: monitoring/r-alloy
+            - name: ALLOY_CLUSTER_INITIAL_SIZE
+              valueFrom:
+                configMapKeyRef:
+                  key: members
+                  name: r-alloy-initial-size
+                  optional: true
             - name: ALLOY_STORAGE_VOLUME_SIZE
               value: 10GiB
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT

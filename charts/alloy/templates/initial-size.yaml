@@ -1,0 +1,13 @@
+{{- include "alloy.normalize" . }}
+{{- /* The number is not in the pod's template, because scaling would then replace all pods. */}}
+{{- $size := .Values.controller.replicas }}
+{{- if include "alloy.isScaled" . }}
+  {{- $size = (include "alloy.autoscaling" . | fromYaml).minReplicas }}
+{{- end }}
+{{- if and (include "alloy.initialSizeMap" .) (gt (int $size) 1) }}
+apiVersion: v1
+kind: ConfigMap
+{{ include "alloy.metadata" (list . (include "alloy.initialSizeMap" .) nil nil) }}
+data:
+  members: {{ int $size | quote }}
+{{- end }}
