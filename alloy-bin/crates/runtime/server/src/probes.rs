@@ -23,6 +23,7 @@ pub(super) const HEALTHY: &str = "/-/healthy";
 const REPORTS_MAX: usize = 16;
 
 /// Returns a router that runs all requests but the probes on `workers`.
+#[doc(hidden)]
 pub fn leave_work_to(workers: Handle, routes: Router) -> Router {
     routes.layer(from_fn_with_state(workers, dispatch))
 }
