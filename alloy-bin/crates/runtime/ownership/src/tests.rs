@@ -579,6 +579,9 @@ async fn a_simulation_moves_what_then_moves() {
             .map(|owned| owned.owner)
             .collect()
     };
+    // A view reaches the shards after the list of peers.
+    let owner_count = || BTreeSet::from_iter(owners(&one).into_iter().flatten()).len();
+    until("both own keys", || owner_count() == 2).await;
     let before = owners(&one);
 
     let plan = Plan {
@@ -597,14 +600,7 @@ async fn a_simulation_moves_what_then_moves() {
         &stop,
     )
     .await;
-    until("the third takes part", || {
-        one.peers()
-            .iter()
-            .filter(|peer| peer.phase == "active")
-            .count()
-            == 3
-    })
-    .await;
+    until("the third owns keys", || owner_count() == 3).await;
     let after = owners(&one);
     let moved = before
         .iter()
@@ -656,7 +652,11 @@ async fn a_simulation_moves_what_then_moves() {
             .all(|flow| flow.from.as_deref() == Some("third") && flow.how == "taken over")
     );
     third.leave().await;
-    until("the third is gone", || one.peers().len() == 2).await;
+    let has_left = |change: &Change| change.what == Change::MEMBER_LEFT;
+    until("the third is gone", || {
+        owner_count() == 2 && one.changes().iter().any(has_left)
+    })
+    .await;
     assert_eq!(owners(&one), before);
     let changes: Vec<_> = one
         .changes()
