@@ -118,11 +118,11 @@ async fn nothing_is_written_after_a_stall_until_the_target_is_claimed_again() {
     let living = begin(&world, &shard, world.recorder.clone());
     until_async("a scrape runs", [], || !world.targets.scrapes(0).is_empty()).await;
     world.targets.behave(0, Behaviour::Text);
-    // The runtime has one thread, so this stalls all tasks.
-    std::thread::sleep(Duration::from_secs(2));
+    // The runtime has one thread, so this stalls all work. The member has just become active, so its lease ends after 4 s.
+    std::thread::sleep(Duration::from_secs(6));
     assert!(
         !shard.keeper().may_act(world.spec.key),
-        "the membership task has not run yet"
+        "the handover has not run yet"
     );
     assert!(matches!(shard.next().await, Turn::Stop { .. }));
     tokio::time::sleep(3 * INTERVAL).await;
