@@ -14,18 +14,19 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::access::{Access, ResolvedAccess};
+use super::list_reply::ListReply;
 use super::object::{Object, Selection};
 use super::store::Store;
+use super::watcher::random_part;
 use alloy_http::{HttpClient, read};
 
-/// The timeout for the head of a response, and for a whole page of a list.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for the head of a response, for the next bytes of a list, and for [`Api::get`].
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// The total time that one request waits because a busy server asks for it. If the server asks for
 /// more, the caller gets an error.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
-/// The maximum size of a page. It has at most 500 objects, and etcd accepts at most 1.5 MiB for
-/// each, but most have only a few KiB.
-const PAGE_BYTES_MAX: usize = 256 << 20;
+/// The maximum size of a response that is read as a whole.
+const WHOLE_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of bytes that are read of an error response.
 const STATUS_BYTES_MAX: usize = 64 << 10;
 /// The maximum length of a line; a longer one ends the stream. An object has at most 1.5 MiB, and
@@ -63,6 +64,11 @@ pub enum Problem {
     #[error("{0:#}")]
     NoAnswer(anyhow::Error),
 }
+
+/// The cause of a [`Problem::NoAnswer`] after a timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("the API server has not answered within {:?}", PATIENCE)]
+struct TooLate;
 
 /// The body of an error response.
 #[derive(Debug, Deserialize, Default)]
@@ -139,8 +145,8 @@ impl Api {
     /// Sends a request and returns the whole response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
         let whole = async {
-            let response = self.request(&self.client, path).await?;
-            read(response, PAGE_BYTES_MAX)
+            let response = self.request(&self.client, path, HeaderMap::new()).await?;
+            read(response, WHOLE_BYTES_MAX)
                 .await
                 .map_err(Problem::NoAnswer)
         };
@@ -148,6 +154,16 @@ impl Api {
             .await
             .unwrap_or_else(|_| Err(Problem::too_late()))?;
         serde_json::from_slice(&body).map_err(|error| Problem::NoAnswer(error.into()))
+    }
+
+    /// Sends a request for a list, which may come compressed. The reader must not pause for long.
+    pub(super) async fn list(&self, path: &str) -> Result<ListReply, Problem> {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        tokio::time::timeout(PATIENCE, self.request(&self.client, path, headers))
+            .await
+            .unwrap_or_else(|_| Err(Problem::too_late()))
+            .map(ListReply::new)
     }
 
     /// Sends a request whose response is read line by line. The reader must not pause for long.
@@ -161,7 +177,8 @@ impl Api {
     }
 
     async fn lines(&self, client: &HttpClient, path: &str) -> Result<Lines, Problem> {
-        let response = tokio::time::timeout(PATIENCE, self.request(client, path)).await;
+        let response =
+            tokio::time::timeout(PATIENCE, self.request(client, path, HeaderMap::new())).await;
         let response = response.unwrap_or_else(|_| Err(Problem::too_late()))?;
         Ok(Lines {
             body: response.into_body(),
@@ -176,6 +193,7 @@ impl Api {
         &self,
         client: &HttpClient,
         path: &str,
+        headers: HeaderMap,
     ) -> Result<Response<Incoming>, Problem> {
         let base = self.server.to_string();
         let uri: Uri = format!("{}{path}", base.trim_end_matches('/'))
@@ -185,6 +203,7 @@ impl Api {
         loop {
             let mut request = Request::new(Bytes::new());
             *request.uri_mut() = uri.clone();
+            *request.headers_mut() = headers.clone();
             request.headers_mut().insert(
                 header::ACCEPT,
                 HeaderValue::from_static("application/json, */*"),
@@ -201,6 +220,8 @@ impl Api {
             if let Some(pause) =
                 pause.filter(|pause| waited.saturating_add(*pause) <= RETRY_AFTER_MAX)
             {
+                // Agents that were turned away together must not return together.
+                let pause = (pause + random_part(pause)).min(RETRY_AFTER_MAX - waited);
                 tokio::time::sleep(pause).await;
                 waited += pause;
                 continue;
@@ -242,16 +263,23 @@ impl Problem {
             .is_some_and(|code| matches!(code, 400..500) && !matches!(code, 408 | 410 | 429))
     }
 
+    /// Returns true if the server has not answered in time.
+    pub(super) fn is_too_late(&self) -> bool {
+        matches!(self, Problem::NoAnswer(error) if error.is::<TooLate>())
+    }
+
     fn too_late() -> Self {
-        Problem::NoAnswer(anyhow::anyhow!(
-            "the API server has not answered within {PATIENCE:?}"
-        ))
+        Problem::NoAnswer(TooLate.into())
     }
 }
 
 /// Returns the time for which a busy server asks clients to wait. API servers send it in seconds.
 fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     if status != StatusCode::TOO_MANY_REQUESTS && !status.is_server_error() {
+        return None;
+    }
+    // The server also asks for patience with a version that it may never reach.
+    if status == StatusCode::GATEWAY_TIMEOUT {
         return None;
     }
     let seconds: u64 = headers

@@ -6,6 +6,8 @@
 //! | `kubeconfig.rs` | a kubeconfig file -> options of an HTTP client |
 //! | `api.rs` | requests; the connections and stores that components share |
 //! | `contents.rs` | the data in Secrets and ConfigMaps |
+//! | `list_request.rs` | the ways to ask for a list, and the pause before it |
+//! | `list_reply.rs`, `list_decoder.rs` | a reply of any size -> pages of objects |
 //! | `object.rs` | the metadata of objects, and their URLs |
 //! | `watcher.rs` | list and watch as one endless sequence of changes |
 //! | `store.rs` | the objects of one selection, kept up to date by a watcher |
@@ -21,6 +23,9 @@ mod access;
 mod api;
 mod contents;
 mod kubeconfig;
+mod list_decoder;
+mod list_reply;
+mod list_request;
 mod object;
 mod store;
 mod stored;

@@ -10,10 +10,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use alloy_testing::Scripted;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, PartialEq, Deserialize)]
-struct Thing {
+pub(crate) struct Thing {
     metadata: Meta,
     #[serde(default)]
     size: u32,
@@ -28,24 +28,26 @@ impl Object for Thing {
     }
 }
 
-fn thing(name: &str, version: u32, size: u32) -> String {
+pub(crate) fn thing(name: &str, version: u32, size: u32) -> String {
     format!(
         r#"{{"metadata": {{"name": "{name}", "namespace": "n", "resourceVersion": "{version}"}}, "size": {size}, "more": [1]}}"#
     )
 }
 
-fn list(version: u32, token: &str, things: &[String]) -> String {
+pub(crate) fn list(version: u32, token: &str, things: &[String]) -> String {
     let things = things.join(",");
     format!(
         r#"{{"metadata": {{"resourceVersion": "{version}", "continue": "{token}"}}, "items": [{things}]}}"#
     )
 }
 
-fn event(kind: &str, object: &str) -> String {
+pub(crate) fn event(kind: &str, object: &str) -> String {
     format!("{{\"type\": \"{kind}\", \"object\": {object}}}\n")
 }
 
-async fn api(lines: impl IntoIterator<Item = (&'static str, u16, String)>) -> (Arc<Api>, Scripted) {
+pub(crate) async fn api(
+    lines: impl IntoIterator<Item = (&'static str, u16, String)>,
+) -> (Arc<Api>, Scripted) {
     let server = Scripted::start(lines).await.unwrap();
     (Api::shared(&Access::at(&server.url())).unwrap(), server)
 }
@@ -100,7 +102,13 @@ async fn a_watch_goes_on_where_it_was_and_lists_anew_when_that_is_forgotten() {
     let second = event("DELETED", &thing("b", 10, 1)) + &event("ADDED", &thing("c", 11, 1));
     let lines = [
         (
-            "/api/v1/things?limit=500",
+            "/api/v1/things?limit=1",
+            200,
+            list(5, "x", &[thing("a", 1, 1)]),
+        ),
+        // This server has no cache, so it respects the limit.
+        (
+            "/api/v1/things?limit=500&resourceVersion=0",
             200,
             list(5, "x&y", &[thing("a", 1, 1)]),
         ),
@@ -118,13 +126,13 @@ async fn a_watch_goes_on_where_it_was_and_lists_anew_when_that_is_forgotten() {
         // The error comes first as a status code, and then as an event in the stream.
         ("&resourceVersion=11&", 410, gone.to_owned()),
         (
-            "?limit=500",
+            "?limit=500&resourceVersion=11&resourceVersionMatch=NotOlderThan",
             200,
             list(20, "", &[thing("c", 11, 1), thing("d", 15, 1)]),
         ),
         ("&resourceVersion=20&", 200, event("ERROR", gone)),
         (
-            "?limit=500",
+            "?resourceVersion=20&resourceVersionMatch=NotOlderThan",
             200,
             list(30, "", &[thing("d", 15, 1), thing("e", 28, 1)]),
         ),
@@ -226,7 +234,7 @@ async fn the_pauses_grow_while_each_watch_ends_with_an_error() {
     for code in [410, 429] {
         let error = event("ERROR", &format!(r#"{{"code": {code}, "message": "no"}}"#));
         let (list, watch) = (
-            ("limit=", 200, list(1, "", &[])),
+            ("things?", 200, list(1, "", &[])),
             ("watch=true", 200, error),
         );
         let script = match code {

@@ -11,10 +11,14 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::api::{Api, Lines, Problem, Status};
-use super::object::{Object, Selection, null_is_empty};
+use super::list_decoder::{ListMeta, Page};
+use super::list_reply::ListReply;
+use super::list_request::{ListRequest, Replies, spread};
+use super::object::{Object, Selection};
 
-/// The number of objects in a page, which limits the memory that is needed to read a list.
-const PAGE: usize = 500;
+/// The shortest span over which lists are spread after a watch has failed. The agents of a
+/// DaemonSet have few objects each, but there may be thousands of them.
+const SPREAD_AGAIN_MIN: Duration = Duration::from_secs(1);
 /// The duration of a watch, in seconds. The server ends the watch. The duration is random, so that
 /// not all clients return at the same time.
 const WATCH_S: std::ops::Range<u64> = 300..600;
@@ -55,16 +59,25 @@ pub struct Watcher<T> {
     selection: Selection,
     state: State,
     backoff: Backoff,
-    /// True if a list was completed. Later lists must be newer than that one.
-    has_listed: bool,
+    replies: Replies,
+    /// The number of objects, as far as it is known. It determines the pause before a list.
+    objects: u64,
+    /// The number of objects in the pages of the latest list.
+    listed: u64,
     /// True if the last request was refused.
     is_refused: bool,
     kind: PhantomData<fn() -> T>,
 }
 
 enum State {
-    /// The next step is to request a page of a list; the token is that of the previous page.
-    List(Option<String>),
+    /// The next step is to send this request.
+    List(ListRequest),
+    /// The next step is to read a page of the reply to this request.
+    Listing {
+        request: ListRequest,
+        reply: Box<ListReply>,
+        is_first: bool,
+    },
     /// The next step is to start a watch at this version.
     Watch(Box<str>),
     Watching {
@@ -72,22 +85,6 @@ enum State {
         version: Box<str>,
         since: Instant,
     },
-}
-
-#[derive(Deserialize)]
-#[serde(bound = "T: Deserialize<'de>")]
-struct List<T> {
-    #[serde(default)]
-    metadata: ListMeta,
-    #[serde(default = "Vec::new", deserialize_with = "null_is_empty")]
-    items: Vec<T>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase", default)]
-struct ListMeta {
-    resource_version: Box<str>,
-    r#continue: String,
 }
 
 #[derive(Deserialize)]
@@ -109,14 +106,20 @@ impl<T: Object> Watcher<T> {
     /// Creates a watcher that lists the objects and then watches them. If a version is given, the
     /// watch starts there, as long as the server knows that version.
     pub fn new(api: Arc<Api>, selection: Selection, version: Option<Box<str>>) -> Self {
-        let has_listed = version.is_some();
-        let state = version.map_or(State::List(None), State::Watch);
+        let state = version.map_or(State::List(ListRequest::first(&selection)), State::Watch);
+        let replies = if selection.is_narrow() {
+            Replies::One
+        } else {
+            Replies::Several
+        };
         Watcher {
             api,
             selection,
             state,
             backoff: Backoff::default(),
-            has_listed,
+            replies,
+            objects: 0,
+            listed: 0,
             is_refused: false,
             kind: PhantomData,
         }
@@ -140,9 +143,10 @@ impl<T: Object> Watcher<T> {
             match step {
                 Ok(Some(change)) => return change,
                 Ok(None) => {}
+                Err(problem) if self.has_expired(&problem) => self.expired(),
                 Err(problem) => {
-                    self.handle(&problem);
                     self.backoff.fail();
+                    self.handle(&problem);
                     return Change::Trouble(problem.to_string());
                 }
             }
@@ -156,23 +160,36 @@ impl<T: Object> Watcher<T> {
 
     /// Selects the state in which the watcher continues after a problem.
     fn handle(&mut self, problem: &Problem) {
-        let Some(code) = problem.code() else { return };
-        match &self.state {
-            State::List(token) => self.state = State::List(token.clone().filter(|_| code != 410)),
-            // 410: the server no longer knows the version. 504: the version is in the future, for
-            // example after a backup was restored. Other codes in this range mean that the request
-            // is invalid.
-            _ if matches!(code, 400..=428 | 504) => self.state = State::List(None),
-            State::Watching { version, .. } => self.state = State::Watch(version.clone()),
-            State::Watch(_) => {}
+        match (&self.state, problem.code()) {
+            (State::List(request), _) => self.state = State::List(request.after(problem)),
+            // The server cuts off a reply that takes too long, and would do so each time. With pages,
+            // each request has its own time.
+            (State::Listing { .. }, _) => self.list_later(ListRequest::Newest),
+            // 504: the version is in the future, for example after a backup was restored. The other
+            // codes mean that the request is invalid.
+            (_, Some(400..=428 | 504)) => self.list_again(),
+            // An event is not valid. Every watch from an earlier version would return it again, so
+            // only a new list can skip it.
+            (State::Watching { .. }, None) => self.list_again(),
+            (State::Watching { version, .. }, _) => self.state = State::Watch(version.clone()),
+            (State::Watch(_), _) => {}
         }
     }
 
     async fn step(&mut self) -> Result<Option<Change<T>>, Problem> {
         match &mut self.state {
-            State::List(token) => {
-                let token = token.clone();
-                self.list(token).await.map(Some)
+            State::List(request) => {
+                let path = self.selection.path::<T>() + &request.query(self.replies);
+                self.state = State::Listing {
+                    reply: Box::new(self.api.list(&path).await?),
+                    is_first: !matches!(request, ListRequest::Continue(_)),
+                    request: request.clone(),
+                };
+                Ok(None)
+            }
+            State::Listing { reply, .. } => {
+                let page = reply.next().await.map_err(Problem::NoAnswer)?;
+                Ok(self.handle_page(page))
             }
             State::Watch(version) => {
                 let seconds = WATCH_S.start + random() % (WATCH_S.end - WATCH_S.start);
@@ -180,20 +197,15 @@ impl<T: Object> Watcher<T> {
                 let path = format!(
                     "{path}watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
                 );
-                match self.api.watch(&path).await {
-                    Ok(lines) => {
-                        let version = std::mem::take(version);
-                        let reached = Change::Reached(version.clone());
-                        self.state = State::Watching {
-                            lines,
-                            version,
-                            since: Instant::now(),
-                        };
-                        Ok(Some(reached))
-                    }
-                    Err(problem) if problem.code() == Some(410) => self.expired(),
-                    Err(problem) => Err(problem),
-                }
+                let lines = self.api.watch(&path).await?;
+                let version = std::mem::take(version);
+                let reached = Change::Reached(version.clone());
+                self.state = State::Watching {
+                    lines,
+                    version,
+                    since: Instant::now(),
+                };
+                Ok(Some(reached))
             }
             State::Watching { lines, .. } => {
                 let line = tokio::time::timeout(SILENCE_MAX, lines.next())
@@ -202,12 +214,7 @@ impl<T: Object> Watcher<T> {
                 match line {
                     Ok(Some(line)) => match serde_json::from_slice(&line) {
                         Ok(event) => self.handle_event(event),
-                        Err(error) => {
-                            // Every watch from an earlier version would return this event again, so
-                            // only a new list can skip it.
-                            self.state = State::List(None);
-                            Err(Problem::NoAnswer(error.into()))
-                        }
+                        Err(error) => Err(Problem::NoAnswer(error.into())),
                     },
                     Ok(None) => self.ended(),
                     Err(_broken) => self.ended(),
@@ -227,53 +234,89 @@ impl<T: Object> Watcher<T> {
         Ok(None)
     }
 
-    fn expired(&mut self) -> Result<Option<Change<T>>, Problem> {
+    /// Returns true if the problem is that the server no longer knows the version of the watch.
+    fn has_expired(&self, problem: &Problem) -> bool {
+        problem.code() == Some(410) && self.version().is_some()
+    }
+
+    /// Returns the version that the watch has reached, or `None` during a list.
+    fn version(&self) -> Option<&str> {
+        match &self.state {
+            State::Watch(version) | State::Watching { version, .. } => Some(version),
+            State::List(_) | State::Listing { .. } => None,
+        }
+    }
+
+    fn expired(&mut self) {
         tracing::info!(
             kind = T::PLURAL,
             namespace = self.selection.namespace,
             "the API server has forgotten the last version, listing anew"
         );
-        self.state = State::List(None);
         self.backoff.fail_after_first();
-        Ok(None)
+        self.list_again();
     }
 
-    async fn list(&mut self, token: Option<String>) -> Result<Change<T>, Problem> {
-        let mut path = self.selection.path::<T>();
-        match &token {
-            // The server answers this request from its cache with an index, without asking etcd: a
-            // thousand nodes may send it at the same time.
-            None if self.selection.is_narrow() && !self.has_listed => {
-                path.push_str("resourceVersion=0")
-            }
-            None => path.push_str(&format!("limit={PAGE}")),
-            Some(token) => {
-                path.push_str(&format!(
-                    "limit={PAGE}&continue={}",
-                    alloy_http::escape(token)
-                ));
-            }
-        }
-        let list: List<T> = self.api.get(&path).await?;
-        let ListMeta {
-            resource_version,
-            r#continue,
-        } = list.metadata;
-        let complete = r#continue.is_empty().then_some(resource_version);
-        self.state = match &complete {
-            Some(version) => State::Watch(version.clone()),
-            None => State::List(Some(r#continue)),
+    /// Replaces the watch by a list that contains all changes that were returned.
+    fn list_again(&mut self) {
+        self.list_later(match self.version() {
+            None | Some("") => ListRequest::Newest,
+            Some(version) => ListRequest::NotOlderThan(version.into()),
+        });
+    }
+
+    /// Begins a new list after a random pause, because other agents have the same reason for one.
+    fn list_later(&mut self, request: ListRequest) {
+        self.state = State::List(request);
+        let span = spread(self.objects).max(SPREAD_AGAIN_MIN);
+        self.backoff.extend(random_part(span));
+    }
+
+    fn handle_page(&mut self, page: Page<T>) -> Option<Change<T>> {
+        let State::Listing {
+            request, is_first, ..
+        } = &mut self.state
+        else {
+            unreachable!("pages are only read during a list");
         };
-        self.has_listed |= complete.is_some();
-        let items = list.items.into_iter().map(versioned).collect();
-        Ok(Change::Page {
-            is_first: token.is_none(),
+        let is_first = std::mem::take(is_first);
+        if is_first {
+            self.listed = 0;
+        }
+        self.listed += page.items.len() as u64;
+        if let Some(meta) = &page.end {
+            self.replies = request.replies(meta).unwrap_or(self.replies);
+        }
+        let mut complete = None;
+        match page.end {
+            None => {}
+            Some(meta) if meta.r#continue.is_empty() => {
+                self.objects = self.listed;
+                complete = Some(meta.resource_version.clone());
+                self.state = State::Watch(meta.resource_version);
+            }
+            Some(meta) if *request == ListRequest::Count => {
+                self.objects = meta.remaining_item_count.unwrap_or(0);
+                self.backoff.extend(random_part(spread(self.objects)));
+                self.state = State::List(ListRequest::Cached);
+                return None;
+            }
+            Some(meta) => self.state = State::List(ListRequest::Continue(meta.r#continue)),
+        }
+        let items = page.items.into_iter().map(versioned).collect();
+        Some(Change::Page {
+            is_first,
             items,
             complete,
         })
     }
 
     fn handle_event(&mut self, event: Event<T>) -> Result<Option<Change<T>>, Problem> {
+        match event {
+            Event::Added(_) => self.objects += 1,
+            Event::Deleted(_) => self.objects = self.objects.saturating_sub(1),
+            _ => {}
+        }
         let change = match event {
             Event::Added(object) | Event::Modified(object) => {
                 let (object, version) = versioned(object);
@@ -284,7 +327,6 @@ impl<T: Object> Watcher<T> {
                 Change::Deleted(object, version)
             }
             Event::Bookmark(bookmark) => Change::Reached(bookmark.metadata.resource_version),
-            Event::Error(status) if status.code == 410 => return self.expired(),
             Event::Error(Status { code, message }) => {
                 return Err(Problem::Status { code, message });
             }
@@ -322,8 +364,7 @@ impl Backoff {
             .saturating_mul(1 << self.failures.min(10))
             .min(Self::PAUSES.end);
         self.failures += 1;
-        let by_chance = (random() % 1000) as f64 / 1000.0;
-        self.until = Some(Instant::now() + pause.mul_f64(0.5 + by_chance));
+        self.until = Some(Instant::now() + pause / 2 + random_part(pause));
     }
 
     /// Does the same, but the first failure needs no pause.
@@ -335,6 +376,12 @@ impl Backoff {
         }
     }
 
+    /// Makes the current pause longer, or starts one.
+    fn extend(&mut self, pause: Duration) {
+        let now = Instant::now();
+        self.until = Some(self.until.map_or(now, |until| until.max(now)) + pause);
+    }
+
     /// Resets the pauses after a success.
     pub fn reset(&mut self) {
         *self = Backoff::default();
@@ -342,10 +389,15 @@ impl Backoff {
 
     /// Waits until the next attempt is due. This function is cancel-safe.
     pub async fn wait(&self) {
-        if let Some(until) = self.until {
+        if let Some(until) = self.until.filter(|until| *until > Instant::now()) {
             tokio::time::sleep_until(until).await;
         }
     }
+}
+
+/// Returns a random duration below `span`.
+pub(super) fn random_part(span: Duration) -> Duration {
+    span.mul_f64((random() % 1000) as f64 / 1000.0)
 }
 
 /// Returns a number that is random enough to spread requests: the keys of the standard library's
@@ -353,3 +405,6 @@ impl Backoff {
 fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }
+
+#[cfg(test)]
+mod tests;

@@ -46,7 +46,7 @@ struct Scene {
 
 impl Scene {
     async fn new(text: &str) -> Self {
-        let server = Scripted::start([("/api/v1/pods?limit=500", 200, PODS.to_owned())])
+        let server = Scripted::start([("/api/v1/pods?limit=1", 200, PODS.to_owned())])
             .await
             .unwrap();
         let text = format!(
