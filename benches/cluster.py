@@ -15,7 +15,6 @@ import dataclasses
 import functools
 import gzip
 import json
-import math
 import os
 import pathlib
 import re
@@ -27,6 +26,8 @@ import tempfile
 import threading
 import time
 import urllib.request
+
+from slots import count_slots
 
 BUSIEST_MAX, TAKEOVER_S_MAX, CPU_RATIO_MAX = 1.10, 3.0, 1.3
 # The agents without a cluster.
@@ -105,26 +106,6 @@ class Site:
         for member, series in zip(self.scrapers, self.series, strict=True):
             loads[member] += series + OWN_SERIES
         return loads
-
-    def slots(self, begin: float, end: float, interval: float) -> tuple[int, int, int]:
-        """Returns the numbers of slots in this time, of those without a request, and of those with several."""
-        slots = missed = doubled = 0
-        for times in self.times:
-            # Most requests are on time, so their median on the grid is the target's offset.
-            first = times[0] if times else begin
-            offset = first + statistics.median(
-                [(at - first + interval / 2) % interval - interval / 2 for at in times] or [0]
-            )
-            counts = collections.Counter(math.floor((at - offset) / interval + 0.1) for at in times)
-            for slot in range(
-                math.ceil((begin - offset) / interval), math.ceil((end - offset) / interval)
-            ):
-                slots, missed, doubled = (
-                    slots + 1,
-                    missed + (counts[slot] == 0),
-                    doubled + (counts[slot] > 1),
-                )
-        return slots, missed, doubled
 
 
 class Connection(asyncio.Protocol):
@@ -370,7 +351,9 @@ class Run:
         )
         print("| --- | --- | --- | --- | --- | --- | --- |")
         for phase in self.phases:
-            slots, missed, doubled = self.site.slots(phase.begin, phase.end, self.interval)
+            slots, missed, doubled = count_slots(
+                self.site.times, phase.begin, phase.end, self.interval
+            )
             print(
                 f"| {phase.name} | {phase.busiest_by_hash:.2f} | {phase.busiest:.2f} | {phase.balanced_keys:.0f} | {slots} | {missed} | {doubled} |"
             )

@@ -7,7 +7,7 @@ import urllib.request
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from .programs import FOLDER, Program, fail, run, start, wait_until
+from .programs import FOLDER, PATIENCE_S, Program, fail, run, start, wait_until
 from .servers import make_certificate
 
 Json = dict[str, Any]
@@ -20,6 +20,12 @@ SHOP, SLICES = "/api/v1/namespaces/shop", "/apis/discovery.k8s.io/v1/namespaces/
 # How agents get to the API server, as arguments of components.
 BY_HAND = f'api_server = "https://{HOST}:6443"; bearer_token_file = "{FOLDER}/token"; tls_config {{ ca_file = "{CERTIFICATE}" }}'
 BY_FILE = f'kubeconfig_file = "{FOLDER}/kubeconfig"'
+ETCD = Program(
+    "etcd",
+    ["etcd", f"--data-dir={FOLDER}/etcd", "--unsafe-no-fsync", "--log-level=error"],
+    2379,
+    "/health",
+)
 SERVER = Program(
     "kube-apiserver",
     [
@@ -46,6 +52,12 @@ WITHOUT_NODES = (
 
 def start_api(host: str = HOST, flags: Sequence[str] = WITHOUT_NODES) -> None:
     """Starts etcd and the API server, and writes a kubeconfig that names this host."""
+    prepare_api(host, flags)
+    start_server()
+
+
+def prepare_api(host: str = HOST, flags: Sequence[str] = WITHOUT_NODES) -> None:
+    """Does the same, but leaves the start of the API server to `start_server`."""
     SERVER.command = [*SERVER.command, *flags]
     # Pods reach the API server at the first address of the Services' range.
     make_certificate(CERTIFICATE, f"IP:127.0.0.1,IP:{host},IP:10.0.0.1")
@@ -65,22 +77,15 @@ def start_api(host: str = HOST, flags: Sequence[str] = WITHOUT_NODES) -> None:
         "users": [{"name": "b", "user": {"tokenFile": "token"}}],
     }
     (FOLDER / "kubeconfig").write_text(json.dumps(kubeconfig))
-    start(
-        Program(
-            "etcd",
-            ["etcd", f"--data-dir={FOLDER}/etcd", "--unsafe-no-fsync", "--log-level=error"],
-            2379,
-            "/health",
-        )
-    )
-    start_server()
+    start(ETCD)
 
 
-def start_server() -> None:
+def start_server(patience_s: float = PATIENCE_S) -> None:
     SERVER.launch()
     wait_until(
         "the API server is ready",
         lambda: SERVER.is_alive() and request("GET", "/readyz", is_sure=False) == "ok",
+        patience_s,
     )
 
 

@@ -1,0 +1,219 @@
+"""A cluster scrapes the targets of ServiceMonitors while pods are replaced. Then a member is killed."""
+
+import itertools
+import math
+import statistics
+import time
+
+from lib import OPTIONS, cluster, fail, say
+from lib.kubernetes import BY_FILE, ETCD, SERVER
+from slots import count_slots
+
+from .figures import MIB, Goals, Window, cpu_s, memory_bytes, print_table
+from .objects import REPLICAS, SCRAPED_PORTS
+from .targets import SINK_COMPONENT, Scrapes, Targets
+from .world import World
+
+# The time beyond an interval within which a new or orphaned target must be scraped.
+GRACE_S = 10
+# The slots of this time before the kill belong to the takeover: their requests may be under way.
+UNDER_WAY_S = 1
+TAKEOVER_PATIENCE_S, PROGRESS_S = 60, 15
+# Kubernetes waits this long for the answer to a probe, by default.
+PROBE_S = 1
+CONFIG = """
+prometheus.operator.servicemonitors "all" {{
+    forward_to      = [prometheus.remote_write.sink.receiver]
+    kubernetes_role = "{role}"
+    client {{ {client} }}
+    scrape {{ default_scrape_interval = "{interval}s" }}
+    clustering {{ enabled = true }}
+}}
+"""
+
+
+def scale() -> None:
+    """A cluster scrapes the targets of ServiceMonitors, and loses a member."""
+    if OPTIONS.rate * (OPTIONS.duration + PROGRESS_S) > OPTIONS.pods - REPLICAS:
+        fail("new pods would be replaced again: raise --pods, or lower --rate or --duration")
+    if OPTIONS.duration <= OPTIONS.interval + GRACE_S:
+        fail(f"--duration must be longer than --interval + {GRACE_S}")
+    run = Run()
+    run.start()
+    with run.world.replacing():
+        begin = time.monotonic()
+        run.observe("while pods are replaced", OPTIONS.duration)
+        run.judge_members()
+    killed = run.kill()
+    run.observe("after the takeover", OPTIONS.interval + GRACE_S)
+    run.goals.at_most("reports of a survivor's death in the whole run", run.wrong_deaths(), 0)
+    end = time.monotonic()
+    for member in run.members:
+        member.kill()
+    scrapes = run.targets.scrapes()
+    run.judge_lasting_targets(scrapes, begin, killed, end)
+    run.judge_new_targets(scrapes, begin, killed)
+    run.goals.conclude()
+
+
+class Run:
+    """The API, the targets, and the living members."""
+
+    def __init__(self) -> None:
+        self.size: int = OPTIONS.pods * len(SCRAPED_PORTS)
+        self.world, self.goals = World(OPTIONS.role), Goals()
+        self.targets = Targets(OPTIONS.members, self.size)
+        config = CONFIG.format(role=OPTIONS.role, client=BY_FILE, interval=OPTIONS.interval)
+        names = [f"alloy-{number}" for number in range(OPTIONS.members)]
+        self.members = cluster(names, config + SINK_COMPONENT)
+
+    def start(self) -> None:
+        say(
+            f"{OPTIONS.pods} pods behind {len(self.world.services)} ServiceMonitors have {self.size} targets"
+        )
+        self.world.start()
+        server_s = cpu_s(SERVER)
+        for member in self.members:
+            member.flags += OPTIONS.flag
+            member.launch()
+        seconds = self.wait_for_owners(OPTIONS.patience)
+        if seconds == math.inf:
+            fail(f"the members have not shared all targets within {OPTIONS.patience} s")
+        say(f"all targets have an owner after {seconds:.1f} s")
+        used = ", ".join(f"{cpu_s(member):.1f}" for member in self.members)
+        say(f"that took {used} CPU seconds, and {cpu_s(SERVER) - server_s:.1f} of the API server")
+
+    def wait_for_owners(self, patience_s: float) -> float:
+        """Returns the time until each member has targets and each target a member, or infinity."""
+        begin = said = time.monotonic()
+        while time.monotonic() < begin + patience_s:
+            counts = self.totals("alloy_ownership_acting")
+            if all(counts) and sum(counts) == self.size:
+                return time.monotonic() - begin
+            if time.monotonic() > said + PROGRESS_S:
+                said = time.monotonic()
+                say(f"the members have {counts} targets")
+            time.sleep(0.25)
+        return math.inf
+
+    def totals(self, metric: str) -> list[float]:
+        """Returns a metric of each member. It is NaN, which meets no goal, if there is no answer."""
+        totals = []
+        for member in self.members:
+            member.is_alive()
+            try:
+                totals.append(member.total(metric))
+            except OSError:
+                totals.append(math.nan)
+        return totals
+
+    def observe(self, phase: str, seconds: int) -> None:
+        """Prints the progress for this long, and then what each program has taken."""
+        groups = {program.name: [program] for program in (*self.members, SERVER, ETCD)}
+        groups["targets and sink"] = self.targets.programs
+        whole = Window(itertools.chain(*groups.values()))
+        while (left := seconds - whole.seconds()) > 0:
+            self.print_progress(min(left, PROGRESS_S))
+        rows = []
+        for name, programs in groups.items():
+            now, peak = (
+                sum(memory_bytes(program, field) for program in programs) // MIB
+                for field in ("VmRSS", "VmHWM")
+            )
+            rows.append([name, f"{sum(map(whole.cores, programs)):.3f}", str(now), str(peak)])
+        print_table([phase, "cores", "memory, MiB", "peak since the start, MiB"], rows)
+
+    def print_progress(self, seconds: float) -> None:
+        window, before, failed = Window(self.members), self.targets.count(), 0
+        while window.seconds() < seconds:
+            time.sleep(1)
+            for member in self.members:
+                try:
+                    member.get("/-/ready", timeout_s=PROBE_S)
+                except OSError:
+                    failed += 1
+        rate = (self.targets.count() - before) / window.seconds()
+        cores = " ".join(f"{window.cores(member):.2f}" for member in self.members)
+        memory = " ".join(str(memory_bytes(member, "VmRSS") // MIB) for member in self.members)
+        say(
+            f"{rate:.0f} of {self.size / OPTIONS.interval:.0f} scrapes/s, cores {cores}, MiB {memory}, "
+            f"{len(self.world.born)} replaced, {failed} failed probes, {self.wrong_deaths()} wrong deaths"
+        )
+
+    def wrong_deaths(self) -> int:
+        """Returns how often the logs say that a living member is down."""
+        lines = (line for member in self.members for line in member.said().splitlines())
+        deaths = [line for line in lines if "a member is down" in line]
+        return sum(f"member={member.name}" in line for member in self.members for line in deaths)
+
+    def judge_members(self) -> None:
+        for what, metric in (
+            ("deaths declared before the kill", "alloy_cluster_declared_down_total"),
+            ("failed scrapes before the kill", "alloy_scrape_failures_total"),
+        ):
+            self.goals.at_most(what, sum(self.totals(metric)), 0)
+        sent = self.totals("prometheus_remote_storage_samples_total")
+        pending = self.totals("prometheus_remote_storage_samples_pending")
+        missed = self.totals("alloy_scrape_slots_missed_total")
+        say(
+            f"the members count {sum(sent):.0f} sent samples, {sum(pending):.0f} pending ones, and {sum(missed):.0f} missed slots"
+        )
+        self.goals.at_most("members that have sent nothing", sent.count(0), 0)
+
+    def kill(self) -> float:
+        """Kills a member, and waits for the takeover. Returns the time of the kill."""
+        killed, victim = time.monotonic(), self.members.pop()
+        victim.process().kill()
+        say(f"{victim.name} is killed")
+        seconds = self.wait_for_owners(TAKEOVER_PATIENCE_S)
+        self.goals.at_most("seconds until all targets have an owner again", seconds, GRACE_S)
+        return killed
+
+    def judge_lasting_targets(
+        self, scrapes: Scrapes, begin: float, killed: float, end: float
+    ) -> None:
+        pods = [pod for pod in self.world.pods() if pod not in self.world.born]
+        lasting = [scrapes[pod, port] for pod in pods for port in SCRAPED_PORTS.values()]
+        last = killed - UNDER_WAY_S
+        before = count_slots(lasting, begin, last, OPTIONS.interval)
+        after = count_slots(lasting, last, end - UNDER_WAY_S, OPTIONS.interval)
+        print_table(
+            [f"{len(lasting)} lasting targets", "slots", "empty", "doubled"],
+            [["before the kill", *map(str, before)], ["after it", *map(str, after)]],
+        )
+        self.goals.at_most("empty slots of lasting targets before the kill", before[1], 0)
+        pause = max(
+            later - earlier
+            for times in lasting
+            for earlier, later in itertools.pairwise([begin, *times, end])
+            if later > killed
+        )
+        say(f"since the kill, the longest time between two scrapes of a target was {pause:.1f} s")
+        current = itertools.product(self.world.pods(), SCRAPED_PORTS.values())
+        self.goals.at_most(
+            "seconds from the kill until every target is scraped",
+            max(wait_s(scrapes[target], killed) for target in current),
+            OPTIONS.interval + GRACE_S,
+        )
+
+    def judge_new_targets(self, scrapes: Scrapes, begin: float, killed: float) -> None:
+        """Judges the pods whose time was over before the kill."""
+        limit = OPTIONS.interval + GRACE_S
+        waits = [
+            wait_s(scrapes[pod, port], born)
+            for pod, born in self.world.born.items()
+            for port in SCRAPED_PORTS.values()
+            if born + limit <= killed
+        ]
+        late = sum(wait > limit for wait in waits)
+        say(
+            f"{len(waits)} new targets waited {statistics.median(waits):.1f} s in the median, and {late} were late"
+        )
+        self.goals.at_most("seconds until a new pod is scraped", max(waits), limit)
+        behind = max(0, killed - begin - len(self.world.born) / OPTIONS.rate)
+        self.goals.at_most("seconds by which the replacements fell behind", behind, GRACE_S)
+
+
+def wait_s(times: list[float], since: float) -> float:
+    """Returns the time until the next scrape, or infinity."""
+    return next((at - since for at in times if at > since), math.inf)
