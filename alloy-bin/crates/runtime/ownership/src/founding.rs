@@ -19,7 +19,7 @@ use super::service::{Ownership, Peers};
 pub(super) const FOUNDING: &str = "#founding";
 const TELL_INTERVAL: Duration = Duration::from_millis(250);
 /// The default of the wait for the next member. Its pod may need a new node and the image.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 /// The longest wait for the news that members are active. It is the time for joining, and less than that of a claim.
 const NEWS_PATIENCE: Duration = Duration::from_secs(3);
 

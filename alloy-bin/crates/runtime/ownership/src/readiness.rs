@@ -33,7 +33,12 @@ impl Ownership {
                 .members()
                 .iter()
                 .all(|member| member.phase != Phase::Active);
-            if waited >= patience || (is_alone && waited >= ALONE_PATIENCE) {
+            // In a new cluster, the first member with an answer would stand in for all that went on without one.
+            let alone_patience = match self.founders() {
+                Some(_) => super::founding::PATIENCE,
+                None => ALONE_PATIENCE,
+            };
+            if waited >= patience || (is_alone && waited >= alone_patience) {
                 let components = self.awaited_discovery().join(", ");
                 tracing::warn!(
                     components,
