@@ -66,6 +66,7 @@ class Run:
         config = CONFIG.format(role=OPTIONS.role, client=BY_FILE, interval=OPTIONS.interval)
         names = [f"alloy-{number}" for number in range(OPTIONS.members)]
         self.members = cluster(names, config + SINK_COMPONENT)
+        self.most_targets = 0.0
 
     def start(self) -> None:
         say(
@@ -74,12 +75,13 @@ class Run:
         self.world.start()
         server_s = cpu_s(SERVER)
         for member in self.members:
-            member.flags += OPTIONS.flag
+            member.flags += [f"--cluster.initial-size={OPTIONS.members}", *OPTIONS.flag]
             member.launch()
         seconds = self.wait_for_owners(OPTIONS.patience)
         if seconds == math.inf:
             fail(f"the members have not shared all targets within {OPTIONS.patience} s")
         say(f"all targets have an owner after {seconds:.1f} s")
+        say(f"no member has had more than {self.most_targets:.0f} targets")
         used = ", ".join(f"{cpu_s(member):.1f}" for member in self.members)
         say(f"that took {used} CPU seconds, and {cpu_s(SERVER) - server_s:.1f} of the API server")
 
@@ -87,7 +89,8 @@ class Run:
         """Returns the time until each member has targets and each target a member, or infinity."""
         begin = said = time.monotonic()
         while time.monotonic() < begin + patience_s:
-            counts = self.totals("alloy_ownership_acting")
+            counts = self.totals("prometheus_scrape_targets_gauge")
+            self.most_targets = max(self.most_targets, *counts)
             if all(counts) and sum(counts) == self.size:
                 return time.monotonic() - begin
             if time.monotonic() > said + PROGRESS_S:
