@@ -3,14 +3,13 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::rounds::next_round;
+use crate::rounds::{PAUSE_MAX, next_round, pause};
 use alloy_component::internal::{TargetList, long_work};
 use alloy_component::{Component, Context, ExportType, Exports, Health, export};
 use alloy_config::Value;
@@ -18,12 +17,6 @@ use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::internal::TargetGroups;
 use alloy_kube_client::{Api, Sources, Tally, Wanted};
 
-/// The pause between two exports of 5,000 targets or more, as in Prometheus. It limits how often the rest of the agent has
-/// to handle new targets while pods constantly come and go.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Fewer targets are less work, so their pause is shorter: the log of a short job must be opened before its pod is deleted.
-const PAUSE_PER_TARGET: Duration = Duration::from_millis(1);
-const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Changes are collected for a tenth of the pause, and then processed together.
 const COLLECT_DIVISOR: u32 = 10;
 
@@ -183,10 +176,4 @@ impl Kubernetes {
         // The data is consistent after every step, so a poisoned lock can be used.
         self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the time between two exports of so many targets while they keep changing.
-fn pause(targets: usize) -> Duration {
-    let targets = u32::try_from(targets).unwrap_or(u32::MAX);
-    (PAUSE_PER_TARGET * targets).clamp(PAUSE_MIN, PAUSE_MAX)
 }

@@ -84,6 +84,11 @@ impl JobTargets {
         }
     }
 
+    /// Returns the number of targets before the rules.
+    pub fn discovered(&self) -> usize {
+        self.outcomes.entries().len()
+    }
+
     /// Returns the longest interval of a target.
     pub fn interval_max(&self) -> Duration {
         self.interval_max

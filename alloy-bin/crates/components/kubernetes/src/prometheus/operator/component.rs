@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::arguments::Arguments;
 use super::monitor::Monitors;
 use super::state::State;
-use crate::rounds::next_round;
+use crate::rounds::{PAUSE_MAX, next_round, pause};
 use alloy_component::internal::long_work;
 use alloy_component::{Component, Context, Current, ExportType, Health, SharedTarget};
 use alloy_formats::telemetry::{Page, write_metrics};
@@ -21,8 +21,6 @@ use alloy_scraping::scraper::Scraper;
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);
-/// The time between two updates of targets that keep changing, as in Prometheus' discovery.
-const PLAN_EVERY: Duration = Duration::from_secs(5);
 /// The time in which all members notice a change: the usual interval of the discovery in a `ScrapeConfig`.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of problems in the health message. The log contains all of them.
@@ -108,7 +106,7 @@ impl<M: Monitors> Operator<M> {
                     tokio::select! {
                         () = stop.cancelled() => return,
                         () = self.updated.notified() => {}
-                        () = tokio::time::sleep(PLAN_EVERY) => {}
+                        () = tokio::time::sleep(PAUSE_MAX) => {}
                     }
                 }
             }
@@ -122,7 +120,7 @@ impl<M: Monitors> Operator<M> {
             changes.mark_unchanged();
             let has_changed = self.look(state).await;
             let soonest = if has_changed {
-                next_round(PLAN_EVERY)
+                next_round(pause(state.discovered()))
             } else {
                 Instant::now()
             };

@@ -111,6 +111,13 @@ impl Matching {
         changes
     }
 
+    pub(super) fn discovered(&self) -> usize {
+        self.jobs
+            .iter()
+            .map(|matched| matched.targets.discovered())
+            .sum()
+    }
+
     /// Returns the longest interval of a target.
     pub(super) fn interval_max(&self) -> Duration {
         let intervals = self

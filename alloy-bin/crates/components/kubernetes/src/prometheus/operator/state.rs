@@ -230,6 +230,11 @@ impl<M: Monitors> State<M> {
         made.chain(self.matching.problems()).collect()
     }
 
+    /// Returns the number of targets before the rules.
+    pub(super) fn discovered(&self) -> usize {
+        self.matching.discovered()
+    }
+
     pub(super) fn monitors(&self) -> usize {
         self.made.len()
     }
