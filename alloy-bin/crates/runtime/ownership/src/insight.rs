@@ -289,7 +289,7 @@ impl Ownership {
         }
         let [first, rest @ ..] = ranking else {
             return vec![
-                "nobody is active: a member takes its share when its configuration is loaded"
+                "nobody is active: a member takes its share when its discovery has answered and enough members are there"
                     .to_owned(),
             ];
         };

@@ -100,7 +100,7 @@ fn of_standing(standing: Standing) -> Option<Problem> {
             format!(
                 "shared targets and files are not collected: {members} of {wanted} members are there"
             ),
-            "Start more members, or lower --cluster.wait-for-size or --cluster.initial-size.",
+            "Start more members, or lower --cluster.wait-for-size or --cluster.initial-size. The wait for the latter ends by itself, by default after 2 minutes.",
         ),
         Standing::CannotJoin(tried) => Problem::new(
             Error,
