@@ -90,7 +90,7 @@ impl<M: Monitors> Operator<M> {
         let mut state: Option<State<M>> = None;
         loop {
             let arguments = self.arguments.get();
-            match State::new(arguments, state.take()) {
+            match State::new(arguments, &mut state) {
                 Ok(new) => {
                     let state = state.insert(new);
                     tokio::select! {

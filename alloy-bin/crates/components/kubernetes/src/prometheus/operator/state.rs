@@ -52,7 +52,12 @@ struct Jobs<M> {
 
 impl<M: Monitors> State<M> {
     /// Creates a new state. The targets of the previous state stay until new ones are found.
-    pub(super) fn new(arguments: Arc<Arguments<M>>, before: Option<Self>) -> anyhow::Result<Self> {
+    ///
+    /// IMPORTANT: After an error `before` stays, because nothing else could remove its targets from the scraper.
+    pub(super) fn new(
+        arguments: Arc<Arguments<M>>,
+        before: &mut Option<Self>,
+    ) -> anyhow::Result<Self> {
         let api = Api::shared(&arguments.access)?;
         // An empty name means all namespaces, as in Alloy.
         let is_all = arguments.namespaces.iter().all(String::is_empty);
@@ -89,7 +94,7 @@ impl<M: Monitors> State<M> {
             places: Places::default(),
             matching: Matching::default(),
         };
-        let Some(before) = before else {
+        let Some(before) = before.take() else {
             return Ok(state);
         };
         let State {
