@@ -1,5 +1,5 @@
-//! What a driver on its own thread does while the caller's work pauses. A busy node stays a member and keeps its keys.
-//! It claims them again if a claim may have timed out meanwhile. A stuck node is silent, like a stalled process.
+//! Decides how a driver on its own thread reacts while the caller's work pauses. A busy node stays a member and keeps its
+//! keys, but claims them again if a claim may have timed out meanwhile. A stuck node is silent, like a stalled process.
 
 use std::time::{Duration, Instant};
 

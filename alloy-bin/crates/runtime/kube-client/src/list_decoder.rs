@@ -46,7 +46,7 @@ pub(super) struct ListMeta {
     pub(super) remaining_item_count: Option<u64>,
 }
 
-/// What comes next in the text.
+/// The part of the list that comes next in the text.
 #[derive(Clone, Copy, PartialEq, Default)]
 enum Expected {
     #[default]
