@@ -65,10 +65,13 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-const UNSAFE_IN: [&str; 3] = [
+/// The beginnings of the paths that may have unsafe code. The agent links none of `tests/shim`.
+const UNSAFE_IN: [&str; 5] = [
     "alloy-wal/src/storage/mmap.rs",
     "alloy-bin/src/allocator.rs",
     "alloy-bin/crates/components/prometheus-exporter/src/exporter_unix/system_calls.rs",
+    "alloy-bin/tests/shim/src/exports/",
+    "alloy-bin/tests/shim/src/kernel.rs",
 ];
 
 #[test]
@@ -282,7 +285,7 @@ fn forbidden_words(file: &File) -> Vec<String> {
                 .map(|line| file.finding(line, &format!("{call} is not finished code"))),
         );
     }
-    if !UNSAFE_IN.contains(&file.path.as_str()) {
+    if !UNSAFE_IN.iter().any(|path| file.path.starts_with(path)) {
         let lines = lines_with(&file.code, "unsafe");
         findings.extend(lines.map(|line| {
             file.finding(

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::ClockId;
 
 use super::slots::{Begin, Slots};
 
@@ -22,10 +22,11 @@ pub(super) struct Clocks {
 
 impl Clocks {
     pub(super) fn read() -> Self {
-        let uptime = clock_gettime(ClockId::Boottime);
+        // NOTE: rustix would bypass libc, where the simulation replaces the clock.
+        let uptime = ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock");
         Clocks {
             wall_ms: now_ms(),
-            uptime_ms: uptime.tv_sec * 1000 + uptime.tv_nsec / 1_000_000,
+            uptime_ms: Duration::from(uptime).as_millis() as i64,
         }
     }
 }

@@ -3,22 +3,21 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
-use std::os::fd::OwnedFd;
 
 use alloy_go_compat::address::wildcard_addresses;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use socket2::{Domain, Socket, Type};
 
 /// The most connections that wait in the kernel until they are accepted.
 const BACKLOG: i32 = 1024;
 
 /// Opens a TCP port that does not block. The call itself blocks while a host name is looked up.
 pub fn bind_tcp(address: &str) -> io::Result<TcpListener> {
-    bind(address, SocketType::STREAM).map(TcpListener::from)
+    bind(address, Type::STREAM).map(TcpListener::from)
 }
 
 /// Opens a UDP port that does not block. The call itself blocks while a host name is looked up.
 pub fn bind_udp(address: &str) -> io::Result<UdpSocket> {
-    bind(address, SocketType::DGRAM).map(UdpSocket::from)
+    bind(address, Type::DGRAM).map(UdpSocket::from)
 }
 
 /// Opens a TCP port for the runtime of the current task.
@@ -39,13 +38,9 @@ pub async fn listen_udp(address: &str) -> io::Result<tokio::net::UdpSocket> {
 /// addresses of the machine.
 pub fn widest_address(address: &str) -> Option<SocketAddr> {
     let [both, only_ipv4] = wildcard_addresses(address)?;
-    let probe = rustix::net::socket_with(
-        AddressFamily::INET6,
-        SocketType::DGRAM,
-        SocketFlags::CLOEXEC,
-        None,
-    );
-    Some(if probe.and_then(sockopt::ipv6_v6only) == Ok(false) {
+    let probe = Socket::new(Domain::IPV6, Type::DGRAM, None);
+    let is_only_ipv6 = probe.and_then(|socket| socket.only_v6());
+    Some(if is_only_ipv6.ok() == Some(false) {
         both
     } else {
         only_ipv4
@@ -53,7 +48,7 @@ pub fn widest_address(address: &str) -> Option<SocketAddr> {
 }
 
 /// Binds the first of the addresses behind the text that can be bound. Returns the last error if there is none.
-fn bind(address: &str, kind: SocketType) -> io::Result<OwnedFd> {
+fn bind(address: &str, kind: Type) -> io::Result<Socket> {
     let candidates: Vec<SocketAddr> = match wildcard_addresses(address) {
         Some(both) => both.into(),
         None => address.to_socket_addrs()?.collect(),
@@ -68,28 +63,19 @@ fn bind(address: &str, kind: SocketType) -> io::Result<OwnedFd> {
     Err(last_error)
 }
 
-fn bind_one(address: SocketAddr, kind: SocketType) -> io::Result<OwnedFd> {
-    let family = if address.is_ipv6() {
-        AddressFamily::INET6
-    } else {
-        AddressFamily::INET
-    };
-    let socket = rustix::net::socket_with(
-        family,
-        kind,
-        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
-        None,
-    )?;
+fn bind_one(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
+    socket.set_nonblocking(true)?;
     if address.is_ipv6() {
-        sockopt::set_ipv6_v6only(&socket, false)?;
+        socket.set_only_v6(false)?;
     }
-    if kind == SocketType::STREAM {
+    if kind == Type::STREAM {
         // Otherwise the closed connections of the last run keep the port for a minute.
-        sockopt::set_socket_reuseaddr(&socket, true)?;
+        socket.set_reuse_address(true)?;
     }
-    rustix::net::bind(&socket, &address)?;
-    if kind == SocketType::STREAM {
-        rustix::net::listen(&socket, BACKLOG)?;
+    socket.bind(&address.into())?;
+    if kind == Type::STREAM {
+        socket.listen(BACKLOG)?;
     }
     Ok(socket)
 }
