@@ -57,16 +57,14 @@ impl Slots {
         }
     }
 
-    /// The next slot that no owner has taken. It is at most two intervals ahead, even if `done_ms`
-    /// is further in the future: a clock that was set back a little takes no slot twice, and a
-    /// clock that was very wrong does not stop the target.
+    /// The next slot that no owner has taken. If `done_ms` is further in the future than the next slot, it is from a clock
+    /// that is ahead. Then no slot is left out, and [`Slots::stamp`] keeps the timestamps in order.
     pub fn next(self, done_ms: Option<i64>, now_ms: i64) -> i64 {
         let next_ms = self.after(now_ms);
-        done_ms.map_or(next_ms, |done_ms| {
-            next_ms
-                .max(self.after(done_ms))
-                .min(next_ms + self.interval_ms)
-        })
+        if done_ms == Some(next_ms) {
+            return next_ms + self.interval_ms;
+        }
+        next_ms
     }
 
     /// The time at which the scrape of a slot begins. An agent's scrapes begin in groups, because each wake-up costs CPU
@@ -241,8 +239,8 @@ mod tests {
         );
         assert_eq!(
             begin(Some(slot + 90_000), slot + 300),
-            (2, 0),
-            "a clock that is far off does not stop the target"
+            (1, 0),
+            "a clock that is far off costs no slot"
         );
     }
 
