@@ -4,7 +4,7 @@
 //! Every 10 s a node asks the next member over a connection of its own. It also asks nodes whose packets do not arrive:
 //! members that were declared down, and the addresses to join while it is alone. Whoever answers is alive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -37,6 +37,9 @@ pub(super) struct Checks {
     last: Option<NodeName>,
     /// The members that were declared down, with the time at which this happened.
     down: BTreeMap<NodeName, (SocketAddr, Instant)>,
+    /// The members to which this node's own last check could not connect. Only these are told so, or two members would
+    /// repeat each other's report for ever.
+    unreached: BTreeSet<SocketAddr>,
     /// The addresses to join.
     pub(super) candidates: Vec<SocketAddr>,
     pub(super) running: JoinSet<Checked>,
@@ -73,6 +76,7 @@ impl Checks {
             interval: INTERVAL,
             last: None,
             down: BTreeMap::new(),
+            unreached: BTreeSet::new(),
             candidates: Vec::new(),
             running: JoinSet::new(),
             findings: Findings::default(),
@@ -134,9 +138,13 @@ impl Driver {
             self.tell(event);
         }
         self.publish_problems();
+        // A new member can have the address of one that is down.
+        let members = self.swim.view().members();
+        let is_member = |address| members.iter().any(|member| member.node.address == address);
         self.checks
             .down
-            .retain(|_, (_, at)| now < *at + DOWN_MEMORY);
+            .retain(|_, (address, at)| now < *at + DOWN_MEMORY && !is_member(*address));
+        self.checks.unreached.retain(|address| is_member(*address));
         for node in self.take_due(now, is_alone) {
             let (hello, keys, counters) =
                 (self.hello.clone(), self.keys.clone(), self.counters.clone());
@@ -247,9 +255,13 @@ impl Driver {
         }
         let blocked = |reason| ProblemKind::StreamsBlocked { reason };
         let answer = match result {
-            Err(error) => return self.find(now, problem(blocked(error.to_string()))),
+            Err(error) => {
+                self.checks.unreached.insert(node.address);
+                return self.find(now, problem(blocked(error.to_string())));
+            }
             Ok(answer) => answer,
         };
+        self.checks.unreached.remove(&node.address);
         if answer.as_ref().is_some_and(|answer| answer.cannot_connect) {
             self.find(
                 now,
@@ -322,14 +334,14 @@ impl Driver {
         } else {
             self.solve(address, &ProblemKind::PacketsBlocked);
         }
-        let cannot_connect = self.checks.findings.has(
+        let is_blocked = self.checks.findings.has(
             address,
             &ProblemKind::StreamsBlocked {
                 reason: String::new(),
             },
         );
         let mine = Check {
-            cannot_connect,
+            cannot_connect: is_blocked && self.checks.unreached.contains(&address),
             ..Check::of(&self.me, self.checks.clock_ms())
         };
         // The other node may have stopped waiting.
