@@ -13,6 +13,13 @@ const FOR_DEVELOPERS: &[&str] = &[
     "docs/releasing.md",
 ];
 
+#[test]
+fn the_page_on_losses_shows_the_times_that_the_simulations_check() {
+    let read = |path| std::fs::read_to_string(root().join(path)).expect("readable");
+    let table = read("alloy-cluster/tests/promise/times.md");
+    assert!(read("docs/concepts/what-can-be-lost.md").contains(&table));
+}
+
 /// JSON and YAML are JSON and YAML, and what is to be depended on has this version.
 #[test]
 fn other_examples_on_a_page_are_what_they_say() {

@@ -8,22 +8,9 @@ use alloy_cluster::Key;
 
 use super::freshness::interruption;
 use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, TARGETS};
-use super::observer::{Hit, LOOK_MS};
-use super::schedule::{ANSWER_MS, Kind, PAUSE_MS};
-use super::world::{Run, SLOW_ANSWER_MS};
-
-/// The last time of a member whose items may be lost with it.
-pub(crate) const LAST_MS: Ms = 3000;
-/// The time in which the others notice that a member is gone.
-pub(crate) const DETECTION_MS: Ms = 4000;
-/// The time for which a member that hears nobody declares nobody dead.
-pub(crate) const ISOLATION_MS: Ms = 15_000;
-/// The time by which the data of a healthy key may be later than its interval.
-pub(crate) const TAKEOVER_MS: Ms = 10_000;
-/// The time in which others deliver for a member that cannot.
-pub(crate) const RELIEF_MS: Ms = 45_000;
-/// The longest wait for members that are out of reach, and may have saved states.
-pub(crate) const ABSENCE_MS: Ms = 60_000;
+use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS};
+use super::schedule::{ANSWER_MS, Kind};
+use super::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
 
 /// The rules for targets, feeds and pushes.
 pub(crate) const RULES: Rules = Rules {
@@ -80,7 +67,7 @@ impl Budget {
         }
     }
 
-    fn at_most(self, count: usize) -> Self {
+    pub(crate) fn at_most(self, count: usize) -> Self {
         Budget {
             count: count.min(self.count),
             ..self

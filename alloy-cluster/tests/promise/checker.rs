@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::AddAssign;
 
-use super::budgets::{Budget, Harm, Rules, TAKEOVER_MS};
+use super::budgets::{Budget, Harm, Rules};
 use super::freshness::Exceptions;
 use super::history::{Item, Life, SLOT_MS, TARGETS};
+use super::run::Run;
 use super::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
-use super::world::Run;
+use super::times::TAKEOVER_MS;
 
 /// The numbers of items by their fates, each with the number that was possible or allowed.
 #[derive(Debug, Default)]
@@ -87,7 +88,7 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
     );
     for marker in rules.keys.clone().filter_map(|key| history.marker(key)) {
         totals.add(
-            "end markers stored",
+            "last items of ended targets",
             history
                 .items
                 .get(&marker)
@@ -202,8 +203,21 @@ impl Checker<'_> {
     }
 }
 
+impl Verdict {
+    /// Adds the verdict on one kind of items.
+    #[allow(dead_code, reason = "the simulation of whole agents has several kinds")]
+    pub(crate) fn add(&mut self, kind: &str, part: Verdict) {
+        for (name, (count, of)) in part.totals.0 {
+            self.totals.add(&format!("{kind} {name}"), count, of);
+        }
+        for violation in part.violations {
+            self.violations.push(format!("{kind} {violation}"));
+        }
+    }
+}
+
 impl Totals {
-    fn add(&mut self, name: &str, count: u64, of: u64) {
+    pub(crate) fn add(&mut self, name: &str, count: u64, of: u64) {
         let sums = self.0.entry(name.to_owned()).or_default();
         *sums = (sums.0 + count, sums.1 + of);
     }

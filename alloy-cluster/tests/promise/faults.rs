@@ -3,8 +3,9 @@
 use alloy_wal::Crash;
 
 use super::disk::Disk;
+use super::run::Host;
 use super::schedule::{Fault, Kind};
-use super::world::{Event, Host, World};
+use super::world::{Event, World};
 
 impl World {
     pub(crate) fn begin(&mut self, fault: Fault) {
@@ -13,27 +14,15 @@ impl World {
             self.note_hit(fault, &[]);
             return self.after(fault.lasts, Event::End(fault, Vec::new()));
         }
-        let mut running = self.running();
-        let needed = if matches!(fault.kind, Kind::Split | Kind::OneWayLink) {
-            2
-        } else {
-            1
-        };
-        if running.len() < needed {
+        let Some(mut hosts) = fault.choose_hosts(self.running()) else {
             return;
-        }
-        let first = fault.choice as usize % running.len();
-        running.rotate_left(first);
-        let host = running[0];
-        let mut hosts = match fault.kind {
-            Kind::Join | Kind::LoneStart | Kind::Newcomer => vec![self.add_machine(None)],
-            Kind::KillAll => running.clone(),
-            Kind::Split => running[..running.len() / 2].to_vec(),
-            Kind::OneWayLink => running[..2].to_vec(),
-            _ => vec![host],
         };
+        let host = hosts[0];
+        if fault.kind.is_start() {
+            hosts = vec![self.add_machine(None)];
+        }
         self.faults.push((fault, hosts.clone()));
-        if matches!(fault.kind, Kind::Join | Kind::LoneStart | Kind::Newcomer) {
+        if fault.kind.is_start() {
             self.handle(Event::Start(hosts[0]));
         }
         self.note_hit(fault, &hosts);
@@ -68,7 +57,7 @@ impl World {
             Kind::SlowDisk => machine.member.as_mut().unwrap().has_slow_disk = true,
             Kind::FullDisk => machine.disk.set_full(true),
             Kind::WrongClock => {
-                machine.clock_offset_ms = [-30_000, 30_000][fault.choice as usize / 16 % 2];
+                machine.clock_offset_ms = fault.clock_offset_ms();
                 machine.member.as_mut().unwrap().clock_offset_ms = machine.clock_offset_ms;
             }
             _ => {}
@@ -127,11 +116,8 @@ impl World {
 
     /// Returns true if nothing that one machine sends reaches the other.
     pub(crate) fn is_cut(&self, from: Host, to: Host) -> bool {
-        self.faults.iter().any(|(fault, hosts)| match fault.kind {
-            Kind::OneWayLink => *hosts == [from, to],
-            Kind::FlappingLink if is_link_up(fault, self.time.ms) => false,
-            kind => kind.is_partition() && hosts.contains(&from) != hosts.contains(&to),
-        })
+        let mut faults = self.faults.iter();
+        faults.any(|(fault, hosts)| fault.cuts(hosts, [from, to], self.time.ms))
     }
 
     pub(crate) fn has_fault(&self, host: Host, kinds: &[Kind]) -> bool {
@@ -154,11 +140,4 @@ impl World {
         machine.member.as_mut().unwrap().begin_leaving(self.time);
         self.step(host);
     }
-}
-
-/// A flapping link is down for 2 to 18 s, and then up for 0.3 to 2.3 s.
-fn is_link_up(fault: &Fault, now: u64) -> bool {
-    let down_ms = 2000 + fault.choice / 16 % 16_000;
-    let up_ms = 300 + fault.choice % 2000;
-    (now - fault.at) % (down_ms + up_ms) >= down_ms
 }

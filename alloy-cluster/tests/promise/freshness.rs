@@ -5,11 +5,10 @@ use std::ops::RangeInclusive;
 
 use alloy_cluster::Key;
 
-use super::budgets::{DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS};
 use super::history::{KEYS, Ms};
-use super::observer::{Hit, LOOK_MS};
+use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS, SLOW_SENDER_MS};
 use super::schedule::Kind;
-use super::world::{Run, SLOW_ANSWER_MS, SLOW_SENDER_MS};
+use super::times::{DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS, UNLISTED_MS};
 
 /// The times in which the rule does not hold for each key, in the order of their beginnings.
 pub(crate) struct Exceptions(Vec<Vec<RangeInclusive<Ms>>>);
@@ -120,6 +119,8 @@ pub(crate) fn interruption(hit: &Hit, run: &Run) -> Option<Ms> {
             Some(at + DETECTION_MS + if overlaps { ISOLATION_MS } else { 0 })
         }
         Kind::KillAll => Some(end + TAKEOVER_MS),
+        Kind::Unlisted if !overlaps => Some((end + DETECTION_MS).min(at + UNLISTED_MS)),
+        Kind::Unlisted => Some(end + DETECTION_MS),
         Kind::FullDisk if !overlaps => Some(end.min(at + TAKEOVER_MS)),
         Kind::FullDisk | Kind::SmallLog | Kind::FlappingLink | Kind::OneWayLink => {
             Some(end + DETECTION_MS)

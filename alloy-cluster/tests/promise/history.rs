@@ -16,6 +16,7 @@ use alloy_cluster::delivery::Outgoing;
 use bytes::{Buf, Bytes};
 
 use super::ledger::Ledger;
+use super::world::offset_ms;
 
 /// Milliseconds since the beginning of a simulation.
 pub(crate) type Ms = u64;
@@ -85,7 +86,7 @@ impl Item {
     /// Returns the time from which a target or a feed has this item.
     pub(crate) fn due(self) -> Ms {
         let interval = if self.is_of_target() { SLOT_MS } else { ROW_MS };
-        self.number * interval + self.key * 277 % interval
+        self.number * interval + offset_ms(self.key)
     }
 
     /// Returns the newest item of a target or a feed.
@@ -135,12 +136,17 @@ impl History {
             self.refused += 1;
             return;
         }
-        if self.newest.get(&key) < Some(&number) {
-            self.newest.insert(key, number);
-            self.advances.insert(item, step);
-        } else if item.is_of_target() {
+        if item.is_of_target() && self.newest.get(&key) >= Some(&number) {
             self.refused += 1;
             return;
+        }
+        self.store(item, step);
+    }
+
+    pub(crate) fn store(&mut self, item: Item, step: Step) {
+        if self.newest.get(&item.key) < Some(&item.number) {
+            self.newest.insert(item.key, item.number);
+            self.advances.insert(item, step);
         }
         self.items.entry(item).or_default().stored.push(step);
     }

@@ -7,11 +7,12 @@
 //! | `schedules.txt` | schedules that show a rule of the product which few seeds reach |
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
 //! | `jobs.rs`, `sources.rs` | the program on top of the library |
-//! | `suite.rs` | runs seeds and listed schedules, and prints those that fail |
+//! | `seeds.rs`, `suite.rs` | runs seeds and listed schedules, and prints those that fail |
 //! | `history.rs` | the sources and the receiver |
 //! | `ledger.rs` | a sink that stores each row exactly once |
 //! | `announcements.rs` | the wait of a key that moves with a backlog |
-//! | `observer.rs` | the work that each fault has hit |
+//! | `run.rs`, `observer.rs` | the work that each fault has hit |
+//! | `times.md`, `times.rs` | the times from which the budgets follow |
 //! | `budgets.rs`, `freshness.rs`, `checker.rs` | the items that each fault may cost, the rule for delays, and the comparison with a run |
 //!
 //! `PROMISE_SEEDS=7,100..200` chooses other seeds, and `PROMISE_SCHEDULES` another file of schedules. With
@@ -29,9 +30,12 @@ mod jobs;
 mod ledger;
 mod member;
 mod observer;
+mod run;
 mod schedule;
+mod seeds;
 mod sources;
 mod suite;
+mod times;
 mod world;
 
 use std::ops::Range;
@@ -40,10 +44,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use history::{Item, SLOT_MS};
-use schedule::{FAULTS_BEGIN, Kind, PAUSE_MS, Schedule};
+use run::Run;
+use schedule::{FAULTS_BEGIN, Kind, Schedule};
+use seeds::Simulation as _;
 use sources::Sources;
 use suite::Suite;
-use world::Run;
+use times::PAUSE_MS;
 
 /// The seeds of an ordinary test run.
 const SEEDS: Range<u64> = 0..40;
@@ -144,7 +150,7 @@ fn has_to_be_fresh(run: &Run, item: Item) -> bool {
     let is_near_fault = run.hits.iter().any(|hit| {
         let is_awaited = hit.fault.kind == Kind::Outage && hit.fault.at <= item.due();
         !is_awaited
-            && hit.fault.at <= stored.at + budgets::TAKEOVER_MS
+            && hit.fault.at <= stored.at + times::TAKEOVER_MS
             && item.due() <= hit.fault.end() + PAUSE_MS
     });
     item.is_of_target() && item.due() > FAULTS_BEGIN && !is_near_fault

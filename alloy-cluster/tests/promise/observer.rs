@@ -5,76 +5,12 @@ use std::collections::BTreeSet;
 use alloy_cluster::delivery::Inability;
 use alloy_cluster::{Activity, Contact, Key};
 
-use super::budgets::{ABSENCE_MS, DETECTION_MS};
-use super::history::{Item, KEYS, Ms, Process, Step};
+use super::history::{Item, KEYS};
 use super::member::Member;
+use super::run::{Adoption, Hit, Host, Restart, SLOW_SENDER_MS, Wait};
 use super::schedule::{Fault, Kind};
-use super::world::{Host, SLOW_SENDER_MS, World};
-
-/// The interval at which the members are looked at.
-pub(crate) const LOOK_MS: Ms = 500;
-
-/// A fault, and the work of the members that it has hit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Hit {
-    pub(crate) fault: Fault,
-    pub(crate) hosts: Vec<Host>,
-    pub(crate) processes: BTreeSet<Process>,
-    /// The keys that these members run at the beginning, or that others expect them to run.
-    pub(crate) keys: BTreeSet<Key>,
-    /// The keys of their backlogs.
-    pub(crate) backlog_keys: BTreeSet<Key>,
-    /// The items that the receiver lacks at the beginning.
-    pub(crate) pending: BTreeSet<Item>,
-    /// The machines that hold copies of these backlogs.
-    pub(crate) holders: BTreeSet<Host>,
-    /// True if records that are seconds old have no copy.
-    pub(crate) lacks_copy: bool,
-    /// True if the backlogs may have pushes that other processes have accepted.
-    pub(crate) has_inherited: bool,
-}
-
-/// A moment at which a key waits for members that its owner has not reached since its start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wait {
-    pub(crate) key: Key,
-    pub(crate) at: Ms,
-}
-
-/// The start of a feed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Restart {
-    pub(crate) step: Step,
-    /// The first row that the job reads.
-    pub(crate) first: Item,
-    /// True if a member within reach has a newer state of the feed.
-    pub(crate) has_state_in_reach: bool,
-}
-
-/// The adoption of a copy. Only that can deliver a backlog twice.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Adoption {
-    pub(crate) at: Ms,
-    /// The keys of the holder's backlog afterwards. Shared keys are missing if their records are late.
-    keys: BTreeSet<Key>,
-}
-
-impl Adoption {
-    /// Returns true if the copy may have had this item, which was first accepted at this time.
-    pub(crate) fn may_have(&self, item: Item, accepted: Ms) -> bool {
-        accepted <= self.at && (item.key < KEYS || self.keys.contains(&item.key))
-    }
-}
-
-impl Hit {
-    /// Returns the time until which keys that come to these members are hit, too.
-    fn last_effect(&self) -> Ms {
-        match self.fault.kind {
-            Kind::SlowSender => self.fault.end() + SLOW_SENDER_MS,
-            _ => self.fault.end().max(self.fault.at + DETECTION_MS),
-        }
-    }
-}
+use super::times::{ABSENCE_MS, DETECTION_MS};
+use super::world::World;
 
 impl World {
     pub(crate) fn note_hit(&mut self, fault: Fault, hosts: &[Host]) {
@@ -156,7 +92,7 @@ impl World {
             let outbox = &machine.member.as_ref().unwrap().parts.outbox;
             self.run.adoptions.push(Adoption {
                 at: self.time.ms,
-                keys: outbox.dispatcher().backlog_keys().collect(),
+                keys: Some(outbox.dispatcher().backlog_keys().collect()),
             });
         }
     }

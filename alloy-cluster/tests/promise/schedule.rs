@@ -9,15 +9,15 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::history::{Item, Ms, SLOT_MS, TARGETS};
+use super::run::Host;
+use super::times::PAUSE_MS;
 
 /// The time of the first fault, the end of the last one, the end of the sources, and the end of the simulation.
 /// After a restart of all, the members may wait a minute for saved states, and then have to catch up.
 pub(crate) const FAULTS_BEGIN: Ms = 15_000;
-const FAULTS_END: Ms = 240_000;
+pub(crate) const FAULTS_END: Ms = 240_000;
 pub(crate) const SOURCES_END: Ms = 275_000;
 pub(crate) const END: Ms = 315_000;
-/// The time after a fault in which copies and states are complete again.
-pub(crate) const PAUSE_MS: Ms = 15_000;
 /// The time that a healthy endpoint takes to answer.
 pub(crate) const ANSWER_MS: Ms = 5;
 
@@ -38,6 +38,8 @@ pub(crate) enum Kind {
     SlowEndpoint,
     /// The endpoint refuses half of all requests.
     FlakyEndpoint,
+    /// The endpoint fails the requests that have one of some series or streams. Only whole agents get this fault.
+    DeadShard,
     /// The endpoint stores some requests without an answer.
     LostAnswers,
     /// A member is killed, and starts again with its disk at the end of the fault.
@@ -82,7 +84,40 @@ pub(crate) enum Kind {
     Newcomer,
     /// Each request of one member takes 20 s.
     SlowSender,
+    /// The discovery of one member lists no targets. Only whole agents get this fault, and those below.
+    Unlisted,
+    /// Discovery fails for all members.
+    DiscoveryAway,
+    /// The page of one target has a series that the endpoint refuses.
+    BadSeries,
+    /// All log files are rotated.
+    Rotation,
+    /// The members get a new configuration at different times during the fault.
+    Rollout,
+    /// A rollout gives all targets a new label.
+    NewLabel,
+    /// A rollout gives the scraping component a new name.
+    NewName,
+    /// A rollout brings a rule that drops all samples.
+    BadRollout,
 }
+
+pub(crate) const ROLLOUTS: [Kind; 4] = [
+    Kind::Rollout,
+    Kind::NewLabel,
+    Kind::NewName,
+    Kind::BadRollout,
+];
+
+/// The changes in the schedules of whole agents, in the proportion in which they are chosen.
+pub(crate) const CHANGES: [Kind; 6] = [
+    Kind::DiscoveryAway,
+    Kind::BadSeries,
+    Kind::Rotation,
+    Kind::Rotation,
+    Kind::Rollout,
+    Kind::Rollout,
+];
 
 /// The kinds of faults of the endpoint, in the proportion in which they are chosen.
 const ENDPOINT_FAULTS: [Kind; 6] = [
@@ -139,6 +174,17 @@ impl Kind {
         self <= Kind::LostAnswers
     }
 
+    /// Returns true if the fault is a change around the members, which may cost nothing.
+    #[allow(dead_code, reason = "only whole agents get such faults")]
+    pub(crate) fn is_change(self) -> bool {
+        self >= Kind::DiscoveryAway
+    }
+
+    /// Returns true if the fault hits a new machine.
+    pub(crate) fn is_start(self) -> bool {
+        matches!(self, Kind::Join | Kind::LoneStart | Kind::Newcomer)
+    }
+
     /// Returns true if the members that are hit lose their contact with all others, and go on working.
     pub(crate) fn is_partition(self) -> bool {
         matches!(
@@ -153,6 +199,41 @@ impl Fault {
         self.at + self.lasts
     }
 
+    /// Returns the machines that the fault hits, or `None` if too few run.
+    pub(crate) fn choose_hosts(&self, mut running: Vec<Host>) -> Option<Vec<Host>> {
+        let first = (self.choice as usize).checked_rem(running.len())?;
+        running.rotate_left(first);
+        let count = match self.kind {
+            Kind::KillAll => running.len(),
+            Kind::Split => running.len() / 2,
+            Kind::OneWayLink => 2,
+            _ => 1,
+        };
+        let hosts = running.get(..count).filter(|hosts| !hosts.is_empty())?;
+        Some(hosts.to_vec())
+    }
+
+    /// Returns true if this fault of these machines keeps the packets of one machine from another.
+    pub(crate) fn cuts(&self, hosts: &[Host], [from, to]: [Host; 2], now: Ms) -> bool {
+        match self.kind {
+            Kind::OneWayLink => hosts == [from, to],
+            Kind::FlappingLink if self.is_link_up(now) => false,
+            kind => kind.is_partition() && hosts.contains(&from) != hosts.contains(&to),
+        }
+    }
+
+    /// Returns the error of a wrong clock.
+    pub(crate) fn clock_offset_ms(&self) -> i64 {
+        [-30_000, 30_000][self.choice as usize / 16 % 2]
+    }
+
+    /// A flapping link is down for 2 to 18 s, and then up for 0.3 to 2.3 s.
+    fn is_link_up(&self, now: Ms) -> bool {
+        let down_ms = 2000 + self.choice / 16 % 16_000;
+        let up_ms = 300 + self.choice % 2000;
+        (now - self.at) % (down_ms + up_ms) >= down_ms
+    }
+
     fn parse(line: &str) -> Option<Fault> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [at, "to", end, "ms:", name, choice] = words[..] else {
@@ -161,7 +242,10 @@ impl Fault {
         let mut kinds = MEMBER_FAULTS
             .map(|(kind, ..)| kind)
             .into_iter()
-            .chain(ENDPOINT_FAULTS);
+            .chain(ENDPOINT_FAULTS)
+            .chain([Kind::DeadShard, Kind::Unlisted])
+            .chain(CHANGES)
+            .chain(ROLLOUTS);
         let at = at.parse().ok()?;
         Some(Fault {
             at,

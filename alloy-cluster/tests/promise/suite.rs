@@ -1,16 +1,12 @@
-//! [`Suite`]: runs seeds and listed schedules with one kind of jobs, and prints those that fail.
-
-use std::collections::BTreeSet;
-use std::ops::Range;
+//! [`Suite`]: the simulation of the library with one kind of jobs.
 
 use super::budgets::Rules;
-use super::checker::{Totals, Verdict, check};
+use super::checker::{Verdict, check};
 use super::jobs::NewJobs;
+use super::run::Run;
 use super::schedule::Schedule;
-use super::world::{Run, World};
-
-/// The number of failures whose schedules are shrunk. Each takes about twenty runs.
-const SHRUNK_MAX: usize = 8;
+use super::seeds::Simulation;
+use super::world::World;
 
 pub(crate) struct Suite {
     pub(crate) new_jobs: NewJobs,
@@ -25,93 +21,14 @@ impl Suite {
     pub(crate) fn check(&self, run: &Run) -> Verdict {
         check(run, &self.rules)
     }
-
-    pub(crate) fn violations(&self, schedule: &Schedule) -> Vec<String> {
-        self.check(&self.simulate(schedule)).violations
-    }
-
-    /// Panics if one of the seeds has a violation. `PROMISE_SEEDS` takes their place.
-    pub(crate) fn check_seeds(&self, usual: Range<u64>, schedule_of: fn(u64) -> Schedule) {
-        let seeds = seeds(usual);
-        let mut totals = Totals::default();
-        let mut failed = Vec::new();
-        for seed in &seeds {
-            let mut schedule = schedule_of(*seed);
-            let verdict = self.check(&self.simulate(&schedule));
-            totals += verdict.totals;
-            if verdict.violations.is_empty() {
-                continue;
-            }
-            failed.push(seed);
-            if failed.len() <= SHRUNK_MAX && std::env::var_os("PROMISE_WHOLE").is_none() {
-                // A loss must not shrink to a delay.
-                let kind = first_kind(&verdict.violations);
-                schedule = schedule.shrunk(|smaller| first_kind(&self.violations(smaller)) == kind);
-            } else {
-                println!("{schedule}{}", describe(&verdict.violations));
-                continue;
-            }
-            self.print_failure(&schedule);
-        }
-        println!("{} seeds: {totals}", seeds.len());
-        assert!(failed.is_empty(), "these seeds fail: {failed:?}");
-    }
-
-    /// Panics if one of the printed schedules has a violation. The file in `PROMISE_SCHEDULES` takes their place.
-    pub(crate) fn check_list(&self, usual: &str) {
-        let list = match std::env::var_os("PROMISE_SCHEDULES") {
-            Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
-            None => usual.to_owned(),
-        };
-        let mut failures = 0;
-        for text in list.replace('\r', "").trim().split("\n\n") {
-            let schedule =
-                Schedule::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}"));
-            let verdict = self.check(&self.simulate(&schedule));
-            println!("seed {}:{}", schedule.seed, verdict.totals);
-            if !verdict.violations.is_empty() {
-                self.print_failure(&schedule);
-                failures += 1;
-            }
-        }
-        assert_eq!(failures, 0, "the schedules above fail");
-    }
-
-    fn print_failure(&self, schedule: &Schedule) {
-        if std::env::var_os("PROMISE_TRACE").is_some() {
-            World::trace(schedule, self.new_jobs);
-        }
-        println!("{schedule}{}", describe(&self.violations(schedule)));
-    }
 }
 
-/// Returns the first violation of each kind.
-fn describe(violations: &[String]) -> String {
-    let mut kinds = BTreeSet::new();
-    let mut firsts = violations.to_vec();
-    firsts.retain(|text| kinds.insert(text.split(':').next().map(str::to_owned)));
-    format!(
-        "{} violations:\n  {}",
-        violations.len(),
-        firsts.join("\n  ")
-    )
-}
-
-fn first_kind(violations: &[String]) -> Option<&str> {
-    violations.first()?.split(':').next()
-}
-
-fn seeds(usual: Range<u64>) -> Vec<u64> {
-    let Ok(text) = std::env::var("PROMISE_SEEDS") else {
-        return usual.collect();
-    };
-    let number = |text: &str| -> u64 { text.parse().expect("PROMISE_SEEDS is like 7,100..200") };
-    let mut seeds = Vec::new();
-    for part in text.split(',') {
-        match part.split_once("..") {
-            Some((first, end)) => seeds.extend(number(first)..number(end)),
-            None => seeds.push(number(part)),
-        }
+impl Simulation for Suite {
+    fn verdict(&self, schedule: &Schedule) -> Verdict {
+        self.check(&self.simulate(schedule))
     }
-    seeds
+
+    fn trace(&self, schedule: &Schedule) {
+        World::trace(schedule, self.new_jobs);
+    }
 }

@@ -4,40 +4,19 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use alloy_cluster::NodeName;
 use alloy_cluster::delivery::{DeliveryOptions, Request};
+use alloy_cluster::{Key, NodeName};
 use alloy_wal::Crash;
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::disk::Disk;
-use super::history::{History, Item, Ms, Process, Step};
+use super::history::{Item, Ms, Process, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::jobs::NewJobs;
 use super::member::{Channel, Member, Time};
-use super::observer::{Adoption, Hit, LOOK_MS, Restart, Wait};
+use super::run::{Host, LOOK_MS, Run, SLOW_ANSWER_MS, SLOW_SENDER_MS};
 use super::schedule::{ANSWER_MS, END, Fault, Kind, Schedule};
-
-/// The number of a machine, which has a name, a disk and an address.
-pub(crate) type Host = usize;
-
-/// The time that a slow endpoint takes to answer a request that it has stored.
-pub(crate) const SLOW_ANSWER_MS: Ms = 3000;
-pub(crate) const SLOW_SENDER_MS: Ms = 20_000;
-
-/// The result of a simulation.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) history: History,
-    pub(crate) hits: Vec<Hit>,
-    pub(crate) waits: Vec<Wait>,
-    pub(crate) restarts: Vec<Restart>,
-    pub(crate) adoptions: Vec<Adoption>,
-    /// The items of requests that were stored without an answer.
-    pub(crate) unanswered: Vec<Item>,
-    /// The broken rules that concern no single item.
-    pub(crate) leftovers: Vec<String>,
-}
 
 pub(crate) struct Machine {
     pub(crate) name: NodeName,
@@ -99,6 +78,11 @@ pub(crate) struct World {
     options: DeliveryOptions,
     timeout_ms: Ms,
     new_jobs: NewJobs,
+}
+
+/// Returns the time of a key's first item.
+pub(crate) fn offset_ms(key: Key) -> Ms {
+    key * 277 % if key < TARGETS { SLOT_MS } else { ROW_MS }
 }
 
 impl World {

@@ -1,32 +1,26 @@
-"""The times from which the budgets follow. Those that the simulation has, too, are read from its source, where they are explained."""
-
-import re
+"""The times from which the budgets follow. Those that the simulations have, too, are read from their table."""
 
 from lib import ROOT
 
-SIMULATION = ROOT / "alloy-cluster/tests/promise/budgets.rs"
+TABLE = ROOT / "alloy-cluster/tests/promise/times.md"
 
 
-def of_simulation(name: str) -> float:
-    """Returns a constant of the simulation in seconds."""
-    line = re.search(rf"const {name}: Ms = ([\d_]+);", SIMULATION.read_text())
-    if not line:
-        raise LookupError(f"{SIMULATION} has no constant {name}")
-    return int(line[1]) / 1000
+def of_table(name: str) -> float:
+    """Returns a time of the table in seconds."""
+    rows = [line.split(" | ") for line in TABLE.read_text().splitlines()]
+    return float({row[0]: row[1] for row in rows}[f"| {name}"])
 
 
-LAST_S = of_simulation("LAST_MS")
-DETECTION_S = of_simulation("DETECTION_MS")
-TAKEOVER_S = of_simulation("TAKEOVER_MS")
+LAST_S = of_table("last data")
+DETECTION_S = of_table("detection")
+TAKEOVER_S = of_table("takeover")
+ISOLATION_S = of_table("isolation")
+UNLISTED_S = of_table("unlisted target")
 
 # The time by which data may be later than its interval without any fault.
 DELAY_S = 2
-# A member that suddenly reaches no other waits so long before it takes over.
-ISOLATION_S = 15
 # A member that was stalled for so long gives up its running scrapes.
 TOLERATED_STALL_S = 1.5
-# The others take a target that its owner has dropped after 10 s and discovery's interval of 2 s. They compare their keys every 2 s.
-UNLISTED_S = 14
 # The others take the targets of a member whose WAL has refused data for 3 s, which it learns with its next scrape.
 REFUSING_S = 5
 # A signal or a packet that is under way takes effect so much later than the drill notes it.

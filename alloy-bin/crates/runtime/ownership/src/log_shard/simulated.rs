@@ -24,15 +24,19 @@ mod promise {
     mod ledger;
     pub(super) mod member;
     mod observer;
+    pub(super) mod run;
     pub(super) mod schedule;
+    pub(super) mod seeds;
     pub(super) mod suite;
-    pub(super) mod world;
+    mod times;
+    mod world;
 }
 
 use promise::budgets::{Budget, Harm, Rules, of_old_states, of_partition};
+use promise::run::Run;
 use promise::schedule::{Kind, Schedule};
+use promise::seeds::Simulation as _;
 use promise::suite::Suite;
-use promise::world::Run;
 
 const SUITE: Suite = Suite {
     new_jobs: files::Files::start,
