@@ -1,0 +1,105 @@
+//! [`Agent`]: a process of the real program, which works only while the simulation waits for its report.
+
+use std::fs::File;
+use std::io::{BufReader, ErrorKind, Read as _};
+use std::net::Ipv4Addr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use crate::wire::{self, MEMBERS_NAME, Report, Step};
+
+/// The real time after which a step counts as endless. A step takes less than a second.
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) const HTTP_PORT: u16 = 12345;
+
+pub(crate) struct Agent {
+    child: Child,
+    control: BufReader<UnixStream>,
+    log: File,
+}
+
+impl Agent {
+    /// Starts the program in the folder of its machine. Its first step follows at once.
+    pub(crate) fn start(folder: &Path, name: &str, address: Ipv4Addr, seed: u64) -> Agent {
+        let (control, theirs) = UnixStream::pair().unwrap();
+        control.set_read_timeout(Some(STEP_TIMEOUT)).unwrap();
+        let log = File::create(folder.join("agent.txt")).unwrap();
+        let child = Command::new(program())
+            .args(["run", "config.alloy", "--storage.path=volume"])
+            .args(["--storage.max-size=1GiB", "--config.staged-rollout"])
+            .arg(format!("--server.http.listen-addr={address}:{HTTP_PORT}"))
+            .arg("--cluster.enabled")
+            .arg(format!("--cluster.node-name={name}"))
+            .arg(format!("--cluster.join-addresses={MEMBERS_NAME}"))
+            .current_dir(folder)
+            .env_clear()
+            .env("LD_PRELOAD", shim())
+            .env("TOKIO_WORKER_THREADS", "1")
+            .env(wire::SEED, seed.to_string())
+            .env(wire::ADDRESS, address.to_string())
+            .env(wire::BOOT_ID_FILE, "boot_id")
+            .stdin(OwnedFd::from(theirs))
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap();
+        Agent {
+            child,
+            control: BufReader::new(control),
+            log: File::open(folder.join("agent.txt")).unwrap(),
+        }
+    }
+
+    /// Lets the process do what is due. Returns `None` if it has ended without a report.
+    pub(crate) fn step(&mut self, step: &Step) -> Option<Report> {
+        step.write(self.control.get_ref()).ok()?;
+        match Report::read(&mut self.control) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                panic!(
+                    "a step at {} ms does not end:\n{}",
+                    step.now_ms,
+                    self.new_log()
+                )
+            }
+            report => report.ok(),
+        }
+    }
+
+    /// Returns the log lines since the last call.
+    pub(crate) fn new_log(&mut self) -> String {
+        let mut text = String::new();
+        self.log.read_to_string(&mut text).unwrap();
+        text
+    }
+
+    /// Waits for a process that has announced its exit. Returns true if its code is zero.
+    pub(crate) fn has_succeeded(&mut self) -> bool {
+        self.child.wait().unwrap().success()
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns the agent of the tests, or the one in `ALLOY_TEST_AGENT`.
+fn program() -> PathBuf {
+    let chosen = std::env::var_os("ALLOY_TEST_AGENT");
+    std::path::absolute(chosen.unwrap_or(env!("CARGO_BIN_EXE_alloy").into())).unwrap()
+}
+
+/// Cargo puts the library beside the test program.
+fn shim() -> PathBuf {
+    let path = std::env::current_exe()
+        .unwrap()
+        .with_file_name("libsimulation_shim.so");
+    assert!(path.exists(), "{} is missing", path.display());
+    path
+}

@@ -1,0 +1,134 @@
+//! [`Configuration`]: the file of the simulated agents. The seed chooses the pipelines beside the scraping.
+
+use sha2::{Digest as _, Sha256};
+
+use crate::files::{LOCAL_GLOB, SHARED_GLOB};
+use crate::network::{ENDPOINTS, SOURCES};
+use crate::promise::history::{Ms, SLOT_MS};
+use crate::promise::schedule::Kind;
+
+pub(crate) const OTLP_PORT: u16 = 4318;
+pub(crate) const DECISION_WAIT_MS: Ms = 5000;
+pub(crate) const REFRESH_MS: Ms = 2000;
+
+/// The work of the agents beside the scraping of shared targets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Workload {
+    OnlyScrapes,
+    /// The samples also go to a second endpoint, which never fails.
+    Mirror,
+    /// The agents read shared files, and each reads a file of its own machine.
+    Files,
+    /// Clients push traces, which are sampled, and deltas.
+    Pushes,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Configuration {
+    workload: Workload,
+    sample_limit: u64,
+    release: u64,
+    scrape_label: String,
+    drops_all: bool,
+}
+
+impl Workload {
+    pub(crate) fn of(seed: u64) -> Workload {
+        use Workload::{Files, Mirror, OnlyScrapes, Pushes};
+        [OnlyScrapes, Files, Pushes, Mirror][seed as usize % 4]
+    }
+}
+
+impl Configuration {
+    pub(crate) fn new(workload: Workload) -> Self {
+        Configuration {
+            workload,
+            sample_limit: 1000,
+            release: 0,
+            scrape_label: "all".to_owned(),
+            drops_all: false,
+        }
+    }
+
+    pub(crate) fn change(&mut self, rollout: Kind) {
+        match rollout {
+            Kind::NewLabel => self.release += 1,
+            Kind::NewName => self.scrape_label.push('_'),
+            Kind::BadRollout => self.drops_all = true,
+            // No page reaches this limit.
+            _ => self.sample_limit += 1,
+        }
+    }
+
+    /// Returns the SHA-256 of the file.
+    pub(crate) fn version(&self) -> String {
+        let hash = Sha256::digest(self.text());
+        hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Remote write has its defaults. The other endpoints retry sooner, or their data would be up to 30 s late after an outage.
+    pub(crate) fn text(&self) -> String {
+        let Configuration {
+            sample_limit,
+            release,
+            scrape_label,
+            ..
+        } = self;
+        let dropped = if self.drops_all { ".*" } else { "nothing" };
+        let mirror = match self.workload {
+            Workload::Mirror => ", prometheus.remote_write.mirror.receiver",
+            _ => "",
+        };
+        let scraping = format!(
+            r#"
+discovery.http "all" {{ url = "http://{SOURCES}/targets"; refresh_interval = "{REFRESH_MS}ms" }}
+discovery.relabel "all" {{ targets = discovery.http.all.targets; rule {{ target_label = "release"; replacement = "{release}" }} }}
+prometheus.scrape "{scrape_label}" {{
+  targets = discovery.relabel.all.output; forward_to = [prometheus.relabel.trim.receiver]; job_name = "pages"
+  scrape_interval = "{SLOT_MS}ms"; scrape_timeout = "4s"; sample_limit = {sample_limit}; clustering {{ enabled = true }}
+}}
+prometheus.relabel "trim" {{
+  forward_to = [prometheus.remote_write.store.receiver{mirror}]; rule {{ source_labels = ["__name__"]; regex = "{dropped}"; action = "drop" }}
+}}
+prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples" }}; wal {{ segment_bytes = "1MiB" }} }}
+"#
+        );
+        (scraping + &self.other_pipelines()).replace("; ", "\n")
+    }
+
+    fn other_pipelines(&self) -> String {
+        match self.workload {
+            Workload::OnlyScrapes => String::new(),
+            Workload::Mirror => format!(
+                r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/mirror" }}; wal {{ segment_bytes = "1MiB" }} }}"#
+            ),
+            Workload::Files => format!(
+                r#"
+local.file_match "shared" {{ path_targets = [{{ __path__ = "{SHARED_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
+loki.source.file "shared" {{ targets = local.file_match.shared.targets; forward_to = [loki.write.store.receiver]; clustering {{ enabled = true }} }}
+local.file_match "own" {{ path_targets = [{{ __path__ = "{LOCAL_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
+loki.source.file "own" {{ targets = local.file_match.own.targets; forward_to = [loki.write.store.receiver] }}
+loki.write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/lines"; max_backoff_period = "2s" }}; wal {{ segment_bytes = "1MiB" }} }}
+"#
+            ),
+            Workload::Pushes => format!(
+                r#"
+otelcol.receiver.otlp "all" {{
+  http {{ endpoint = "0.0.0.0:{OTLP_PORT}" }}
+  output {{ traces = [otelcol.processor.tail_sampling.errors.input]; metrics = [otelcol.exporter.prometheus.store.input] }}
+}}
+otelcol.exporter.prometheus "store" {{ forward_to = [prometheus.remote_write.store.receiver] }}
+otelcol.processor.tail_sampling "errors" {{
+  decision_wait = "{DECISION_WAIT_MS}ms"; clustering {{ enabled = true }}
+  policy {{ name = "errors"; type = "status_code"; status_code {{ status_codes = ["ERROR"] }} }}
+  output {{ traces = [otelcol.exporter.otlphttp.store.input] }}
+}}
+otelcol.exporter.otlphttp "store" {{
+  client {{ endpoint = "http://{ENDPOINTS}"; compression = "none" }}
+  retry_on_failure {{ initial_interval = "500ms"; max_interval = "2s" }}; wal {{ segment_bytes = "1MiB" }}
+}}
+"#
+            ),
+        }
+    }
+}

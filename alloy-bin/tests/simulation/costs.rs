@@ -1,0 +1,234 @@
+//! The budgets of the items that only agents have. They add to those of the library's `budgets.rs`, and take their times from there.
+
+use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
+use crate::configuration::DECISION_WAIT_MS;
+use crate::evidence::Stream;
+use crate::files::SHARED_FILES;
+use crate::promise::budgets::{self, Budget, Harm, Rules};
+use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
+use crate::promise::run::{Hit, Run};
+use crate::promise::schedule::Kind;
+use crate::promise::times::{DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
+
+/// The number of members that save the position of a shared file.
+const POSITION_HOLDERS: usize = 3;
+
+pub(crate) fn rules(stream: Stream) -> Rules {
+    let (keys, budgets): (_, fn(&Run) -> Vec<Budget>) = match stream {
+        Stream::Samples | Stream::Mirror => (0..TARGETS, of_samples),
+        Stream::SharedLines => (SHARED_FILES, of_shared_lines),
+        Stream::LocalLines => (0..0, of_local_lines),
+        Stream::Spans => (0..0, of_spans),
+        Stream::Deltas => (0..0, of_deltas),
+    };
+    Rules { keys, budgets }
+}
+
+impl Hit {
+    /// Returns true if the members lose their keys without a handover.
+    pub(crate) fn is_failure(&self) -> bool {
+        use Kind::{
+            Damage, FullDisk, Kill, KillAll, LostDisk, LostNode, OneWayLink, PowerFailure, Stall,
+        };
+        let kind = self.fault.kind;
+        matches!(
+            kind,
+            Kill | PowerFailure | Damage | LostDisk | LostNode | KillAll | Stall | FullDisk
+        ) || kind.is_partition()
+            || kind == OneWayLink
+    }
+}
+
+/// A scrape that is late has its own timestamp. So the receiver keeps both scrapes of a slot that two members take around a failure.
+fn of_samples(run: &Run) -> Vec<Budget> {
+    let mut budgets = budgets::budgets(run);
+    for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
+        let (at, end) = (hit.fault.at, hit.fault.end());
+        let twice = items(run, |item| {
+            let steps = &run.history.items[&item].accepted;
+            let is_near = (at - SLOT_MS..=end + TAKEOVER_MS).contains(&item.due());
+            is_near && steps.len() > 1 && steps.iter().any(|step| hit.processes.contains(&step.by))
+        });
+        budgets.push(budget(Harm::Doubled, twice));
+    }
+    for hit in run
+        .hits
+        .iter()
+        .filter(|hit| hit.fault.kind == Kind::WrongClock)
+    {
+        // A member whose clock is set leaves out the next slot.
+        let next = hit
+            .keys
+            .iter()
+            .filter(|key| **key < TARGETS)
+            .filter_map(|key| Item::latest(*key, hit.fault.at + SLOT_MS));
+        budgets.push(budget(Harm::Missed, next.collect()));
+        // A new owner whose clock is ahead scrapes at once, because the slot is a new one by its clock.
+        let moved = items(run, |item| {
+            let steps = &run.history.items[&item].accepted;
+            steps
+                .windows(2)
+                .any(|pair| pair[0].by != pair[1].by && pair[1].at >= hit.fault.at)
+        });
+        budgets.push(budget(Harm::Doubled, moved));
+        budgets.push(budget(Harm::Missed, passed_during_moves(run, hit.fault.at)));
+    }
+    budgets
+}
+
+/// Returns the single slots between two owners of a target. One whose clock is behind does not catch up on them.
+fn passed_during_moves(run: &Run, since: Ms) -> Vec<Item> {
+    let scraped: Vec<_> = run.history.items.iter().collect();
+    let mut passed = Vec::new();
+    for pair in scraped.windows(2) {
+        let [(last, before), (next, after)] = [pair[0], pair[1]];
+        let between = Item {
+            number: last.number + 1,
+            ..*last
+        };
+        let is_single_gap = next.key == last.key && next.number == last.number + 2;
+        if is_single_gap && between.due() >= since && before.accepted[0].by != after.accepted[0].by
+        {
+            passed.push(between);
+        }
+    }
+    passed
+}
+
+/// No line is lost or out of order, and none is shown twice when a member fails. Both sides of a split read the files, and a side
+/// that has no position begins at the beginning.
+fn of_shared_lines(run: &Run) -> Vec<Budget> {
+    let mut budgets = Vec::new();
+    for hit in run.hits.iter().filter(|hit| hit.fault.kind.is_partition()) {
+        let kind = hit.fault.kind;
+        if kind == Kind::CutOff && !hit.overlaps(run) {
+            continue;
+        }
+        budgets.extend(budgets::of_partition(hit, run));
+        if kind == Kind::LoneStart || hit.overlaps(run) || hit.holders.len() >= POSITION_HOLDERS {
+            let until = hit.fault.end() + TAKEOVER_MS;
+            budgets.push(budget(Harm::Reread, items(run, |item| item.due() <= until)));
+        }
+    }
+    budgets.retain(|budget| budget.harm == Harm::Reread);
+    budgets
+}
+
+/// Lines are lost only with a volume, and read again only after a power failure.
+fn of_local_lines(run: &Run) -> Vec<Budget> {
+    let mut budgets = Vec::new();
+    for hit in &run.hits {
+        let at = hit.fault.at;
+        let last = items(run, |item| {
+            let written = run.history.items[&item].accepted[0];
+            hit.processes.contains(&written.by)
+                && (at.saturating_sub(LAST_MS)..=at).contains(&written.at)
+        });
+        match hit.fault.kind {
+            Kind::PowerFailure => budgets.push(budget(Harm::Doubled, last)),
+            Kind::LostDisk | Kind::LostNode if hit.exposes_backlog(run) => {
+                budgets.push(budget(Harm::Lost, hit.backlog(run)));
+            }
+            Kind::LostDisk | Kind::LostNode | Kind::Replacement => {
+                budgets.push(budget(Harm::Lost, last))
+            }
+            Kind::Damage => budgets.push(budget(Harm::Lost, hit.backlog(run)).at_most(1)),
+            _ => {}
+        }
+    }
+    budgets
+}
+
+fn of_spans(run: &Run) -> Vec<Budget> {
+    let mut budgets = budgets::budgets(run);
+    // An error that comes after the decision does not change it.
+    let undecided = items(run, |item| {
+        let error = Item {
+            key: SECOND_SPAN,
+            ..item
+        };
+        let is_in_time = |at: Ms| at + 1000 < push_time(item.number) + DECISION_WAIT_MS;
+        let life = run.history.items.get(&error);
+        error_span(item.number) == Some(SECOND_SPAN)
+            && !life.is_some_and(|life| life.accepted.iter().any(|step| is_in_time(step.at)))
+    });
+    budgets.push(budget(Harm::Lost, undecided));
+    for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
+        let (at, end) = (hit.fault.at, hit.fault.end());
+        let until = if hit.fault.kind.is_partition() {
+            end
+        } else {
+            at
+        } + DETECTION_MS;
+        let mut open = pushed(run, at - DECISION_WAIT_MS - LAST_MS, until);
+        if hit.overlaps(run) {
+            budgets.push(budget(Harm::Doubled, at_least_once(hit, run)));
+        }
+        // The span with the error is safe in the WAL of its member. The other one may be decided without it.
+        if !matches!(
+            hit.fault.kind,
+            Kind::LostDisk | Kind::LostNode | Kind::PowerFailure | Kind::Damage
+        ) {
+            open.retain(|item| error_span(item.number) != Some(item.key));
+        }
+        budgets.push(budget(Harm::Lost, open));
+    }
+    budgets
+}
+
+/// The observer does not see which member adds the deltas up, so each failure counts as that member's.
+fn of_deltas(run: &Run) -> Vec<Budget> {
+    let mut budgets = budgets::budgets(run);
+    for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
+        let (at, end) = (hit.fault.at, hit.fault.end());
+        let mut harmed = pushed(run, at - LAST_MS, at + DETECTION_MS);
+        if hit.fault.kind.is_partition() {
+            // Both sides write their own sums of a series.
+            let series_ms = SERIES_DELTAS * ROW_MS;
+            harmed = pushed(run, at.saturating_sub(series_ms), end + DETECTION_MS);
+            harmed.extend(&hit.pending);
+        }
+        if hit.overlaps(run) {
+            budgets.push(budget(Harm::Doubled, at_least_once(hit, run)));
+        }
+        budgets.push(budget(Harm::Lost, harmed.clone()));
+        budgets.push(budget(Harm::Doubled, harmed));
+    }
+    budgets
+}
+
+/// Returns the pushes that overlapping faults may double: those that are undelivered, or come before the cluster has recovered.
+fn at_least_once(hit: &Hit, run: &Run) -> Vec<Item> {
+    let mut doubled = pushed(
+        run,
+        hit.fault.at - DECISION_WAIT_MS - LAST_MS,
+        hit.fault.end() + PAUSE_MS,
+    );
+    doubled.extend(&hit.pending);
+    doubled
+}
+
+/// Returns the items that were acknowledged in this time.
+fn pushed(run: &Run, from: Ms, until: Ms) -> Vec<Item> {
+    items(run, |item| {
+        let steps = &run.history.items[&item].accepted;
+        steps.iter().any(|step| (from..=until).contains(&step.at))
+    })
+}
+
+fn items(run: &Run, is_wanted: impl Fn(Item) -> bool) -> Vec<Item> {
+    run.history
+        .items
+        .keys()
+        .copied()
+        .filter(|item| is_wanted(*item))
+        .collect()
+}
+
+fn budget(harm: Harm, items: Vec<Item>) -> Budget {
+    Budget {
+        harm,
+        count: items.len(),
+        items,
+    }
+}

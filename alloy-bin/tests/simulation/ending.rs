@@ -1,0 +1,69 @@
+//! The checks that ask the members at the end of a run.
+
+use serde_json::Value;
+
+use crate::promise::checker::Verdict;
+use crate::promise::schedule::Schedule;
+use crate::world::World;
+
+impl World {
+    /// Demands that no member lists a problem that would make `alloy doctor` fail.
+    pub(crate) fn check_problems(&mut self) {
+        for host in self.running() {
+            let page = self.ask_json(host, "/api/v0/problems").unwrap();
+            for problem in page["problems"].as_array().unwrap() {
+                if problem["severity"] != "notice" && !self.is_true(problem) {
+                    let (title, detail) = (&problem["title"], &problem["detail"]);
+                    self.evidence
+                        .findings
+                        .push(format!("Problem: m{host}: {title}: {detail}"));
+                }
+            }
+        }
+    }
+
+    /// Reads the last reports, and demands that all members see each other.
+    pub(crate) fn finish(&mut self) {
+        let running = self.running();
+        for &host in &running {
+            self.read_losses(host);
+            let page = self.ask_json(host, "/api/v0/cluster/members").unwrap();
+            let members = page["members"].as_array().unwrap();
+            if members.len() != running.len() {
+                self.evidence.findings.push(format!(
+                    "View: m{host} sees {} of {} members",
+                    members.len(),
+                    running.len()
+                ));
+            }
+        }
+        // A task that panics is started again, so only the log tells of it.
+        if let Some(line) = self.trace.lines().find(|line| line.contains("panicked")) {
+            self.evidence.findings.push(format!("Panic: {line}"));
+        }
+    }
+
+    /// Saves the trace of a run that has failed.
+    pub(crate) fn save_trace(&self, schedule: &Schedule, verdict: &Verdict) {
+        if verdict.violations.is_empty() {
+            return;
+        }
+        let path = format!("{}/seed-{}.txt", env!("CARGO_TARGET_TMPDIR"), schedule.seed);
+        let violations = verdict.violations.join("\n");
+        std::fs::write(path, format!("{schedule}{violations}\n{}", self.trace)).unwrap();
+    }
+
+    /// Returns true if a problem tells of something that lasts. `reports.rs` checks the losses.
+    fn is_true(&self, problem: &Value) -> bool {
+        let detail = problem["detail"].as_str().unwrap();
+        let mut machines = self.machines.iter();
+        match problem["title"].as_str().unwrap() {
+            "Data lost" => true,
+            "Clocks differ" => machines.any(|machine| machine.clock_offset_ms != 0),
+            "Member down" => machines.any(|machine| {
+                machine.member.is_none() && detail.starts_with(&format!("{},", machine.name))
+            }),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! [`Evidence`]: all that the sources have served, the endpoints have stored and the agents have reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::clients::{DELTAS, SERIES_DELTAS, delta_value, push_time};
+use crate::configuration::Workload;
+use crate::promise::history::{Item, Process, Step};
+use crate::promise::run::Run;
+use crate::promise::schedule::SOURCES_END;
+use crate::store::Sample;
+
+/// The kinds of items. Each has its own history and its own budgets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stream {
+    Samples,
+    Mirror,
+    SharedLines,
+    LocalLines,
+    Spans,
+    Deltas,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Evidence {
+    pub(crate) runs: BTreeMap<Stream, Run>,
+    /// The pages that were served, by their numbers.
+    pub(crate) scrapes: Vec<Scrape>,
+    /// The stored samples of the first endpoint for the series `answer`, `up` and `generation`.
+    pub(crate) stored: Vec<(Step, Sample)>,
+    /// The samples of the requests that the first endpoint has refused.
+    pub(crate) refused: Vec<(Step, Sample)>,
+    /// The last losses that each process has reported.
+    pub(crate) reports: BTreeMap<Process, Losses>,
+    /// The lines that were written too late to be delivered for sure.
+    pub(crate) unjudged_lines: BTreeSet<Item>,
+    /// The broken rules that concern no single item.
+    pub(crate) findings: Vec<String>,
+    /// The time and the value of the last sum of each series of deltas.
+    sums: BTreeMap<u64, (i64, u64)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Scrape {
+    pub(crate) item: Item,
+    pub(crate) step: Step,
+    /// False if the agent's disk was full. Then the scrape counts as accepted only when it arrives.
+    pub(crate) has_room: bool,
+}
+
+/// The items that a process counts as lost, by component and reason.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Losses {
+    pub(crate) at: u64,
+    pub(crate) counts: BTreeMap<(String, String), u64>,
+}
+
+impl Stream {
+    pub(crate) fn of_push(item: Item) -> Stream {
+        match item.key {
+            DELTAS => Stream::Deltas,
+            _ => Stream::Spans,
+        }
+    }
+}
+
+impl Evidence {
+    /// `last_slots` has those of the targets that end.
+    pub(crate) fn new(workload: Workload, last_slots: Vec<Item>) -> Evidence {
+        let others: &[Stream] = match workload {
+            Workload::OnlyScrapes => &[],
+            Workload::Mirror => &[Stream::Mirror],
+            Workload::Files => &[Stream::SharedLines, Stream::LocalLines],
+            Workload::Pushes => &[Stream::Spans, Stream::Deltas],
+        };
+        let mut run = Run::default();
+        run.history.markers = last_slots;
+        let streams = others.iter().chain(&[Stream::Samples]);
+        Evidence {
+            runs: streams.map(|stream| (*stream, run.clone())).collect(),
+            ..Evidence::default()
+        }
+    }
+
+    pub(crate) fn has(&self, stream: Stream) -> bool {
+        self.runs.contains_key(&stream)
+    }
+
+    pub(crate) fn run(&mut self, stream: Stream) -> &mut Run {
+        self.runs.get_mut(&stream).unwrap()
+    }
+
+    /// Returns the number of the page.
+    pub(crate) fn note_scrape(&mut self, scrape: Scrape) -> usize {
+        for stream in [Stream::Samples, Stream::Mirror] {
+            if self.has(stream) && scrape.has_room && scrape.item.due() <= SOURCES_END {
+                self.run(stream).history.accept(scrape.item, scrape.step);
+            }
+        }
+        self.scrapes.push(scrape);
+        self.scrapes.len() - 1
+    }
+
+    pub(crate) fn note_stored(&mut self, stream: Stream, step: Step, sample: Sample) {
+        match (sample.series.name.as_str(), sample.value()) {
+            ("answer", Some(number)) => self.note_stored_scrape(stream, step, number),
+            ("orders_total", Some(sum)) => self.note_sum(step, &sample, sum),
+            _ => {}
+        }
+        if stream == Stream::Samples
+            && ["answer", "up", "generation"].contains(&sample.series.name.as_str())
+        {
+            self.stored.push((step, sample));
+        }
+    }
+
+    pub(crate) fn note_refused(&mut self, stream: Stream, step: Step, samples: Vec<Sample>) {
+        let history = &mut self.run(stream).history;
+        history.refused += samples
+            .iter()
+            .filter(|sample| sample.series.name == "answer")
+            .count() as u64;
+        if stream == Stream::Samples {
+            self.refused
+                .extend(samples.into_iter().map(|sample| (step, sample)));
+        }
+    }
+
+    /// A line with a second timestamp has been read twice.
+    pub(crate) fn note_stored_line(&mut self, item: Item, step: Step) {
+        if self.unjudged_lines.contains(&item) {
+            return;
+        }
+        if !item.is_of_feed() {
+            return self.run(Stream::LocalLines).history.store(item, step);
+        }
+        let history = &mut self.run(Stream::SharedLines).history;
+        if !history.items[&item].stored.is_empty() {
+            history.accept(item, step);
+        }
+        history.store(item, step);
+    }
+
+    fn note_stored_scrape(&mut self, stream: Stream, step: Step, number: u64) {
+        let scrape = self.scrapes[number as usize];
+        if scrape.item.due() > SOURCES_END {
+            return;
+        }
+        let history = &mut self.run(stream).history;
+        if !scrape.has_room {
+            history.accept(scrape.item, scrape.step);
+        }
+        history.store(scrape.item, step);
+    }
+
+    /// Finds the deltas that a sum has gained since the last sample of its series.
+    fn note_sum(&mut self, step: Step, sample: &Sample, sum: u64) {
+        let series = sample.series.number.unwrap();
+        let (since_ms, before) = self
+            .sums
+            .insert(series, (sample.time_ms, sum))
+            .unwrap_or((0, 0));
+        for number in series * SERIES_DELTAS..(series + 1) * SERIES_DELTAS {
+            let digit = |sum: u64| sum / delta_value(number) % 16;
+            // The digit of an older delta goes from zero to one when two sides of a split write in turn.
+            let known = match push_time(number) as i64 > since_ms {
+                true => 0,
+                false => digit(before).max(1),
+            };
+            for _ in (known..digit(sum)).filter(|_| push_time(number) <= SOURCES_END) {
+                let item = Item {
+                    key: DELTAS,
+                    number,
+                };
+                self.run(Stream::Deltas).history.store(item, step);
+            }
+        }
+    }
+}

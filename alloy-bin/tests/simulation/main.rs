@@ -1,0 +1,151 @@
+//! The cluster's promise, tested on whole agents. The unchanged program runs in virtual time, so a seed repeats its run.
+//! `tests/shim` replaces its clock, random numbers, sockets and the turns of its threads. The schedules, the budgets, the
+//! checker and the shrinker are those of `alloy-cluster/tests/promise`, and so are the variables that choose seeds.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `schedules.rs`, `schedules.txt`, `faults.rs` | the faults that a seed gives, schedules that few seeds reach, and the effects |
+//! | `world.rs`, `machine.rs`, `agent.rs` | the events, one machine, and its process |
+//! | `configuration.rs` | the agents' file |
+//! | `network.rs`, `http.rs`, `servers.rs` | packets, messages, and the faults of endpoints |
+//! | `targets.rs`, `store.rs`, `files.rs`, `clients.rs` | the sources and the endpoints |
+//! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
+//! | `costs.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
+//! | `rollouts.rs` | the runs that check staged rollouts |
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![allow(clippy::unwrap_used)]
+
+mod agent;
+mod clients;
+mod configuration;
+mod costs;
+mod ending;
+mod evidence;
+mod faults;
+mod files;
+mod http;
+mod machine;
+mod markers;
+mod network;
+mod observer;
+mod reports;
+mod rollouts;
+mod schedules;
+mod servers;
+mod store;
+mod targets;
+mod world;
+
+/// The library's own test uses the rest of these modules.
+#[allow(dead_code)]
+#[path = "../../../alloy-cluster/tests/promise"]
+mod promise {
+    pub(crate) mod budgets;
+    pub(crate) mod checker;
+    pub(crate) mod freshness;
+    pub(crate) mod history;
+    mod ledger;
+    pub(crate) mod run;
+    pub(crate) mod schedule;
+    pub(crate) mod seeds;
+    pub(crate) mod times;
+    pub(crate) use crate::world;
+}
+
+/// The shim uses the other half of each message's code.
+#[allow(dead_code)]
+#[path = "../shim/src/wire.rs"]
+mod wire;
+
+use std::hash::Hasher as _;
+
+use evidence::Evidence;
+use promise::checker::{self, Verdict};
+use promise::history::Ms;
+use promise::schedule::{END, FAULTS_END, Schedule};
+use promise::seeds::Simulation;
+use targets::learn_offsets;
+use world::World;
+
+/// The time by which `alloy doctor` has to be quiet. It lists a warning for five minutes.
+const QUIET_AT: Ms = FAULTS_END + 420_000;
+/// The time of a run that is compared with its repetition.
+const REPEATED_MS: Ms = 60_000;
+
+struct Agents;
+
+impl Simulation for Agents {
+    fn verdict(&self, schedule: &Schedule) -> Verdict {
+        let world = simulate(schedule);
+        let verdict = judge(&world.evidence);
+        world.save_trace(schedule, &verdict);
+        verdict
+    }
+
+    fn trace(&self, schedule: &Schedule) {
+        print!("{}", simulate(schedule).trace);
+    }
+}
+
+#[test]
+fn no_fault_costs_more_than_its_budget() {
+    Agents.check_seeds(1..3, schedules::harsh);
+}
+
+#[test]
+#[ignore = "more seeds; the listed schedules keep their faults apart, too"]
+fn a_fault_that_comes_alone_costs_less() {
+    Agents.check_seeds(102..104, schedules::spaced);
+}
+
+#[test]
+fn the_listed_schedules_stay_within_their_budgets() {
+    Agents.check_list(include_str!("schedules.txt"));
+}
+
+#[test]
+fn a_rollout_ends_with_one_version_and_doubles_nothing() {
+    rollouts::Rollouts.check_seeds(1..4, rollouts::schedule);
+}
+
+#[test]
+fn a_seed_gives_the_same_run_each_time() {
+    learn_offsets();
+    for seed in 1..3 {
+        let schedule = schedules::harsh(seed);
+        let [one, other] = [(); 2].map(|()| {
+            let mut world = World::new(&schedule);
+            world.run_until(REPEATED_MS);
+            (world.digest.finish(), world.trace)
+        });
+        assert!(one == other, "{schedule}");
+    }
+}
+
+fn simulate(schedule: &Schedule) -> World {
+    learn_offsets();
+    let mut world = World::new(schedule);
+    world.run_until(END);
+    // The quiet minutes double the cost of a run.
+    if schedule.seed % 7 == 6 {
+        world.run_until(QUIET_AT);
+        world.check_problems();
+        world.expect_version("Refused", &world.configuration.version());
+    }
+    world.finish();
+    world
+}
+
+fn judge(evidence: &Evidence) -> Verdict {
+    let mut verdict = Verdict::default();
+    verdict.violations.extend(evidence.findings.iter().cloned());
+    for (stream, run) in &evidence.runs {
+        verdict.add(
+            &format!("{stream:?}"),
+            checker::check(run, &costs::rules(*stream)),
+        );
+    }
+    markers::check(evidence, &mut verdict);
+    reports::check(evidence, &mut verdict);
+    verdict
+}

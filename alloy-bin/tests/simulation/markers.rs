@@ -1,0 +1,115 @@
+//! Checks the staleness markers and `up`: a series that ends has a marker, and one that goes on has none.
+
+use std::collections::BTreeSet;
+
+use alloy_cluster::Key;
+
+use crate::evidence::{Evidence, Scrape, Stream};
+use crate::promise::checker::Verdict;
+use crate::promise::history::{Ms, SLOT_MS, TARGETS};
+use crate::promise::run::Run;
+use crate::promise::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
+use crate::promise::times::{LAST_MS, TAKEOVER_MS};
+use crate::targets::{generation, removal};
+
+pub(crate) fn check(evidence: &Evidence, verdict: &mut Verdict) {
+    for key in 0..TARGETS {
+        check_up(evidence, key, verdict);
+        check_generations(evidence, key, verdict);
+    }
+}
+
+fn check_up(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
+    let run = &evidence.runs[&Stream::Samples];
+    let removed = run.history.marker(key).map(removal);
+    let mut is_ended = false;
+    for (step, sample) in &evidence.stored {
+        if sample.series.name != "up" || sample.series.target != Some(key) {
+            continue;
+        }
+        is_ended = sample.value().is_none();
+        if is_ended && removed.is_none_or(|at| step.at < at) {
+            verdict
+                .violations
+                .push(format!("FalseMarker: {sample:?} in {step:?}"));
+        }
+        if sample.value() == Some(0) && !may_be_down(run, sample.time_ms) {
+            verdict
+                .violations
+                .push(format!("FalseDown: {sample:?} in {step:?}"));
+        }
+    }
+    if let Some(at) = removed {
+        let last_scrape = evidence
+            .scrapes
+            .iter()
+            .rfind(|scrape| scrape.item.key == key);
+        let until = last_scrape.map_or(at, |scrape| scrape.step.at.max(at)) + SLOT_MS + TAKEOVER_MS;
+        let is_excused = is_disturbed(run, key, at - SLOT_MS, until);
+        verdict.totals.add(
+            "ends without a marker",
+            (!is_ended).into(),
+            is_excused.into(),
+        );
+        if !is_ended && !is_excused {
+            verdict
+                .violations
+                .push(format!("NoEnd: target {key}, removed at {at}"));
+        }
+    }
+}
+
+fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
+    let run = &evidence.runs[&Stream::Samples];
+    let mut marked = BTreeSet::new();
+    let mut scrapes: Vec<Scrape> = Vec::new();
+    for (_, sample) in evidence
+        .stored
+        .iter()
+        .filter(|(_, sample)| sample.series.target == Some(key))
+    {
+        match (sample.series.name.as_str(), sample.value()) {
+            ("generation", None) => marked.extend(sample.series.number),
+            ("answer", Some(number)) => scrapes.push(evidence.scrapes[number as usize]),
+            _ => {}
+        }
+    }
+    for pair in scrapes.windows(2) {
+        let (last, next) = (pair[0], pair[1]);
+        let ended = generation(last.item);
+        if ended == generation(next.item) || !(FAULTS_BEGIN..SOURCES_END).contains(&next.step.at) {
+            continue;
+        }
+        let is_lost = !marked.contains(&ended);
+        let has_gap = next.item.number > last.item.number + 1;
+        let is_excused = has_gap || is_disturbed(run, key, last.step.at, next.step.at);
+        verdict
+            .totals
+            .add("series without a marker", is_lost.into(), is_excused.into());
+        if is_lost && !is_excused {
+            verdict.violations.push(format!(
+                "NoMarker: generation {ended} between {last:?} and {next:?}"
+            ));
+        }
+    }
+}
+
+/// Returns true if the owner of a target has failed in this time, or another member has while faults overlap. The next owner
+/// may not know the newest series then.
+fn is_disturbed(run: &Run, key: Key, from: Ms, until: Ms) -> bool {
+    run.hits.iter().any(|hit| {
+        let is_near = hit.fault.at <= until + LAST_MS && from <= hit.fault.end() + TAKEOVER_MS;
+        let is_involved =
+            hit.keys.contains(&key) || hit.fault.kind.is_partition() || hit.overlaps(run);
+        is_near && is_involved && (hit.is_failure() || hit.fault.kind == Kind::Unlisted)
+    })
+}
+
+/// A member that is cut off for a minute from the only other one, or that never heard one, takes its targets for down.
+fn may_be_down(run: &Run, time_ms: i64) -> bool {
+    run.hits.iter().any(|hit| {
+        let is_near =
+            (hit.fault.at as i64 - 35_000..=hit.fault.end() as i64 + 35_000).contains(&time_ms);
+        hit.fault.kind == Kind::CutOff && is_near && hit.overlaps(run)
+    })
+}

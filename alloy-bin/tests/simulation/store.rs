@@ -1,0 +1,154 @@
+//! [`Store`]: an endpoint for remote write. Like Prometheus with its defaults, it refuses a whole request for one sample that
+//! is older than the newest of its series, or that has the same time and another value.
+
+use std::collections::BTreeMap;
+
+use alloy_cluster::Key;
+use alloy_testing::messages::WriteRequest;
+use prost::Message as _;
+
+use crate::evidence::Stream;
+use crate::http::Answer;
+use crate::promise::history::{Ms, Step};
+use crate::promise::schedule::Kind;
+use crate::wire::EPOCH_MS;
+use crate::world::World;
+
+/// The bits of Prometheus' staleness marker.
+const STALE: u64 = 0x7ff0_0000_0000_0002;
+
+/// The newest sample of each series, as its time and the bits of its value.
+#[derive(Default)]
+pub(crate) struct Store(BTreeMap<Series, (i64, u64)>);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Series {
+    pub(crate) name: String,
+    pub(crate) target: Option<Key>,
+    /// The value of the label `number`.
+    pub(crate) number: Option<u64>,
+    release: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Sample {
+    pub(crate) series: Series,
+    /// The time since the beginning of the simulation, on the clock of the sample's agent.
+    pub(crate) time_ms: i64,
+    bits: u64,
+}
+
+impl Sample {
+    /// Returns `None` for a staleness marker.
+    pub(crate) fn value(&self) -> Option<u64> {
+        (self.bits != STALE).then(|| f64::from_bits(self.bits) as u64)
+    }
+}
+
+impl Store {
+    pub(crate) fn newest_up(&self, key: Key) -> Option<Ms> {
+        let mut all = self.0.iter();
+        let (_, (time_ms, _)) =
+            all.find(|(series, _)| series.name == "up" && series.target == Some(key))?;
+        Some(*time_ms as Ms)
+    }
+
+    /// Returns the samples that are new, or Prometheus' words for its refusal.
+    fn append(&mut self, samples: &[Sample]) -> Result<Vec<Sample>, &'static str> {
+        for sample in samples {
+            if sample.series.name == "invalid" {
+                return Err("label name \"number\" is not unique: invalid sample");
+            }
+            match self.0.get(&sample.series) {
+                Some((newest, _)) if sample.time_ms < *newest => return Err("out of order sample"),
+                Some((newest, bits)) if sample.time_ms == *newest && sample.bits != *bits => {
+                    return Err("duplicate sample for timestamp");
+                }
+                _ => {}
+            }
+        }
+        // Prometheus silently drops the samples that are out of order within one request.
+        let mut new = Vec::new();
+        for sample in samples {
+            if self
+                .0
+                .get(&sample.series)
+                .is_none_or(|(newest, _)| *newest < sample.time_ms)
+            {
+                self.0
+                    .insert(sample.series.clone(), (sample.time_ms, sample.bits));
+                new.push(sample.clone());
+            }
+        }
+        Ok(new)
+    }
+}
+
+impl World {
+    pub(crate) fn receive_samples(&mut self, stream: Stream, step: Step, body: &[u8]) -> Answer {
+        let samples = decode(body);
+        let is_of_dead_shard =
+            |sample: &Sample| sample.series.target.is_some_and(|key| key % 6 == 1);
+        let has_dead_shard = stream == Stream::Samples && self.is_current(Kind::DeadShard);
+        if has_dead_shard && samples.iter().any(is_of_dead_shard) {
+            return Answer::text(500, "internal error");
+        }
+        let store = match stream {
+            Stream::Mirror => &mut self.mirror,
+            _ => &mut self.store,
+        };
+        let appended = store.append(&samples);
+        for sample in samples
+            .iter()
+            .filter(|sample| sample.series.name == "answer" || sample.value().is_none())
+        {
+            let Series { name, target, .. } = &sample.series;
+            self.trace(format_args!(
+                "  {name} of {target:?} at {}: {:?}",
+                sample.time_ms,
+                sample.value()
+            ));
+        }
+        match appended {
+            Ok(new) => {
+                new.into_iter()
+                    .for_each(|sample| self.evidence.note_stored(stream, step, sample));
+                Answer::text(200, "")
+            }
+            Err(reason) => {
+                self.evidence.note_refused(stream, step, samples);
+                Answer::text(400, reason)
+            }
+        }
+    }
+}
+
+fn decode(body: &[u8]) -> Vec<Sample> {
+    let bytes = snap::raw::Decoder::new().decompress_vec(body).unwrap();
+    let mut samples = Vec::new();
+    for one in WriteRequest::decode(&bytes[..]).unwrap().timeseries {
+        let label = |name: &str| {
+            Some(
+                one.labels
+                    .iter()
+                    .find(|label| label.name == name)?
+                    .value
+                    .as_str(),
+            )
+        };
+        let series = Series {
+            name: label("__name__").unwrap().to_owned(),
+            target: label("target").map(|text| text.parse().unwrap()),
+            release: label("release").map(str::to_owned),
+            number: label("number").map(|text| text.parse().unwrap()),
+        };
+        for sample in &one.samples {
+            samples.push(Sample {
+                series: series.clone(),
+                time_ms: sample.timestamp - EPOCH_MS as i64,
+                bits: sample.value.to_bits(),
+            });
+        }
+    }
+    samples
+}

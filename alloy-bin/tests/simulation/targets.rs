@@ -1,0 +1,93 @@
+//! Discovery and the targets. A page has the number of its answer, and a series that is replaced every few slots.
+
+use std::sync::OnceLock;
+
+use alloy_cluster::Key;
+use serde_json::json;
+
+use crate::evidence::{Scrape, Stream};
+use crate::http::Answer;
+use crate::network::SOURCES;
+use crate::promise::history::{Item, Ms, SLOT_MS, Step, TARGETS};
+use crate::promise::schedule::{FAULTS_BEGIN, Kind, Schedule};
+use crate::world::{Host, World};
+
+/// The number of slots for which a series `generation` exists.
+const GENERATION_SLOTS: u64 = 4;
+/// The time by which a scrape may come after its slot, because the agent begins scrapes in groups.
+const GROUP_MS: Ms = 500;
+
+/// The time of each target's first slot.
+static OFFSETS: OnceLock<Vec<Ms>> = OnceLock::new();
+
+/// Asks a single agent for the slots of the targets. They are the same in all simulations.
+pub(crate) fn learn_offsets() {
+    OFFSETS.get_or_init(|| {
+        let mut world = World::new(&Schedule::parse("seed 0, 1 members").unwrap());
+        world.run_until(FAULTS_BEGIN);
+        let times = (0..TARGETS).map(|key| world.store.newest_up(key));
+        times
+            .map(|time| time.expect("each target is scraped") % SLOT_MS)
+            .collect()
+    });
+}
+
+pub(crate) fn offset_ms(key: Key) -> Ms {
+    OFFSETS.get().map_or(0, |offsets| offsets[key as usize])
+}
+
+/// Returns the time from which discovery no longer lists a target whose last slot is this one.
+pub(crate) fn removal(last: Item) -> Ms {
+    last.due() + GROUP_MS
+}
+
+pub(crate) fn generation(item: Item) -> u64 {
+    (item.number + item.key) / GENERATION_SLOTS
+}
+
+impl World {
+    pub(crate) fn serve_source(&mut self, host: Host, step: Step, path: &str) -> Answer {
+        match path.strip_prefix("/page/") {
+            Some(key) => self.serve_page(host, step, key.parse().unwrap()),
+            None if self.is_current(Kind::DiscoveryAway) => Answer::text(503, "unavailable"),
+            None => self.list_targets(host),
+        }
+    }
+
+    fn list_targets(&mut self, host: Host) -> Answer {
+        let mut groups = Vec::new();
+        for key in 0..TARGETS {
+            let last = self.evidence.run(Stream::Samples).history.marker(key);
+            let has_ended = last.is_some_and(|last| removal(last) <= self.now);
+            if !has_ended && !self.has_fault(host, &[Kind::Unlisted]) {
+                let labels =
+                    json!({"__metrics_path__": format!("/page/{key}"), "target": key.to_string()});
+                groups.push(json!({"targets": [format!("{SOURCES}:80")], "labels": labels}));
+            }
+        }
+        Answer {
+            content_type: "application/json",
+            ..Answer::text(200, json!(groups).to_string())
+        }
+    }
+
+    fn serve_page(&mut self, host: Host, step: Step, key: Key) -> Answer {
+        let item = Item::latest(key, self.now).unwrap_or(Item { key, number: 0 });
+        let has_room = !self.has_fault(host, &[Kind::FullDisk]);
+        let number = self.evidence.note_scrape(Scrape {
+            item,
+            step,
+            has_room,
+        });
+        self.trace(format_args!("m{host} scrapes {item:?}: answer {number}"));
+        self.note_work(host, key);
+        let mut page = format!(
+            "answer {number}\ngeneration{{number=\"{}\"}} 1\n",
+            generation(item)
+        );
+        if key == 0 && self.is_current(Kind::BadSeries) {
+            page.push_str("invalid 1\n");
+        }
+        Answer::text(200, page)
+    }
+}
