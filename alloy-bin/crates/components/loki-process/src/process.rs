@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use self::stage_report::StageReport;
 use self::watchers::Watchers;
 use crate::internal::process_traced;
 use crate::stages::Pipeline;
@@ -16,7 +17,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
-use alloy_system::{Account, now_ns};
+use alloy_system::now_ns;
 
 const MISREAD: Fault = Fault::warning(
     "Stage fails",
@@ -31,6 +32,7 @@ const NO_RESULT: Fault = Fault::warning(
 
 mod blocks;
 mod databases;
+mod stage_report;
 mod watchers;
 
 /// The arguments of the block.
@@ -74,15 +76,14 @@ metrics! {
 /// The settings that result from the arguments.
 struct ActiveSettings {
     pipeline: Pipeline,
-    /// See [`Pipeline::parsers`].
-    parsers: Vec<(usize, String)>,
+    report: StageReport,
     next: Fanout<LogBatch>,
 }
 
 impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
         ActiveSettings {
-            parsers: arguments.pipeline.parsers(),
+            report: StageReport::default(),
             pipeline: arguments.pipeline,
             next: Fanout::new(arguments.forward_to),
         }
@@ -166,11 +167,7 @@ impl Consumer<LogBatch> for Receiver {
             now.pipeline.give_back(&outcome);
             return Err(error);
         }
-        for (at, name) in &now.parsers {
-            Account::current()
-                .counts()
-                .add_attempts(name, outcome.parsed[*at]);
-        }
+        now.report.add(now.pipeline.searches.all(), &outcome.found);
         let misread = &outcome.misread;
         if misread.count > 0 {
             report(&MISREAD, format_args!("{:?}", misread.first));

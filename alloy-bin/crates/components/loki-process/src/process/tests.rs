@@ -5,6 +5,7 @@ use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};
 
 mod cuts;
+mod stage_report;
 
 fn arguments(inside: &str) -> Result<Arguments, String> {
     let mut sources = Sources::default();

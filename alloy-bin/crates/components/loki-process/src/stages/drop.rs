@@ -88,6 +88,11 @@ impl Drop {
         }
     }
 
+    /// Returns true if a condition is about a text or a value, and not only about the age or the length.
+    pub(super) fn reads_content(&self) -> bool {
+        self.regex.is_some() || !self.sources.is_empty()
+    }
+
     pub(super) fn reads_extracted(&self) -> bool {
         !self.sources.is_empty()
     }

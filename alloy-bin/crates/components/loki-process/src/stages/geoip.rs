@@ -97,13 +97,14 @@ impl GeoIp {
         })
     }
 
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) {
+    /// Returns true if the database has the address.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> bool {
         let address = line
             .extracted
             .text(&self.source)
             .and_then(|text| text.trim().parse().ok());
         let Some(record) = address.and_then(|address| self.record(address)) else {
-            return;
+            return false;
         };
         let places: &[Places] = match self.kind {
             GeoKind::City => &[COUNTRY, CITY],
@@ -125,6 +126,7 @@ impl GeoIp {
         if let Some(lookups) = &self.lookups {
             lookups.extract(&record, line);
         }
+        true
     }
 
     fn record(&self, address: IpAddr) -> Option<Document> {

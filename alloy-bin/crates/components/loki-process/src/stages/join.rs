@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use super::carried::{Earlier, Updates};
 use super::cri::{self, Cri};
 use super::line::{Line, text};
+use super::searches::Tally;
 use alloy_component::log_source::internal::Question;
 use alloy_go_compat::regex::go_regex;
 
@@ -143,8 +144,9 @@ impl<'p> Blocks<'p> {
         &mut self,
         stage: &Multiline,
         line: Line<'p>,
+        mut tally: Tally<'_>,
     ) -> [Option<Line<'p>>; 2] {
-        let is_first = stage.firstline.is_match(&text(&line.text));
+        let is_first = tally.count(stage.firstline.is_match(&text(&line.text)));
         let has_room = self.open.len() < STREAMS_MAX;
         if !is_first && has_room {
             self.resume(&line);

@@ -7,6 +7,7 @@ use regex::Regex;
 
 use super::label_sets::LabelSets;
 use super::line::Line;
+use super::searches::Tally;
 use alloy_formats::telemetry::Labels;
 
 /// The labels to set, each with the name of its value.
@@ -66,13 +67,28 @@ impl Mapping {
         Mapping { regex, ..self }
     }
 
+    /// Returns the names of the values that are read.
+    pub(super) fn sources(&self) -> impl Iterator<Item = &str> {
+        self.pairs.iter().map(|(_, source)| source.as_str())
+    }
+
+    pub(super) fn has_regex(&self) -> bool {
+        self.regex.is_some()
+    }
+
     fn selects(&self, name: &str) -> bool {
         self.regex
             .as_ref()
             .is_some_and(|regex| regex.is_match(name))
     }
 
-    pub(super) fn set_labels(&self, line: &mut Line<'_>, from: LabelSource, sets: &mut LabelSets) {
+    pub(super) fn set_labels(
+        &self,
+        line: &mut Line<'_>,
+        from: LabelSource,
+        sets: &mut LabelSets,
+        mut tally: Tally<'_>,
+    ) {
         for (label, source) in &self.pairs {
             let value = match from {
                 LabelSource::Extracted => line.extracted.text(source),
@@ -82,6 +98,7 @@ impl Mapping {
                     .and_then(|metadata| metadata.get(source))
                     .map(Into::into),
             };
+            tally.count(value.as_ref().is_some_and(|value| !value.is_empty()));
             if let Some(value) = value {
                 line.labels = sets.with(&line.labels, label, &value);
             }
@@ -90,22 +107,30 @@ impl Mapping {
 
     /// Sets structured metadata from extracted values and from labels. These labels are removed
     /// from the line's labels.
-    pub(super) fn set_metadata(&self, line: &mut Line<'_>, sets: &mut LabelSets) {
+    pub(super) fn set_metadata(
+        &self,
+        line: &mut Line<'_>,
+        sets: &mut LabelSets,
+        mut tally: Tally<'_>,
+    ) {
         let mut found: Vec<(String, String)> = Vec::new();
         for (name, source) in &self.pairs {
             let value = line
                 .extracted
                 .text(source)
                 .filter(|value| !value.is_empty());
+            tally.count(value.is_some() || line.labels.get(source).is_some());
             found.extend(value.map(|value| (name.clone(), value.into_owned())));
         }
         if self.regex.is_some() {
+            let named = found.len();
             for name in line.extracted.names().filter(|name| self.selects(name)) {
                 let value = line.extracted.text(name).filter(|value| !value.is_empty());
                 found.extend(value.map(|value| (name.to_owned(), value.into_owned())));
             }
             let labels = line.labels.iter().filter(|(name, _)| self.selects(name));
             found.extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            tally.count(found.len() > named);
         }
         let moved = self
             .pairs

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::labels::is_label_name;
 use super::line::{FieldValue, Line, Value};
+use super::searches::Tally;
 use alloy_formats::telemetry::{Labels, Page};
 use alloy_go_compat::duration::parse_signed_duration;
 
@@ -165,9 +166,16 @@ pub struct Measured {
 }
 
 impl Measured {
-    pub(super) fn measure(&mut self, metrics: &[Arc<Metric>], line: &Line<'_>) {
+    pub(super) fn measure(
+        &mut self,
+        metrics: &[Arc<Metric>],
+        line: &Line<'_>,
+        mut tally: Tally<'_>,
+    ) {
         for metric in metrics {
-            let Some(change) = metric.change(line) else {
+            let change = metric.change(line);
+            tally.count(change.is_some());
+            let Some(change) = change else {
                 continue;
             };
             let key = (Arc::as_ptr(metric) as usize, line.labels.address());

@@ -10,7 +10,7 @@
 //! | `cri.rs`, `docker.rs` | the formats of container runtimes, without a copy of the text |
 //! | `json.rs`, `logfmt.rs`, `regex.rs`, `pattern.rs` | text -> extracted values |
 //! | `groups.rs` | regular expressions whose groups may have the same name |
-//! | `parsers.rs` | the names under which the results of these stages are counted |
+//! | `searches.rs` | the things that each stage looks for in a line, and the counts of the results |
 //! | `geoip.rs` | an address -> its place and network |
 //! | `jmespath.rs` | the functions of JMESPath expressions |
 //! | `timestamp.rs` | extracted text -> the line's time |
@@ -54,13 +54,13 @@ mod logfmt;
 mod luhn;
 mod metrics;
 mod pack;
-mod parsers;
 mod pattern;
 mod pipeline;
 mod regex;
 mod replace;
 mod run;
 mod sampling;
+pub(crate) mod searches;
 mod selector;
 mod template;
 mod timestamp;

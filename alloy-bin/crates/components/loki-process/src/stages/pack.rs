@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::label_sets::LabelSets;
 use super::line::Line;
+use super::searches::Tally;
 use alloy_formats::go_json;
 
 /// The stage's arguments.
@@ -19,10 +20,12 @@ pub struct Pack {
 const ENTRY: &str = "_entry";
 
 impl Pack {
-    pub(super) fn apply(&self, line: &mut Line<'_>, sets: &mut LabelSets) {
+    pub(super) fn apply(&self, line: &mut Line<'_>, sets: &mut LabelSets, mut tally: Tally<'_>) {
         let mut fields = Map::new();
         for name in &self.labels {
-            if let Some(value) = line.extracted.text(name) {
+            let value = line.extracted.text(name);
+            tally.count(value.is_some());
+            if let Some(value) = value {
                 fields.insert(name.clone(), Value::String(value.into_owned()));
             }
         }

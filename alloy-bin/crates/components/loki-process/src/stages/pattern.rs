@@ -73,14 +73,14 @@ impl Pattern {
     }
 
     /// Extracts the captures. The line must begin with the pattern. If a text between two captures
-    /// is missing, the capture before it gets the rest of the line.
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) {
+    /// is missing, the capture before it gets the rest of the line. Returns true if no text is missing.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) -> bool {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return;
+            return false;
         };
         let whole = text(&input);
         if whole.is_empty() || !whole.starts_with(&self.start) {
-            return;
+            return false;
         }
         let mut at = self.start.len();
         for Capture { name, until } in &self.captures {
@@ -98,10 +98,11 @@ impl Pattern {
                     .set(name.as_str(), Value::Text(slice(&input, &whole, at..end)));
             }
             if found.is_none() {
-                break;
+                return until.is_empty();
             }
             at = end + until.len();
         }
+        true
     }
 }
 

@@ -11,6 +11,7 @@ use super::carried::{self, Carried, Updates};
 use super::equal_times::{Changes, EqualTimes};
 use super::limit::Taken;
 use super::run::{Purpose, Run};
+use super::searches::Searches;
 use super::trace::Seen;
 use super::{
     Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric,
@@ -125,6 +126,8 @@ pub(super) enum Step {
 /// A list of compiled stages.
 pub struct Pipeline {
     pub(super) steps: Vec<Step>,
+    /// The things that the steps look for.
+    pub(crate) searches: Searches,
     /// True for each step with a later step that reads extracted values. For the others, a stage
     /// need not extract the fields before a line's text.
     pub(super) reads: Vec<bool>,
@@ -161,8 +164,8 @@ pub struct Outcome {
     pub misread: Misread,
     /// The templates that had no result.
     pub failed: Misread,
-    /// The lines that each step has tried to parse.
-    pub(crate) parsed: Vec<alloy_system::internal::Attempts>,
+    /// The results of the pipeline's searches.
+    pub(crate) found: Vec<alloy_system::internal::Attempts>,
     /// The changes to the metrics of `stage.metrics`, for [`Pipeline::series`].
     pub measured: Measured,
     /// The number of texts that `truncate` has cut, by kind.
@@ -202,6 +205,7 @@ impl Pipeline {
         let is_join = |step: &Step| matches!(step, Step::Do(Stage::Cri(_) | Stage::Multiline(_)));
         let joins = steps.iter().rposition(is_join).map_or(0, |last| last + 1);
         Pipeline {
+            searches: Searches::of(&steps),
             steps,
             reads,
             joins,

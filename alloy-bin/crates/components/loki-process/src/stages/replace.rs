@@ -43,16 +43,16 @@ impl Replace {
         self.source.is_some() || self.template.fields().is_none_or(is_other)
     }
 
-    /// Replaces the groups. The error is the reason why the template has no result; then nothing
-    /// changes.
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), String> {
+    /// Replaces the groups, and returns true if the expression matches. The error is the reason why the
+    /// template has no result; then nothing changes.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<bool, String> {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return Ok(());
+            return Ok(false);
         };
         let whole = text(&input);
         let mut found = self.regex.captures_iter(&whole).peekable();
         let Some(first) = found.peek() else {
-            return Ok(());
+            return Ok(false);
         };
         let names: Vec<(&str, &str)> = groups::names(&self.regex)
             .map(|(index, name)| (name, first.get(index).map_or("", |group| group.as_str())))
@@ -109,6 +109,6 @@ impl Replace {
                 .unwrap_or_default();
             line.extracted.set(name, Value::copy(value));
         }
-        Ok(())
+        Ok(true)
     }
 }

@@ -14,6 +14,7 @@ use super::line::{Extracted, Line, Value};
 use super::pipeline::{
     CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, LIMITED, MALFORMED, Misread, Step,
 };
+use super::searches::Tally;
 use super::timestamp::Clocks;
 use super::trace::Seen;
 use super::{
@@ -76,7 +77,8 @@ pub(super) struct Run<'p> {
     movable: Vec<(usize, usize)>,
     misread: Misread,
     failed: Misread,
-    parsed: Vec<Attempts>,
+    /// The results of the pipeline's searches.
+    found: Vec<Attempts>,
     measured: Measured,
     /// The number of texts that `truncate` has cut, by kind.
     cut: BTreeMap<&'static str, u64>,
@@ -131,7 +133,7 @@ impl<'p> Run<'p> {
             movable: Vec::new(),
             misread: Misread::default(),
             failed: Misread::default(),
-            parsed: vec![Attempts::default(); pipeline.steps.len()],
+            found: vec![Attempts::default(); pipeline.searches.all().len()],
             measured: Measured::default(),
             cut: BTreeMap::new(),
             joined: Vec::new(),
@@ -214,7 +216,7 @@ impl<'p> Run<'p> {
             self.observe(&line, at);
             match &pipeline.steps[at] {
                 Step::Select { selector, jump } => {
-                    if selector.matches(&line.labels, &line.text) {
+                    if self.count(at, selector.matches(&line.labels, &line.text)) {
                         line.extracted.see(&line.labels);
                     } else {
                         at = *jump;
@@ -222,7 +224,9 @@ impl<'p> Run<'p> {
                     }
                 }
                 Step::DockerAtOnce { jump } => {
-                    at = match self.docker(&mut line, at) {
+                    let result = self.docker(&mut line, at);
+                    self.count(at, !matches!(result, Docker::None));
+                    at = match result {
                         Docker::Done | Docker::None => *jump,
                         Docker::Extracted => at + 2,
                     };
@@ -245,6 +249,15 @@ impl<'p> Run<'p> {
         }
     }
 
+    fn tally(&mut self, at: usize) -> Tally<'_> {
+        self.pipeline.searches.tally(&mut self.found, at)
+    }
+
+    /// Counts a line for the only search of a step. Returns `is_found`.
+    fn count(&mut self, at: usize, is_found: bool) -> bool {
+        self.tally(at).count(is_found)
+    }
+
     /// Runs one stage. Returns `None` if the line is dropped, or kept for later.
     fn step(&mut self, stage: &'p Stage, mut line: Line<'p>, at: usize) -> Option<Line<'p>> {
         match stage {
@@ -253,13 +266,20 @@ impl<'p> Run<'p> {
                 let Memory::Blocks(blocks) = &mut self.memory[at] else {
                     return Some(line);
                 };
-                for line in blocks.push_multiline(stage, line).into_iter().flatten() {
+                let tally = self.pipeline.searches.tally(&mut self.found, at);
+                for line in blocks
+                    .push_multiline(stage, line, tally)
+                    .into_iter()
+                    .flatten()
+                {
                     self.go_joined(line, at + 1);
                 }
                 return None;
             }
             Stage::Timestamp(stage) => {
-                let found = stage.find(&line).unwrap_or_else(|text| {
+                let found = stage.find(&line);
+                self.count(at, found != Ok(None));
+                let found = found.unwrap_or_else(|text| {
                     self.misread.add(text);
                     None
                 });
@@ -274,30 +294,32 @@ impl<'p> Run<'p> {
                 }
                 return line;
             }
-            Stage::Drop(stage, reason) if stage.drops(&line, self.now_ns) => {
+            Stage::Drop(stage, reason) if self.count(at, stage.drops(&line, self.now_ns)) => {
                 return self.drop(reason);
             }
             Stage::Match(Match::Drop(selector, reason))
-                if selector.matches(&line.labels, &line.text) =>
+                if self.count(at, selector.matches(&line.labels, &line.text)) =>
             {
                 return self.drop(reason);
             }
             Stage::Json(stage) => {
                 let is_object = stage.apply(&mut line);
-                self.parsed[at] += Attempts::one(is_object == Ok(true));
+                self.count(at, is_object == Ok(true));
                 if is_object.is_err() {
                     return self.drop(MALFORMED);
                 }
             }
-            Stage::Logfmt(stage) => self.parsed[at] += Attempts::one(stage.apply(&mut line)),
-            Stage::Regex(stage) => {
-                self.parsed[at] += Attempts::one(stage.apply(&mut line, &mut self.sets))
+            Stage::Limit(stage) => {
+                let is_within = self.is_within(stage, &line, at);
+                if !self.count(at, is_within) {
+                    return self.drop(LIMITED);
+                }
             }
-            Stage::Limit(stage) if !self.is_within(stage, &line, at) => return self.drop(LIMITED),
             Stage::Sampling(stage, reason) if !stage.keeps(&line) => return self.drop(reason),
             Stage::Metrics(metrics) => {
                 if self.purpose == Purpose::Deliver {
-                    self.measured.measure(metrics, &line);
+                    let tally = self.pipeline.searches.tally(&mut self.found, at);
+                    self.measured.measure(metrics, &line, tally);
                 }
             }
             Stage::Truncate(rules) => {
@@ -307,7 +329,8 @@ impl<'p> Run<'p> {
                 });
             }
             Stage::Pack(stage) => {
-                stage.apply(&mut line, &mut self.sets);
+                let tally = self.pipeline.searches.tally(&mut self.found, at);
+                stage.apply(&mut line, &mut self.sets, tally);
                 if stage.ingest_timestamp {
                     // Each line has its own time, so that no two lines look like one.
                     line.timestamp_ns = self.now_ns.saturating_add(line.from as i64);
@@ -315,7 +338,8 @@ impl<'p> Run<'p> {
                 }
             }
             other => {
-                if let Err(reason) = other.edit(&mut line, &mut self.sets) {
+                let tally = self.pipeline.searches.tally(&mut self.found, at);
+                if let Err(reason) = other.edit(&mut line, &mut self.sets, tally) {
                     self.failed.add(reason);
                 }
             }
@@ -326,7 +350,9 @@ impl<'p> Run<'p> {
     fn cri(&mut self, stage: &'p Cri, mut line: Line<'p>, at: usize) -> Option<Line<'p>> {
         let mut is_partial = false;
         let mut time = None;
-        if let Some(parts) = cri::parse(&line.text) {
+        let parts = cri::parse(&line.text);
+        self.count(at, parts.is_some());
+        if let Some(parts) = parts {
             is_partial = parts.is_partial();
             time = TimeFormat::parse_rfc3339(&super::line::text(&parts.time));
             line.labels = self.sets.with(&line.labels, "stream", parts.stream.name());
@@ -547,7 +573,7 @@ impl<'p> Run<'p> {
             undo,
             misread: self.misread,
             failed: self.failed,
-            parsed: self.parsed,
+            found: self.found,
             measured: self.measured,
             cut: self.cut,
         }

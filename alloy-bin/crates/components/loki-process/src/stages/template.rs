@@ -17,9 +17,9 @@ pub struct Template {
 }
 
 impl Template {
-    /// Sets the value. An empty text removes it. The error is the reason why the template has no
-    /// result; then nothing changes.
-    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<(), String> {
+    /// Sets the value. An empty text removes it, and the result is false. The error is the reason why the
+    /// template has no result; then nothing changes.
+    pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<bool, String> {
         let made = {
             let (value, entry) = (line.extracted.text(&self.source), text(&line.text));
             let fields = Values {
@@ -31,11 +31,11 @@ impl Template {
         };
         if made.is_empty() {
             line.extracted.remove(&self.source);
-        } else {
-            line.extracted
-                .set(self.source.as_str(), Value::Text(made.into()));
+            return Ok(false);
         }
-        Ok(())
+        line.extracted
+            .set(self.source.as_str(), Value::Text(made.into()));
+        Ok(true)
     }
 }
 
