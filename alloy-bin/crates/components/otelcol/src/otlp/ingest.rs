@@ -235,14 +235,14 @@ impl Ingest {
     ) -> Result<(u64, String), Refusal> {
         if self.draining.is_cancelled() {
             return Err(Refusal::Unavailable(
-                "the agent is going down".to_owned(),
+                "the receiver restarts or stops".to_owned(),
                 LATER,
             ));
         }
         self.pass_on(batch, patience).await
     }
 
-    /// Does the same while the agent is going down, for clients that cannot send again.
+    /// Does the same while the receiver stops, for clients that cannot send again.
     pub(super) async fn pass_on(
         &self,
         batch: &OtlpBatch,
@@ -287,6 +287,8 @@ impl Ingest {
         };
         match answer {
             Ok(()) => {}
+            // A reload that changes a port asks the clients to come again, which is no problem.
+            Err(Refusal::Unavailable(..)) if self.draining.is_cancelled() => {}
             Err(Refusal::Malformed(why)) => count_refusal(StatusCode::BAD_REQUEST, why),
             Err(Refusal::TooLarge(why)) => count_refusal(StatusCode::PAYLOAD_TOO_LARGE, why),
             Err(Refusal::Full(why, _) | Refusal::Unavailable(why, _) | Refusal::TimedOut(why)) => {
