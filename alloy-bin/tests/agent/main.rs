@@ -42,5 +42,6 @@ mod stored;
 mod swap;
 mod syntax_diagnostics;
 mod syntax_properties;
+mod tls_mix_ups;
 mod traces;
 mod unix_exporter;

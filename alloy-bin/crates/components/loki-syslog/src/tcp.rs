@@ -27,6 +27,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use alloy_server::Tls;
+use alloy_server::internal::refuse_tls;
 use alloy_system::memory::Budget;
 
 use crate::arguments::Socket;
@@ -109,7 +110,11 @@ impl Port {
         let connections = &self.intake.metrics.connections;
         connections.fetch_add(1, Relaxed);
         match self.tls.as_ref().map(|tls| acceptor(&tls.config())) {
-            None => self.read(Stream::Plain(stream), address, closed).await,
+            None => {
+                if let Some(stream) = refuse_tls(stream).await {
+                    self.read(Stream::Plain(stream), address, closed).await;
+                }
+            }
             Some(tls) => {
                 let stopped = async {
                     closed.cancelled().await;

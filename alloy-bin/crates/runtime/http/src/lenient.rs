@@ -6,6 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::tls_mix_up::check_first_bytes;
+
 /// A connection that may end without the `close_notify` of TLS. Python's `http.server` and many devices send none. An answer
 /// that is shorter than its announced length is still an error.
 #[derive(Debug)]
@@ -14,6 +16,8 @@ pub struct Lenient<S> {
     /// False until a client has begun its first request.
     may_read: bool,
     reader: Option<Waker>,
+    /// True until the first bytes of an answer over HTTP have come.
+    awaits_answer: bool,
 }
 
 impl<S> Lenient<S> {
@@ -22,6 +26,7 @@ impl<S> Lenient<S> {
         Lenient {
             stream,
             may_read: true,
+            awaits_answer: false,
             reader: None,
         }
     }
@@ -32,6 +37,7 @@ impl<S> Lenient<S> {
         Lenient {
             stream,
             may_read: false,
+            awaits_answer: true,
             reader: None,
         }
     }
@@ -60,7 +66,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
             self.reader = Some(turn.waker().clone());
             return Poll::Pending;
         }
+        let before = buffer.filled().len();
         match Pin::new(&mut self.stream).poll_read(turn, buffer) {
+            Poll::Ready(Ok(())) if self.awaits_answer => {
+                self.awaits_answer = false;
+                Poll::Ready(check_first_bytes(&buffer.filled()[before..]))
+            }
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
             }

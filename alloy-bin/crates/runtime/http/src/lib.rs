@@ -20,6 +20,7 @@
 //! | `names.rs` | the resolver for host names, with its own threads |
 //! | `parts.rs` | names, credentials and TLS for callers that open their connections themselves |
 //! | `tls.rs` | converts certificates and keys to a rustls configuration |
+//! | `tls_mix_up.rs` | the errors of connections on which only one side uses TLS |
 //! | `authorities.rs` | the certificates of a `ca_file`, and the verification of peers; used by servers, too |
 //! | `version_1.rs` | certificates of X.509 version 1, which webpki cannot read |
 //! | `polled_url.rs` | a URL whose text is fetched repeatedly |
@@ -52,6 +53,7 @@ mod round_robin;
 mod sockets;
 mod stream;
 mod tls;
+mod tls_mix_up;
 mod transport;
 mod user_in_url;
 mod version_1;
@@ -74,6 +76,12 @@ pub use parts::{ClientParts, addresses};
 pub use polled_url::PolledUrl;
 pub use redirect::{is_same_origin, remove_secret_headers};
 pub use tls::{certificates, own_certificate, private_key};
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::tls_mix_up::{explain_bad_request, explain_tls_failure, is_plain_peer};
+}
 
 #[cfg(test)]
 mod tests;

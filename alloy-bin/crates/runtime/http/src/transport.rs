@@ -35,6 +35,7 @@ use super::repeat::{REPEATS_MAX, Repeat};
 use super::sockets::Sockets;
 use super::stream::Stream;
 use super::tls;
+use super::tls_mix_up::{explain_plain_failure, explain_tls_failure};
 use super::watched::Watched;
 
 /// The idle connections that are kept for one host: one for each lane of an endpoint, and OTLP has
@@ -108,6 +109,10 @@ impl Transport {
             }
             request
         };
+        let explain = |error| match is_plain {
+            true => name_proxy(explain_plain_failure(error), proxy.as_ref()),
+            false => name_proxy(explain_tls_failure(error), proxy.as_ref()),
+        };
         let ConnectionOptions {
             only_http2,
             is_watching,
@@ -120,7 +125,7 @@ impl Transport {
                     self.connector.clone().connect(uri).await
                 })
                 .await
-                .map_err(|error| name_proxy(error, proxy.as_ref()));
+                .map_err(explain);
         }
         let mut repeats = 0;
         loop {
@@ -139,7 +144,7 @@ impl Transport {
                 pool.request(request).await
             };
             match repeat.pause(&answer, sent, repeats) {
-                None => return answer.map_err(|error| name_proxy(error.into(), proxy.as_ref())),
+                None => return answer.map_err(|error| explain(error.into())),
                 Some(Duration::ZERO) => {}
                 Some(pause) => tokio::time::sleep(pause).await,
             }

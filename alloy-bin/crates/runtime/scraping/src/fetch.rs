@@ -11,6 +11,7 @@ use http_body_util::BodyExt;
 use super::body::{Body, Costs, LIGHT_BYTES};
 use super::in_flight::{Budget, InFlight};
 use alloy_http::HttpClient;
+use alloy_http::internal::explain_bad_request;
 use alloy_system::memory::{self, Reservation};
 
 /// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.
@@ -189,6 +190,15 @@ impl Fetcher {
             .send(request)
             .await
             .context("cannot ask the target")?;
+        if response.status() == StatusCode::BAD_REQUEST {
+            // Servers that expect TLS say so in a short text.
+            let text = alloy_http::read(response, 4096).await.unwrap_or_default();
+            let cause = explain_bad_request(&text).map(|cause| format!(": {cause}"));
+            bail!(
+                "the target answered with status 400 Bad Request{}",
+                cause.unwrap_or_default()
+            );
+        }
         if response.status() != StatusCode::OK {
             bail!("the target answered with status {}", response.status());
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use crate::probes::leave_work_to;
+pub use crate::tls_faults::refuse_tls;
 
 /// The state of one member that is no problem by itself: `alloy doctor` waits for it, or compares it between members.
 #[derive(Debug, Default, Serialize, Deserialize)]

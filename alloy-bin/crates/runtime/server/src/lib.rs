@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `listener.rs` | accepts connections, and passes on those that are not HTTP |
+//! | `tls_faults.rs` | reports failed handshakes, and clients that disagree about using TLS |
 //! | `sockets.rs` | opens the sockets of all listeners, for IPv4 and IPv6 |
 //! | `port.rs` | the ports of components that receive data |
 //! | `datagrams.rs` | the kernel's buffer of a UDP port |
@@ -61,6 +62,7 @@ mod tail;
 #[cfg(feature = "ui")]
 mod targets;
 mod tls;
+mod tls_faults;
 #[cfg(feature = "ui")]
 mod ui;
 mod zip;
@@ -70,7 +72,7 @@ pub use components::{Component, Components, Details};
 pub use cors::Cors;
 pub use front::{Front, Protection};
 pub use intake::{Refusal, RequestMetrics, count_refusal};
-pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake, report_handshake};
+pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
 pub use port::{Listen, Port, PortBlock};
 pub use prefix::PathPrefix;
 pub use problems::SavedLosses;
@@ -82,6 +84,7 @@ pub use settings::{HttpBlock, TlsBlock};
 pub use support::Support;
 pub use tail::{LiveDebugging, Tail};
 pub use tls::Tls;
+pub use tls_faults::report_handshake;
 #[cfg(feature = "ui")]
 pub use ui::LagHistory;
 

@@ -24,17 +24,9 @@ use tokio_util::sync::CancellationToken;
 use super::front::{Front, authenticate};
 use super::probes::log_aside;
 use super::sockets::listen_tcp;
+use super::tls_faults::{refuse_tls, report_handshake, report_plain_client};
 use alloy_system::internal::BoxFuture;
-use alloy_system::{Account, Fault, inherit, report, spawn_blocking};
-
-const HANDSHAKE: (&str, &str, &str) = (
-    "TLS handshake failed",
-    "a TLS handshake with a client has failed",
-    "Check that the client uses TLS, trusts this certificate, and has one that is trusted here.",
-);
-const SENDER_HANDSHAKE: Fault = Fault::error(HANDSHAKE.0, HANDSHAKE.1, HANDSHAKE.2);
-/// A browser that asks its user about a certificate also ends a handshake.
-const VISITOR_HANDSHAKE: Fault = Fault::notice(HANDSHAKE.0, HANDSHAKE.1, HANDSHAKE.2);
+use alloy_system::{inherit, spawn_blocking};
 
 /// The longest time until a connection must have sent its first bytes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -241,10 +233,7 @@ async fn handle(
             // The first byte tells them apart: HTTP methods are upper-case words, and TLS begins
             // with byte 22.
             (_, Some(_)) if head[0].is_ascii_uppercase() => {
-                report_handshake(&std::io::Error::new(
-                    std::io::ErrorKind::InvalidData,
-                    "the client speaks plain HTTP",
-                ));
+                report_plain_client();
                 // Closing with unread bytes would reset the connection before the client has read the response.
                 let refuse = async {
                     let _ = stream.read(&mut [0; 4096]).await?;
@@ -256,11 +245,13 @@ async fn handle(
             _ => {}
         }
     }
-    let stream = gives_up(stream, unread);
     let Some(tls) = tls else {
-        return answer(stream, router, idle, stop).await;
+        if let Some(stream) = refuse_tls(stream).await {
+            answer(gives_up(stream, unread), router, idle, stop).await;
+        }
+        return;
     };
-    if let Some(stream) = handshake(stream, tls).await {
+    if let Some(stream) = handshake(gives_up(stream, unread), tls).await {
         answer(stream, router, idle, stop).await;
     }
 }
@@ -275,19 +266,6 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         .ok()?;
     // The cause is the client's version, certificate or timeout. The client was informed by an alert.
     accepted.inspect_err(report_handshake).ok()
-}
-
-/// Reports a failed TLS handshake, unless the client has only tested that the port is open.
-pub fn report_handshake(error: &std::io::Error) {
-    if error.kind() == std::io::ErrorKind::InvalidData {
-        let fault = if Account::current().id().is_empty() {
-            &VISITOR_HANDSHAKE
-        } else {
-            &SENDER_HANDSHAKE
-        };
-        let detail = error.to_string();
-        log_aside(move || report(fault, detail));
-    }
 }
 
 /// Wraps a connection so that writing fails if the client reads nothing for this time.

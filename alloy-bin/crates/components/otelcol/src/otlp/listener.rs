@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::reply::Reply;
 use super::settings::Keepalive;
 use alloy_component::{Account, Fault, report};
+use alloy_server::internal::refuse_tls;
 use alloy_server::sockets::bind_tcp;
 use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake};
 use hyper::StatusCode;
@@ -39,12 +40,12 @@ const DRAIN: Duration = Duration::from_secs(5);
 const NOT_GRPC: Fault = Fault::error(
     "Wrong protocol",
     "a client of the gRPC port does not speak gRPC, so its data is not received",
-    "Send OTLP over HTTP to the port of the block `http` (usually 4318), or switch the sender to gRPC. Check that both sides use TLS, or neither.",
+    "Send OTLP over HTTP to the port of the block `http` (usually 4318), or switch the sender to gRPC.",
 );
 const NOT_HTTP: Fault = Fault::error(
     "Wrong protocol",
     "a client of the HTTP port does not speak HTTP, so its data is not received",
-    "Check the sender's protocol and port, and that both sides use TLS, or neither.",
+    "Check the sender's protocol and port.",
 );
 
 /// The address of the client, which is an extension of its requests.
@@ -176,11 +177,14 @@ async fn connect<F>(
 ) where
     F: Future<Output = Response<Reply>> + Send + 'static,
 {
-    let stream = gives_up(stream, UNREAD);
     let Some(tls) = tls else {
-        return talk(TokioIo::new(stream), &manners, answer, closing).await;
+        if let Some(stream) = refuse_tls(stream).await {
+            let stream = gives_up(stream, UNREAD);
+            talk(TokioIo::new(stream), &manners, answer, closing).await;
+        }
+        return;
     };
-    if let Some(stream) = handshake(stream, tls.config()).await {
+    if let Some(stream) = handshake(gives_up(stream, UNREAD), tls.config()).await {
         talk(TokioIo::new(stream), &manners, answer, closing).await;
     }
 }

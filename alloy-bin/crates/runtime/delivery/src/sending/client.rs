@@ -15,6 +15,7 @@ use super::request_size::RequestSize;
 use super::routes::Routes;
 use crate::Rejection;
 use crate::refusals::answer::{ANSWER_BYTES, Count, Obstacle, Verdict, is_success};
+use crate::refusals::wrong_url::wrong_url;
 #[cfg(feature = "otelcol")]
 use crate::settings::options::Dialect;
 use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests, Options};
@@ -279,10 +280,13 @@ impl Client {
                 },
             };
         }
-        let why = match status.canonical_reason() {
+        let mut why = match status.canonical_reason() {
             Some(_) => format!("status {status}: {}", shown(&text)),
             None => format!("status {}: {}", status.as_u16(), shown(&text)),
         };
+        if let Some(cause) = wrong_url(status, &text, &self.endpoint.url.to_string()) {
+            why = format!("{why}; {cause}");
+        }
         if newer.is_some() && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             return Outcome::NotUnderstood { why };
         }
