@@ -31,6 +31,8 @@ class Site(Quiet):
             time.sleep(3)
         if self.path == "/html":
             return self.answer(200, b"<html>Welcome</html>", Content_Type="text/html")
+        if self.path == "/frozen":
+            return self.answer(200, b"a 1 1700000000000\n")
         size = 40_000 if self.path == "/growing" and 12 <= number else 4
         page = "".join(f'a{{n="{n}"}} 1\n' for n in range(size))
         return self.answer(401 if self.path == "/secret" else 200, page.encode())
@@ -41,6 +43,8 @@ class Site(Quiet):
             time.sleep(PATIENCE_S)
         if self.path == "/html":
             return self.answer(200, b"<html>Welcome</html>", Content_Type="text/html")
+        if self.path == "/v1/logs/v1/logs":
+            return self.answer(404)
         if self.path == "/strict":
             return self.answer(400, b"entry too far behind")
         return self.answer(401 if self.path == "/secret" else 204)
@@ -229,6 +233,35 @@ prometheus.scrape "a" { targets = discovery.relabel.a.output; forward_to = [prom
         read()
         + f'\nloki.source.file "b" {{ targets = [{{__path__ = "{FOLDER}/lines"}}]; forward_to = [loki.write.a.receiver] }}',
         ("loki.source.file.a", "loki.source.file.b"),
+    ),
+    Fault("stage.cri gets other lines", read(stage="stage.cri { }"), ("stage.cri", "0 of")),
+    Fault(
+        "stage.limit drops most lines",
+        read(stage="stage.limit { rate = 10; burst = 10; drop = true }"),
+        ("stage.limit", "has dropped"),
+    ),
+    Fault("a target's timestamp is frozen", scrape("/frozen") + write(), ("/frozen", "frozen")),
+    Fault(
+        "the endpoint of OTLP has the path of its signal",
+        read().replace("[loki.write.a.receiver]", "[otelcol.receiver.loki.a.receiver]")
+        + '\notelcol.receiver.loki "a" { output { logs = [otelcol.exporter.otlphttp.a.input] } }'
+        + EXPORT.replace(SITE, f"{SITE}/v1/logs"),
+        ("otelcol.exporter.otlphttp.a", "remove /v1/logs"),
+    ),
+    Fault(
+        "TLS to a plain endpoint",
+        scrape() + write(f"https://127.0.0.1:{PLAIN}/write"),
+        ("prometheus.remote_write.a", "TLS mix-up"),
+    ),
+    Fault(
+        "plain text to an endpoint with TLS",
+        scrape() + write(f"http://127.0.0.1:{TLS}/write"),
+        ("prometheus.remote_write.a", "expects TLS"),
+    ),
+    Fault(
+        "plain text to a target with TLS",
+        scrape().replace(str(PLAIN), str(TLS)) + write(),
+        (str(TLS), "expects TLS"),
     ),
 ]
 UNNAMED = {

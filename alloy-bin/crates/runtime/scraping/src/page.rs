@@ -110,6 +110,8 @@ pub(super) struct Counts {
     pub(super) ahead: usize,
     /// Number of samples left out because their series already had a sample.
     pub(super) repeated: usize,
+    /// The age of the newest sample that has its own timestamp.
+    pub(super) least_age_ms: Option<i64>,
 }
 
 /// The parameters for reading a page.

@@ -34,6 +34,13 @@ const AHEAD: Reason = Reason::lost(
     "samples are left out: their timestamps are more than ten minutes ahead",
     "Correct the target's clock, or set `honor_timestamps = false`.",
 );
+const BEHIND: Fault = Fault::notice(
+    "Old timestamps",
+    "all timestamps on a target's page are old or frozen, and queries for the present miss samples that are five minutes old",
+    "Correct the exporter or its clock, or set `honor_timestamps = false`, unless it reports the past on purpose.",
+);
+/// The age from which timestamps are listed. Pages from a cache, and from federation, are usually younger.
+const BEHIND_MS_MIN: i64 = 75_000;
 const MISSED: Fault = Fault::warning(
     "Scrapes missed",
     "scrapes were missed",
@@ -637,6 +644,10 @@ impl TargetScraper {
             if samples > 0 {
                 discard(reason, samples as u64, &self.spec.name);
             }
+        }
+        if let Some(age_ms @ BEHIND_MS_MIN..) = counts.least_age_ms {
+            let (name, age_s) = (&self.spec.name, age_ms / 1000);
+            report(&BEHIND, format_args!("{name}: the newest is {age_s} s old"));
         }
     }
 }

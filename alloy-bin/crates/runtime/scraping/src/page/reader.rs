@@ -81,9 +81,12 @@ impl<'a> Reader<'a> {
         self.counts.scraped += 1;
         self.counts.relabeled += 1;
         let slot_ms = self.reading.time_ms;
-        let time_ms = own_ms
-            .filter(|_| self.reading.policy.timestamps == TimestampPolicy::Page)
-            .unwrap_or(slot_ms);
+        let own_ms = own_ms.filter(|_| self.reading.policy.timestamps == TimestampPolicy::Page);
+        let Some(time_ms) = own_ms else {
+            return Some(slot_ms);
+        };
+        let age_ms = slot_ms.saturating_sub(time_ms);
+        self.counts.least_age_ms = Some(age_ms.min(self.counts.least_age_ms.unwrap_or(i64::MAX)));
         if time_ms.saturating_sub(slot_ms) > AHEAD_MS_MAX {
             self.counts.ahead += 1;
             return None;
