@@ -33,6 +33,7 @@ pub mod run;
 pub mod service_manager;
 
 mod first_configuration;
+mod handover_address;
 pub mod tools;
 mod zones;
 

@@ -83,13 +83,18 @@ pub(crate) fn run_with(flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitC
     result
 }
 
-async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode> {
+async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::new()?;
 
     // 1. Check everything that can be checked without changing anything.
     flags.left_out.apply();
     let format = more.format.clone().in_cluster(flags.cluster.enabled);
     format.apply(&flags.config)?;
+    // The name is a label of the agent's metrics, which the handover must not change.
+    let cluster_name = flags.cluster.name.clone();
+    if let Some(address) = more.handover.as_ref().filter(|_| !flags.cluster.enabled) {
+        more.installation = Some(address.apply(&mut flags.cluster));
+    }
     let hostname = hostname();
     let previous = more
         .previous_storage
@@ -158,9 +163,8 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     ownership.set_storage_probe(crate::outbox::logs_have_room);
 
     // 3. Create the components, and the server that shows them.
-    let (storage, cluster_name) = (flags.storage.clone(), flags.cluster.name.clone());
     let host = Host {
-        storage,
+        storage: flags.storage.clone(),
         ownership: ownership.clone(),
         cluster_name,
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::config::{ByteSize, parse_duration};
+use crate::handover_address::HandoverAddress;
 use crate::outbox::MaxSize;
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
 use alloy_delivery::internal::limit_logs_on_volume;
@@ -108,6 +109,10 @@ pub(crate) struct MoreFlags {
     /// rolling update can add this flag.
     #[arg(long = "cluster.installation", value_name = "NAME")]
     pub(crate) installation: Option<String>,
+    /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share no work. Each
+    /// listens on this port, or on --cluster.listen-addr.
+    #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
+    pub(crate) handover: Option<HandoverAddress>,
     /// The members of a new cluster take no targets until so many are ready, or no further one has come for
     /// --cluster.wait-timeout. A member does not wait if it has seen an active one, or if its storage was used before.
     #[arg(
@@ -165,6 +170,7 @@ impl Default for MoreFlags {
             volume_bytes: None,
             is_storage_ephemeral: false,
             installation: None,
+            handover: None,
             initial_size: 1,
             advertise_interfaces: Vec::new(),
             balance: true,

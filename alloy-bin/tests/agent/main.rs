@@ -17,6 +17,7 @@ mod every_component;
 mod fallback;
 mod fan_out;
 mod fuzz_seeds;
+mod handover_only;
 mod http_block;
 mod leaving;
 mod limits;

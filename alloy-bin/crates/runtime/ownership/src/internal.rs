@@ -1,6 +1,7 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
 pub(crate) mod announcement;
+mod handover_only;
 mod key_changes;
 pub(crate) mod placement;
 mod rollout;
@@ -8,6 +9,7 @@ pub(crate) mod survey;
 
 pub use alloy_cluster::{delivery, timeouts};
 pub use announcement::{Stage, Status};
+pub use handover_only::{is_handover_only, set_handover_only};
 pub use key_changes::KeyChanges;
 pub use placement::Placement;
 pub use rollout::{Action, Rollout};

@@ -44,7 +44,7 @@ pub enum Sharing {
 /// Decodes the `clustering` block.
 impl Decode for Sharing {
     fn decode(body: &mut Body<'_>) -> Self {
-        if body.required("enabled") {
+        if body.required("enabled") && !crate::internal::is_handover_only() {
             Sharing::Clustered
         } else {
             Sharing::Alone

@@ -74,7 +74,10 @@ pub(super) fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
     if let Some(problem) = targets_down(&targets, listed) {
         entries.add(problem, &with_targets_down);
     }
-    entries.add_repeated_scrapes(&progress);
+    // Agents that only hand over their data are meant to work independently.
+    if !alloy_ownership::internal::is_handover_only() {
+        entries.add_repeated_scrapes(&progress);
+    }
     for (problem, members) in senders::differences(&progress) {
         entries.add(problem, &members);
     }

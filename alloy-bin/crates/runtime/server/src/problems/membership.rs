@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Problem, page_of};
+use alloy_ownership::internal::is_handover_only;
 use alloy_ownership::{Change, KeyFault, KeyFaultKind, Ownership, Standing};
 use alloy_system::Severity::{self, Error, Notice, Warning};
 
@@ -102,6 +103,13 @@ fn of_standing(standing: Standing) -> Option<Problem> {
             ),
             "Start more members, or lower --cluster.wait-for-size or --cluster.initial-size. The wait for the latter ends by itself, by default after 2 minutes.",
         ),
+        Standing::CannotJoin(tried) if is_handover_only() => Problem::new(
+            Notice,
+            "No agent for a handover",
+            format!("no other agent can take this one's undelivered data when it stops; {tried}"),
+            "Check that TCP and UDP reach the other agents at --cluster.handover-address.",
+        ),
+        Standing::LeftAlone if is_handover_only() => return None,
         Standing::CannotJoin(tried) => Problem::new(
             Error,
             "Cannot join the cluster",

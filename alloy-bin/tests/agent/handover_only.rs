@@ -1,0 +1,178 @@
+//! `--cluster.handover-address`: agents take over each other's undelivered data, and collect and label as they do alone.
+#![cfg(feature = "otelcol")]
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::time::Duration;
+
+use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
+use alloy_bin::testing::{Receiver, Targets};
+
+/// The time after which a test has hung.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Starts an agent. `own` are the addresses of its HTTP server and of its handover, and `; ` ends a line.
+fn start(folder: &Path, name: &str, text: &str, own: &[SocketAddr], first: SocketAddr) -> Process {
+    let config = folder.join(format!("{name}.alloy"));
+    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name,
+        address: own[0],
+        join: &[],
+    };
+    let mut start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+    start.arguments.extend([
+        "--storage.ephemeral".into(),
+        format!("--cluster.handover-address={first}").into(),
+        format!("--cluster.listen-addr={}", own[1]).into(),
+        format!("--cluster.node-name={name}").into(),
+    ]);
+    let agent = Process::start(start).expect("it starts");
+    until("it is ready", [&agent], || agent.is_ready());
+    agent
+}
+
+fn wait_for_two_members(agent: &Process) {
+    until("they meet", [agent], || {
+        let page = agent.get("/metrics").expect("it answers");
+        page.lines().any(|line| {
+            line.starts_with("cluster_node_peers{") && line.ends_with("\"participant\"} 2")
+        })
+    });
+}
+
+fn post(address: SocketAddr, path: &str, body: &str) {
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    let head = format!(
+        "POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
+    write!(stream, "{head}\r\n\r\n{body}").expect("it reads");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("it answers");
+    assert!(answer.contains(" 200 "), "{answer}");
+}
+
+#[test]
+fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let targets = runtime
+        .block_on(Targets::start(12, 1))
+        .expect("a free port");
+    let store = runtime.block_on(Receiver::start()).expect("a free port");
+    let text = format!(
+        "prometheus.scrape \"all\" {{; targets = {}; forward_to = [prometheus.remote_write.a.receiver]; \
+         scrape_interval = \"2s\"; scrape_timeout = \"2s\"; clustering {{; enabled = true; fallback = true; }}; }}; \
+         prometheus.remote_write \"a\" {{; external_labels = {{agent = \"NAME\"}}; endpoint {{; url = {:?}; }}; }}; ",
+        targets.to_configuration(),
+        store.write_url()
+    );
+    let (folder, addresses) = (
+        tempfile::tempdir().expect("a temporary folder"),
+        free_addresses(4).expect("free ports"),
+    );
+    let agents = [("one", &addresses[..2]), ("two", &addresses[2..])].map(|(name, own)| {
+        start(
+            folder.path(),
+            name,
+            &text.replace("NAME", name),
+            own,
+            addresses[1],
+        )
+    });
+    agents.iter().for_each(wait_for_two_members);
+    let before = targets.scrape_counts();
+    until("the targets are scraped for a while", &agents, || {
+        targets
+            .scrape_counts()
+            .iter()
+            .zip(&before)
+            .all(|(now, before)| *now >= before + 4)
+    });
+    for agent in &agents {
+        let page = agent.get("/metrics").expect("it answers");
+        let owned = page
+            .lines()
+            .find(|line| line.starts_with("prometheus_scrape_targets_gauge{"));
+        assert!(owned.is_some_and(|line| line.ends_with(" 12")), "{owned:?}");
+        let problems = agent.get("/api/v0/cluster/problems").expect("it answers");
+        assert!(
+            !problems.contains("Scraped by several members"),
+            "{problems}"
+        );
+    }
+}
+
+#[test]
+fn a_successor_delivers_the_backlog_and_no_series_gets_the_name_of_a_member() {
+    let (folder, addresses) = (
+        tempfile::tempdir().expect("a temporary folder"),
+        free_addresses(8).expect("free ports"),
+    );
+    let text = |input: SocketAddr| {
+        format!(
+            "otelcol.receiver.otlp \"a\" {{; http {{; endpoint = \"{input}\"; }}; output {{; \
+             traces = [otelcol.exporter.otlphttp.a.input, otelcol.connector.spanmetrics.a.input]; }}; }}; \
+             otelcol.connector.spanmetrics \"a\" {{; histogram {{; explicit {{ }}; }}; metrics_flush_interval = \"1s\"; \
+             output {{; metrics = [otelcol.exporter.otlphttp.a.input]; }}; }}; \
+             otelcol.exporter.otlphttp \"a\" {{; client {{; endpoint = \"http://{}\"; }}; \
+             retry_on_failure {{; initial_interval = \"200ms\"; max_interval = \"1s\"; }}; }}; ",
+            addresses[6]
+        )
+    };
+    let mut old = start(
+        folder.path(),
+        "old",
+        &text(addresses[4]),
+        &addresses[..2],
+        addresses[1],
+    );
+    let span = r#"{"traceId":"0102030405060708090a0b0c0d0e0f10","spanId":"0102030405060708","name":"checkout"}"#;
+    let service = r#"{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}}]}"#;
+    post(
+        addresses[4],
+        "/v1/traces",
+        &format!(
+            r#"{{"resourceSpans":[{{"resource":{service},"scopeSpans":[{{"spans":[{span}]}}]}}]}}"#
+        ),
+    );
+    let new = start(
+        folder.path(),
+        "new",
+        &text(addresses[5]),
+        &addresses[2..4],
+        addresses[1],
+    );
+    wait_for_two_members(&old);
+    assert!(old.terminate(PATIENCE).expect("it ends").success());
+    std::fs::remove_dir_all(folder.path().join("old")).expect("its volume");
+
+    let (config, stored) = (
+        folder.path().join("store.alloy"),
+        folder.path().join("stored.json"),
+    );
+    let text = format!(
+        "otelcol.receiver.otlp \"a\" {{; http {{; endpoint = \"{}\"; }}; output {{; traces = [otelcol.exporter.file.a.input]; \
+         metrics = [otelcol.exporter.file.a.input]; }}; }}; otelcol.exporter.file \"a\" {{; path = {stored:?}; }}; ",
+        addresses[6]
+    );
+    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "store",
+        address: addresses[7],
+        join: &[],
+    };
+    let store =
+        Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
+    let read = || std::fs::read_to_string(&stored).unwrap_or_default();
+    until("the span and its metrics arrive", [&new, &store], || {
+        read().contains("resourceSpans") && read().contains("resourceMetrics")
+    });
+    assert!(!read().contains("collector.instance.id"), "{}", read());
+}
