@@ -54,6 +54,10 @@ alloy:
   clustering:
     # -- Distribute targets and log files among the pods.
     enabled: false
+    # -- Deployment without clustering, on a volume that is deleted with the pod: a stopping pod hands its undelivered data to
+    # another one, on the next free port after `alloy.listenPort`. The pods share no work. If not set, they do so, except with
+    # `controller.hostNetwork`, or if the HTTP server is protected (password, TLS, loopback) and there is no `keysSecret`.
+    handover: null
     # -- The cluster's name. Members with another name are refused, and so are the pods of other releases.
     name: ""
     # -- The name of the TCP port of the headless Service.

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Checks the Helm chart with the real Helm 3 and 4, without a cluster.
+"""Checks the Helm chart with the real Helm 3 and 4.
 
 Renders every values file in charts/alloy/ci and the values inside the GitOps examples; compares with the golden renders; validates strictly against
 Kubernetes' schemas and the CRDs' own; looks for what schemas cannot see (chart_rules.py); has Alloy itself validate the configurations and take the
-arguments that come out; tries the values of ci/cases.yaml, and values that must be refused; lints, packages and installs by dry run. --update writes the golden renders anew.
+arguments that come out; tries the values of ci/cases.yaml, and values that must be refused; lints, packages and installs by dry run;
+applies renders to an API server. --update writes the golden renders anew.
 
 CRD_SCHEMAS names a folder with JSON schemas of the CRDs (`application_v1alpha1.json`). `.ci/build` makes both versions of Helm.
 """
@@ -30,7 +31,7 @@ import chart_rules
 import jsonschema
 import kubernetes_validate
 import yaml
-from lib import CACHE, FOLDER, OPTIONS, ROOT, fail, find, main, need, say
+from lib import CACHE, FOLDER, OPTIONS, ROOT, fail, find, kubernetes, main, need, say
 
 Json = dict[str, Any]
 CHART, HELMS = ROOT / "charts/alloy", ("helm3", "helm4")
@@ -228,6 +229,7 @@ def test() -> None:
         check_empty_keys(name)
         check_package(name)
     check_notes()
+    check_apply()
     say(f"{sum(RESULTS)} passed, {RESULTS.count(False)} failed")
     if not all(RESULTS):
         fail("the chart has faults")
@@ -406,6 +408,42 @@ def check_notes() -> None:
             done.returncode == 0 and (words in done.stdout.partition("NOTES:")[2]) == is_said,
             done.stdout[-900:] + done.stderr,
         )
+
+
+def check_apply() -> None:
+    """`helm template | kubectl apply` works again after any change, although a Job and a Pod cannot be changed."""
+    if missing := [name for name in (*kubernetes.NEEDS, "kubectl") if not find(name)]:
+        print(f"NOT RUN: kubectl apply needs {', '.join(missing)}")
+        return
+    kubernetes.start_api()
+    kubernetes.create("/api/v1/namespaces", {"metadata": {"name": "monitoring"}})
+    changes: list[Json] = [
+        {},
+        {},
+        {"alloy": {"extraEnv": [{"name": "A", "value": "b"}]}},
+        {"image": {"tag": "next"}, "alloy": {"configMap": {"content": "logging { }"}}},
+        {"controller": {"tolerations": [{"key": "a", "operator": "Exists"}]}},
+        {"controller": {"tolerations": [{"key": "a", "operator": "Exists"}]}},
+        {"controller": {"type": "deployment", "podLabels": {"a": "b"}}},
+        {"alloy": {"resources": {"limits": {"memory": "100Mi"}}}},
+        {},
+    ]
+    kubectl = [
+        need("kubectl"),
+        f"--kubeconfig={FOLDER}/kubeconfig",
+        f"--cache-dir={FOLDER}/kubectl",
+    ]
+    for name, flags in zip(HELMS, ([], ["--server-side", "--force-conflicts"])):
+        for values in changes:
+            done = subprocess.run(
+                [*kubectl, "apply", *flags, "--filename=-"],
+                input=render(write_values({"fullnameOverride": name, **values}), name),
+                capture_output=True,
+                text=True,
+                timeout=120,
+                check=False,
+            )
+            expect(f"{name} template | kubectl apply: {values}", not done.returncode, done.stderr)
 
 
 def compare_with_golden(releases: dict[str, str]) -> None:

@@ -11,6 +11,8 @@ RULES = [
     chart_rules.containers_can_start,
     chart_rules.variables_are_defined_once,
     chart_rules.members_find_each_other,
+    chart_rules.pods_can_hand_over,
+    chart_rules.hooks_run_wherever_the_agent_runs,
     chart_rules.names_are_names,
 ]
 
@@ -86,6 +88,7 @@ def facts(release: Release) -> dict[str, Any]:
         "ephemeral": "ALLOY_STORAGE_EPHEMERAL" in variables,
         "leaveTimeout": variables.get("ALLOY_CLUSTER_LEAVE_TIMEOUT"),
         "installation": variables.get("ALLOY_CLUSTER_INSTALLATION"),
+        "handover": variables.get("ALLOY_CLUSTER_HANDOVER_ADDRESS"),
         "initialSize": from_config_map(release, "ALLOY_CLUSTER_INITIAL_SIZE"),
         "readiness": release.alloy.get("readinessProbe"),
         "startup": release.alloy.get("startupProbe"),

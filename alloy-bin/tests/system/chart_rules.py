@@ -319,6 +319,62 @@ def members_find_each_other(release: Release) -> Iterator[Any]:
         yield "names of Services are unknown on the node's network with dnsPolicy ClusterFirst"
 
 
+def pods_can_hand_over(release: Release) -> Iterator[Any]:
+    variables = {variable["name"]: variable.get("value") for variable in release.alloy["env"]}
+    if not (address := variables.get("ALLOY_CLUSTER_HANDOVER_ADDRESS")):
+        return
+    host, port = address.split(":")
+    if not release.headless.get(host.split(".")[0], {}).get("publishNotReadyAddresses"):
+        yield "the headless Service"
+    # With clustering, the pods would divide their targets. A declared port would be a new target.
+    if "cluster.enabled" in release.flags:
+        yield "--cluster.enabled"
+    wanted = {(int(port), "TCP"), (int(port), "UDP")}
+    yield from wanted & release.ports
+    for policy in release.of_kind("NetworkPolicy"):
+        for direction, peers in (("ingress", "from"), ("egress", "to")):
+            rules = policy["spec"].get(direction, [{}])
+            opened = {
+                (each["port"], each["protocol"])
+                for rule in rules
+                if rule.get(peers) == [{"podSelector": {"matchLabels": release.selector}}]
+                for each in rule["ports"]
+            }
+            yield from () if {} in rules else wanted - opened
+
+
+def hooks_run_wherever_the_agent_runs(release: Release) -> Iterator[Any]:
+    """They also ask for little, and a quota finds the limits that it finds in the agent's pod."""
+    own_accounts = {
+        thing["metadata"]["name"]
+        for thing in release.of_kind("ServiceAccount")
+        if "helm.sh/hook" in thing["metadata"].get("annotations", {})
+    }
+    for hook in release.of_kind("Job", "Pod"):
+        name, template = hook["metadata"]["name"], hook["spec"].get("template", hook)
+        pod = template["spec"]
+        for key in ("tolerations", "nodeSelector", "imagePullSecrets", "priorityClassName"):
+            if pod.get(key) != release.pod.get(key):
+                yield name, key
+        nodes = release.pod.get("affinity", {}).get("nodeAffinity")
+        if pod.get("affinity") != (nodes and {"nodeAffinity": nodes}):
+            yield name, "affinity"
+        if pod["serviceAccountName"] not in {release.pod["serviceAccountName"], *own_accounts}:
+            yield name, "serviceAccountName"
+        yield from set(release.labels) - {
+            *template["metadata"]["labels"],
+            "sidecar.istio.io/inject",
+        }
+        resources = pod["containers"][0]["resources"]
+        limited = {"cpu", "memory"} & set(release.alloy.get("resources", {}).get("limits", {}))
+        yield from limited - set(resources.get("limits", {}))
+        for kind, request in resources["requests"].items():
+            small = {"cpu": "50m", "memory": "64Mi"}[kind]
+            limit = resources.get("limits", {}).get(kind, small)
+            if quantity(str(request)) > min(quantity(small), quantity(str(limit))):
+                yield name, kind
+
+
 def variables_are_defined_once(release: Release) -> Iterator[Any]:
     names = [variable["name"] for variable in release.alloy.get("env", [])]
     yield from twice(names) + [
@@ -447,6 +503,8 @@ RULES = [
     selectors_select_the_pods_alone,
     ports_exist_and_have_right_names,
     members_find_each_other,
+    pods_can_hand_over,
+    hooks_run_wherever_the_agent_runs,
     variables_are_defined_once,
     pods_have_a_name_and_the_time_to_stop,
     replicas_have_one_master,

@@ -275,3 +275,51 @@
 - name: a DaemonSet waits for nobody
   values: { alloy: *founded, controller: { replicas: 3 } }
   is: { initialSize: null }
+
+- name: a Deployment hands its data over, and its clustering blocks stay without effect
+  content: 'prometheus.scrape "a" { clustering { enabled = true } }'
+  values: { controller: { type: deployment, replicas: 3 } }
+  is: { handover: &handover "r-alloy-handover.monitoring:12346", initialSize: null, headlessPorts: [] }
+- name: the handover takes no port of the configuration or of another container
+  content: 'loki.source.api "a" { http { listen_port = 12346 } }'
+  values: { controller: { type: deployment, extraContainers: [{ name: a, image: a, args: ["--listen=:12347"] }] } }
+  is: { handover: "r-alloy-handover.monitoring:12348" }
+- name: only the release's pods reach the port of the handover
+  values: { controller: &deployment { type: deployment }, networkPolicy: { enabled: true } }
+  is: { handover: *handover, openToAll: [12345/TCP] }
+- name: pods hand over under the user's rules
+  values:
+    controller: *deployment
+    networkPolicy: { enabled: true, ingress: [{ ports: [{ port: 12345, protocol: TCP }] }], egress: [{ ports: [{ port: 443, protocol: TCP }] }] }
+  is: { handover: *handover, openToAll: [12345/TCP] }
+- { name: a cluster needs no handover, values: { alloy: *founded, controller: *deployment }, is: &none { handover: null } }
+- { name: a cluster by a flag needs none, values: { alloy: { extraArgs: [--cluster.enabled] }, controller: *deployment }, is: *none }
+- { name: the handover can be turned off, values: { alloy: { clustering: { handover: false } }, controller: *deployment }, is: *none }
+- { name: the chart opens no port on a node, values: { controller: { type: deployment, hostNetwork: true } }, is: *none }
+- { name: a password is not bypassed, content: &password 'http { auth { } }', values: { controller: *deployment }, is: *none }
+- { name: TLS is not bypassed, values: { alloy: { listenScheme: HTTPS }, controller: *deployment }, is: *none }
+- name: with keys, a protected pod hands over
+  content: *password
+  values: { alloy: { clustering: { keysSecret: { name: a } } }, controller: *deployment }
+  is: { handover: *handover }
+- name: a claim that lasts needs no handover
+  values:
+    alloy: { mounts: { extra: [{ name: data, mountPath: /var/lib/alloy }] } }
+    controller: { type: deployment, volumes: *shared }
+  is: *none
+- name: pods that stop together cannot hand over
+  values: { controller: { type: deployment, updateStrategy: { type: Recreate } } }
+  warns: [use RollingUpdate]
+- name: the hook has the agent's place, account and labels, and fits into a quota
+  values:
+    alloy: { resources: { requests: { memory: 1Gi }, limits: { memory: 1Gi, cpu: 10m } } }
+    serviceAccount: { create: false, name: ours }
+    image: { pullSecrets: [{ name: a }] }
+    controller:
+      priorityClassName: high
+      podLabels: { team: a }
+      nodeSelector: { pool: a }
+      tolerations: [{ key: a, operator: Exists }]
+      affinity:
+        nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{ matchExpressions: [{ key: a, operator: Exists }] }] } }
+        podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: kubernetes.io/hostname }] }

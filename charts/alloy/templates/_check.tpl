@@ -47,7 +47,7 @@
 {{- if and $alloy.configMap.create $alloy.configMap.folder (not (include "alloy.files" . | fromYaml)) -}}
   {{- fail "alloy.configMap.folder needs alloy.configMap.files or .content" -}}
 {{- end -}}
-{{- if and $alloy.clustering.keysSecret.name (not $alloy.clustering.enabled) -}}
+{{- if and $alloy.clustering.keysSecret.name (not $alloy.clustering.enabled) (not (include "alloy.handsOver" .)) -}}
   {{- fail "alloy.clustering.keysSecret needs alloy.clustering.enabled=true" -}}
 {{- end -}}
 {{- if and $alloy.storage.hostPath (ne $type "daemonset") -}}
@@ -108,11 +108,19 @@ image.tag={{ .Values.image.tag }} looks like a version of Grafana's program. Unl
 {{- if and $agent.runAsNonRoot (not $agent.runAsUser) (not (hasSuffix "-minimal" (include "alloy.image" .))) (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
 runAsNonRoot without runAsUser works only if the platform assigns a user, because the image runs as root: set global.podSecurityContext.runAsUser, or use the minimal image.
 {{- end }}
-{{- if and $alloy.stagedRollout (not $alloy.clustering.enabled) }}
+{{- if and $alloy.stagedRollout (not $alloy.clustering.enabled) (not (include "alloy.handsOver" .)) }}
 alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new configuration at the same time, each for itself.
 {{- end }}
 {{- if and $alloy.stagedRollout (not (include "alloy.storage" . | fromYaml).lasts) }}
 alloy.stagedRollout keeps the last good configuration on an emptyDir, so a new pod starts with the ConfigMap even if the others have refused it: use controller.volumeClaimTemplates.
+{{- end }}
+{{- if and $alloy.clustering.handover (ne $controller.type "deployment") (not $alloy.clustering.enabled) }}
+alloy.clustering.handover has no effect in a {{ include "alloy.kind" . }}: set alloy.clustering.enabled.
+{{- end }}
+{{- if and (include "alloy.handsOver" .) (eq (toString ($controller.updateStrategy).type) "Recreate") }}
+controller.updateStrategy.type=Recreate stops all pods together, so none can take the undelivered data of another: use RollingUpdate.
+{{- else if and (include "alloy.handsOver" .) (has (toString (($controller.updateStrategy).rollingUpdate).maxSurge) (list "0" "0%")) (eq (int $controller.replicas) 1) (not (include "alloy.isScaled" .)) }}
+controller.updateStrategy.rollingUpdate.maxSurge=0 stops the only pod first, so the next one may be too late to take its undelivered data: set it to 1.
 {{- end }}
 {{- if and $controller.volumeClaimTemplates (ne $controller.type "statefulset") }}
 controller.volumeClaimTemplates has no effect in a {{ include "alloy.kind" . }}: it needs controller.type=statefulset.

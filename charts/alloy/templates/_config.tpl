@@ -90,3 +90,8 @@
 {{- end -}}
 {{- if $isUnseen }}true{{ end -}}
 {{- end }}
+
+{{- /* "true" if the agent's HTTP server asks for a password. */}}
+{{- define "alloy.hasPassword" -}}
+{{- if regexMatch `(^|\s)auth\s*\{` (include "alloy.configText" .) }}true{{ end -}}
+{{- end }}

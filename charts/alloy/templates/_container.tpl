@@ -104,6 +104,9 @@
 - name: ALLOY_CLUSTER_KUBERNETES_ZONES
   value: "true"
 {{- end }}
+{{- if include "alloy.handsOver" . }}
+{{ include "alloy.handoverEnv" . }}
+{{- end }}
 {{- with include "alloy.installation" . }}
 - name: ALLOY_CLUSTER_INSTALLATION
   value: {{ . }}
@@ -205,7 +208,7 @@ envFrom: {{- toYaml . | nindent 2 }}
 ports: {{- . | nindent 2 }}
 {{- end }}
 {{- /* The kubelet cannot reach a server on loopback, and would restart the agent when this probe fails. */}}
-{{- if and $alloy.enableHttpServerPort $alloy.startupFailureThreshold (not (regexMatch `^(127\.|localhost$|\[?::1\]?$)` $alloy.listenAddr)) }}
+{{- if and $alloy.enableHttpServerPort $alloy.startupFailureThreshold (not (include "alloy.listensOnLoopback" .)) }}
 {{- $fields := dict "periodSeconds" 5 "failureThreshold" $alloy.startupFailureThreshold }}
 startupProbe: {{- include "alloy.readyProbe" (list . $fields $alloy.startupProbe) | nindent 2 }}
 {{- end }}

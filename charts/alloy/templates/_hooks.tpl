@@ -1,35 +1,51 @@
 {{/* The pods that check a configuration: before an upgrade, and in `helm test`. */}}
 
-{{- /* The part of a pod's spec that all these pods have. */}}
+{{- /* As YAML: a pod that runs one command wherever the agent's pod can run: (list $ "NAME" CONTAINER VOLUMES). It is the agent's pod
+       without its containers, its access to the node, and its place among the other agents. */}}
 {{- define "alloy.hookPod" -}}
-restartPolicy: Never
-automountServiceAccountToken: false
-enableServiceLinks: false
-{{- with .Values.global.image.pullSecrets | default .Values.image.pullSecrets }}
-imagePullSecrets: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .Values.controller.nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .Values.controller.tolerations }}
-tolerations: {{- toYaml . | nindent 2 }}
-{{- end }}
+{{- $top := index . 0 -}}
+{{- $pod := include "alloy.pod" $top | fromYaml -}}
+{{- $agent := first $pod.spec.containers -}}
+{{- $spec := omit $pod.spec "affinity" "dnsPolicy" "hostNetwork" "hostPID" "initContainers" "terminationGracePeriodSeconds" "topologySpreadConstraints" "volumes" -}}
+{{- with ($pod.spec.affinity).nodeAffinity }}{{ $_ := set $spec "affinity" (dict "nodeAffinity" .) }}{{ end -}}
+{{- with index . 3 }}{{ $_ := set $spec "volumes" . }}{{ end -}}
 {{- /* The namespace admits the agent's user, and perhaps no other. */}}
-{{- $security := include "alloy.security" . | fromYaml }}
-{{- with mergeOverwrite (deepCopy $security.pod) (pick $security.agent "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile") }}
-securityContext: {{- toYaml . | nindent 2 }}
-{{- end }}
+{{- $user := pick ($agent.securityContext | default dict) "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" -}}
+{{- with mergeOverwrite ($spec.securityContext | default dict) $user }}{{ $_ := set $spec "securityContext" . }}{{ end -}}
+{{- $container := merge (index . 2) (pick $agent "image" "imagePullPolicy") -}}
+{{- $_ := set $container "resources" (include "alloy.hookResources" ($agent.resources | default dict) | fromYaml) -}}
+{{- $_ = set $container "terminationMessagePolicy" "FallbackToLogsOnError" -}}
+{{- $_ = set $container "securityContext" (dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL"))) -}}
+{{- $_ = set $spec "containers" (list $container) -}}
+{{- $_ = set $spec "restartPolicy" "Never" -}}
+{{- $_ = set $spec "automountServiceAccountToken" false -}}
+{{- if $top.Values.controller.podLabels -}}
+  {{- /* Policies may demand these labels, but a Service may also select by them. Nothing sets this condition, so the pod gets no traffic. */}}
+  {{- $_ = set $spec "readinessGates" (list (dict "conditionType" "alloy/agent")) -}}
+{{- end -}}
+{{- $labels := set (omit $pod.metadata.labels "sidecar.istio.io/inject") "app.kubernetes.io/name" (index . 1) -}}
+{{- dict "metadata" (dict "labels" $labels) "spec" $spec | toYaml -}}
 {{- end }}
 
-{{- define "alloy.hookContainer" -}}
-image: {{ include "alloy.image" . }}
-imagePullPolicy: {{ .Values.global.image.pullPolicy | default .Values.image.pullPolicy }}
-terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
+{{- /* As YAML: small resources, which never exceed these of the agent. A quota may demand limits, so there is one for each of the agent's. */}}
+{{- define "alloy.hookResources" -}}
+{{- $agent := . -}}
+{{- $resources := dict -}}
+{{- range $kind, $small := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "cpu" "250m" "memory" "256Mi") -}}
+  {{- range $name, $size := $small -}}
+    {{- $own := get (get $agent $kind | default dict) $name | default (get ($agent.limits | default dict) $name) -}}
+    {{- $isSmaller := and $own (lt (include "alloy.quantity" $own | float64) (include "alloy.quantity" $size | float64)) -}}
+    {{- if or $own (eq $kind "requests") -}}
+      {{- $_ := merge $resources (dict $kind (dict $name (empty $isSmaller | ternary $size $own))) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $resources -}}
+{{- end }}
+
+{{- /* A name that changes with an object's content: (list "NAME" CONTENT). `kubectl apply` cannot change a Pod or a Job. */}}
+{{- define "alloy.hashedName" -}}
+{{- index . 0 | trunc 54 | trimSuffix "-" }}-{{ toJson . | sha256sum | trunc 8 -}}
 {{- end }}
 
 {{- /* "true" if a pod with only the ConfigMap has the whole configuration, apart from modules on the network. */}}

@@ -9,7 +9,7 @@ alloy: >-
   clustering command configMap discoveryScope enableHttpServerPort enableReporting envFrom extraArgs extraEnv extraPorts hostAliases
   initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts readinessProbe resources securityContext
   stabilityLevel stagedRollout startupFailureThreshold startupProbe storage storagePath timeoutSeconds uiPathPrefix
-alloy.clustering: enabled keysSecret name portName zoneAware zoneLabel
+alloy.clustering: enabled handover keysSecret name portName zoneAware zoneLabel
 alloy.clustering.keysSecret: key name
 alloy.configMap: check content create files folder key name tpl
 alloy.mounts: dockercontainers extra varlog

@@ -20,14 +20,25 @@
 {{- $port := int .Values.alloy.listenPort -}}
 {{- $isLimited := and (include "alloy.hasNetworkPolicy" .) (kindIs "invalid" $policy.ingress) (has "Ingress" ($policy.policyTypes | default (list "Ingress"))) -}}
 {{- if and $isLimited (not .Values.controller.hostNetwork) (not (include "alloy.extraFlag" (list . "cluster.listen-addr"))) -}}
-  {{- $taken := list -}}
-  {{- range .Values.alloy.extraPorts }}{{ $taken = concat $taken (list (int .port) (int .targetPort)) }}{{ end -}}
-  {{- range .Values.controller.extraContainers }}{{ range .ports }}{{ $taken = append $taken (int .containerPort) }}{{ end }}{{ end -}}
-  {{- $free := untilStep (add1 $port | int) (add $port 2 (len $taken) | int) 1 -}}
-  {{- range $taken }}{{ $free = without $free . }}{{ end -}}
-  {{- $port = first $free -}}
+  {{- $port = include "alloy.freePort" (list . list) -}}
 {{- end -}}
 {{- $port -}}
+{{- end }}
+
+{{- /* The first port after the HTTP port that is neither declared nor in this list: (list $ PORTS). */}}
+{{- define "alloy.freePort" -}}
+{{- $values := (index . 0).Values -}}
+{{- $port := int $values.alloy.listenPort -}}
+{{- $taken := index . 1 -}}
+{{- range $values.alloy.extraPorts }}{{ $taken = concat $taken (list (int .port) (int .targetPort)) }}{{ end -}}
+{{- range $values.controller.extraContainers }}{{ range .ports }}{{ $taken = append $taken (int .containerPort) }}{{ end }}{{ end -}}
+{{- $free := untilStep (add1 $port | int) (add $port 2 (len $taken) | int) 1 -}}
+{{- range $taken }}{{ $free = without $free . }}{{ end -}}
+{{- first $free -}}
+{{- end }}
+
+{{- define "alloy.listensOnLoopback" -}}
+{{- if regexMatch `^(127\.|localhost$|\[?::1\]?$)` .Values.alloy.listenAddr }}true{{ end -}}
 {{- end }}
 
 {{- define "alloy.hasClusterKeys" -}}

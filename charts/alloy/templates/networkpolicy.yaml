@@ -15,11 +15,17 @@
   {{- end }}{{ end }}
   {{- $ingress = list (dict "ports" $open) }}
 {{- end }}
+{{- $between := list }}
 {{- if .Values.alloy.clustering.enabled }}
-  {{- /* Members always reach each other: Grafana's agent needs no UDP, so rules that were written for it have none. The HTTP port is
-         included for the upgrade in which members move from it to their own port. */}}
+  {{- /* The HTTP port is included for the upgrade in which members move from it to their own port. */}}
+  {{- $between = list (include "alloy.memberPort" . | int) (int .Values.alloy.listenPort) | uniq }}
+{{- else if include "alloy.handsOver" . }}
+  {{- $between = list (include "alloy.handoverPort" . | int) }}
+{{- end }}
+{{- if $between }}
+  {{- /* Members always reach each other: Grafana's agent needs no UDP, so rules that were written for it have none. */}}
   {{- $ports := list }}
-  {{- range list (include "alloy.memberPort" . | int) (int .Values.alloy.listenPort) | uniq }}
+  {{- range $between }}
     {{- $ports = concat $ports (list (dict "port" . "protocol" "TCP") (dict "port" . "protocol" "UDP")) }}
   {{- end }}
   {{- $members := list (dict "podSelector" $selector) }}

@@ -6,8 +6,8 @@ import threading
 import time
 import urllib.request
 
-from cluster.pods import PODS, Pod
-from cluster.release import PATIENCE_S, Release
+from cluster.pods import Pod
+from cluster.release import Release
 from lib import otlp, wait_until
 from lib.kubernetes import request
 
@@ -17,9 +17,6 @@ CONFIG = """
 otelcol.receiver.otlp "all" { http { endpoint = "0.0.0.0:4318" }; output { traces = [otelcol.exporter.otlphttp.store.input] } }
 otelcol.exporter.otlphttp "store" { client { endpoint = "http://store:PORT" } }
 """
-# The outage goes on for so long after the pod was told to stop. With the longest pause between retries (30 s), that is within its
-# grace period of 90 s.
-OUTAGE_AFTER_STOP_S = 20
 
 
 class Client(threading.Thread):
@@ -99,12 +96,10 @@ def test_gateway() -> None:
 
 
 def test_default_deployment() -> None:
-    """Without clustering, the pod must send its data within its grace period."""
+    """Without clustering, the pod hands its data over, too. The outage outlasts the rollout."""
     release = Deployment("deployment", "deployment", 1, 4320)
     release.values["alloy"]["extraPorts"] = [{"name": "otlp", "port": 4318, "targetPort": 4318}]
     old = release.begin_rollout_in_outage()
-    wait_until("the old pod stops", lambda: PODS[old[0].uid].is_stopping, PATIENCE_S)
-    time.sleep(OUTAGE_AFTER_STOP_S)
-    release.store.come_back()
     release.wait_replaced(old)
+    release.store.come_back()
     release.judge(old)

@@ -57,57 +57,47 @@ metadata:
     helm.sh/chart: alloy-0.4.0
 automountServiceAccountToken: false
 ---
-# Source: alloy/templates/tests/ready.yaml
-apiVersion: v1
-kind: Pod
-metadata:
-  name: r-alloy-test
-  namespace: monitoring
-  labels:
-    app.kubernetes.io/name: r-alloy-test
-    app.kubernetes.io/instance: r
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  restartPolicy: Never
-  automountServiceAccountToken: false
-  securityContext:
-    runAsNonRoot: true
-    runAsUser: 65532
-    seccompProfile:
-      type: RuntimeDefault
-  containers:
-    - name: ready
-      image: alloy:0.4.0
-      imagePullPolicy: IfNotPresent
-      args:
-        - tools
-        - ready
-        - --insecure-skip-verify
-        - http://r-alloy.monitoring:12345/-/ready
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities:
-          drop: [ALL]
----
 # Source: alloy/templates/tests/rollout.yaml
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-rollout
+  name: r-alloy-test-5abb9848
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: r-alloy-test
     app.kubernetes.io/instance: r
+    app.kubernetes.io/name: r-alloy-test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  restartPolicy: Never
   automountServiceAccountToken: false
+  containers:
+  - args:
+    - doctor
+    - --wait=280s
+    - --only-configuration
+    - --expect=/etc/alloy
+    - --insecure-skip-verify
+    - --url=http://r-alloy.monitoring:12345
+    image: alloy:0.4.0
+    imagePullPolicy: IfNotPresent
+    name: doctor
+    resources:
+      requests:
+        cpu: 50m
+        memory: 64Mi
+    securityContext:
+      allowPrivilegeEscalation: false
+      capabilities:
+        drop:
+        - ALL
+      readOnlyRootFilesystem: true
+    terminationMessagePolicy: FallbackToLogsOnError
+    volumeMounts:
+    - mountPath: /etc/alloy
+      name: config
   enableServiceLinks: false
+  restartPolicy: Never
   securityContext:
     fsGroup: 65532
     fsGroupChangePolicy: OnRootMismatch
@@ -116,30 +106,29 @@ spec:
     runAsUser: 65532
     seccompProfile:
       type: RuntimeDefault
-  containers:
-    - name: doctor
-      image: alloy:0.4.0
-      imagePullPolicy: IfNotPresent
-      terminationMessagePolicy: FallbackToLogsOnError
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities:
-          drop: [ALL]
-      args:
-        - doctor
-        - --wait=280s
-        - --only-configuration
-        - --expect=/etc/alloy
-        - --insecure-skip-verify
-        - --url=http://r-alloy.monitoring:12345
-      volumeMounts:
-        - name: config
-          mountPath: /etc/alloy
+  serviceAccountName: r-alloy
   volumes:
-    - name: config
-      configMap:
-        name: r-alloy
+  - configMap:
+      name: r-alloy
+    name: config
+---
+# Source: alloy/templates/validate.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: r-alloy-validate
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: r-alloy-validate
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: alloy-0.4.0
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+automountServiceAccountToken: false
 ---
 # Source: alloy/templates/validate.yaml
 apiVersion: v1
@@ -168,7 +157,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate
+  name: r-alloy-validate-8021f162
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -181,18 +170,61 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
       annotations:
         linkerd.io/inject: disabled
       labels:
-        app.kubernetes.io/name: r-alloy-validate
         app.kubernetes.io/instance: r
+        app.kubernetes.io/name: r-alloy-validate
         sidecar.istio.io/inject: "false"
     spec:
-      restartPolicy: Never
       automountServiceAccountToken: false
+      containers:
+      - args:
+        - validate
+        - /etc/alloy/config.alloy
+        env:
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: HOSTNAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
+        - name: ALLOY_STORAGE_EPHEMERAL
+          value: "true"
+        - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
+          value: 75s
+        image: alloy:0.4.0
+        imagePullPolicy: IfNotPresent
+        name: alloy
+        resources:
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/alloy
+          name: config
       enableServiceLinks: false
+      restartPolicy: Never
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -201,51 +233,11 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      containers:
-        - name: alloy
-          image: alloy:0.4.0
-          imagePullPolicy: IfNotPresent
-          terminationMessagePolicy: FallbackToLogsOnError
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          args:
-            - validate
-            - /etc/alloy/config.alloy
-          env:
-            - name: K8S_NODE_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: spec.nodeName
-            - name: HOSTNAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: spec.nodeName
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_IP
-              valueFrom:
-                fieldRef:
-                  fieldPath: status.podIP
-            - name: ALLOY_STORAGE_EPHEMERAL
-              value: "true"
-            - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
-              value: 75s
-          resources:
-            requests:
-              cpu: 100m
-              memory: 128Mi
-          volumeMounts:
-            - mountPath: /etc/alloy
-              name: config
+      serviceAccountName: r-alloy-validate
       volumes:
-        - configMap:
-            name: r-alloy-validate
-          name: config
+      - configMap:
+          name: r-alloy-validate
+        name: config
 ---
 # Source: alloy/templates/workload.yaml
 apiVersion: apps/v1

@@ -1,0 +1,36 @@
+{{/* A Deployment without clustering: a pod that stops hands its undelivered data to another one, and the pods share no work. */}}
+
+{{- /* "true" if the pods do so. */}}
+{{- define "alloy.handsOver" }}{{ include "alloy.cached" (list . "alloy.chooseHandover") }}{{ end }}
+{{- define "alloy.chooseHandover" -}}
+{{- $alloy := .Values.alloy -}}
+{{- $isClustered := or $alloy.clustering.enabled (eq (include "alloy.extraFlag" (list . "cluster.enabled")) "true") -}}
+{{- if and (eq .Values.controller.type "deployment") (not $isClustered) (include "alloy.isStorageEphemeral" .) -}}
+  {{- /* The chart opens no port by itself on a node, nor one without keys in a pod whose HTTP port the user has protected. */}}
+  {{- $isProtected := or (include "alloy.hasPassword" .) (eq (upper $alloy.listenScheme) "HTTPS") (include "alloy.listensOnLoopback" .) -}}
+  {{- $default := not (or .Values.controller.hostNetwork (and $isProtected (not (include "alloy.hasClusterKeys" .)))) -}}
+  {{- if kindIs "invalid" $alloy.clustering.handover | ternary $default $alloy.clustering.handover }}true{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{- /* The port of the handover. It is not the HTTP port, which a load balancer or an Ingress may expose. */}}
+{{- define "alloy.handoverPort" -}}
+{{- $named := list -}}
+{{- $others := toJson (list .Values.controller.extraContainers .Values.controller.initContainers .Values.alloy.extraEnv) -}}
+{{- range regexFindAll `\b\d{2,5}\b` (print (include "alloy.configText" .) $others) -1 }}{{ $named = append $named (atoi .) }}{{ end -}}
+{{- include "alloy.freePort" (list . (uniq $named)) -}}
+{{- end }}
+
+{{- /* The variables that turn it on. They are no flags, so that an older image starts with them, and works alone. */}}
+{{- define "alloy.handoverEnv" -}}
+- name: ALLOY_CLUSTER_HANDOVER_ADDRESS
+  value: {{ include "alloy.fullname" . }}-handover.{{ include "alloy.namespace" . }}:{{ include "alloy.handoverPort" . }}
+- name: ALLOY_CLUSTER_ADVERTISE_ADDRESS
+  valueFrom:
+    fieldRef:
+      fieldPath: status.podIP
+{{- with .Values.alloy.clustering.keysSecret }}{{ if .name }}
+- name: ALLOY_CLUSTER_KEYS_FILE
+  value: /etc/alloy-cluster/{{ .key }}
+{{- end }}{{ end }}
+{{- end }}
