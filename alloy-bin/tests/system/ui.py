@@ -39,6 +39,7 @@ PAGES = [
     "/component/prometheus.scrape.many",
     "/debug/loki.echo.lines",
     "/delivery",
+    "/configuration",
     "/targets/series",
 ]
 # Nobody listens at port 1. Only the first agent shows what passes.

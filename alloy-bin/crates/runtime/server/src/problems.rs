@@ -51,7 +51,7 @@ pub(super) struct Problem {
     pub(super) page: Option<String>,
     /// The id of the affected component.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    component: Option<String>,
+    pub(super) component: Option<String>,
     /// True for a fault from which other entries may follow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_cause: bool,

@@ -1,4 +1,4 @@
-//! The page `/components`: the running components with their health and arguments.
+//! The pages `/components` and `/configuration`: the running components with their health and arguments.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::components::Component;
+use super::super::components::{Component, Details};
+use super::super::problems::of_cluster;
 use super::super::routes::State;
 use super::drawing::path_of;
 use super::page::{framed, nothing, state_word};
@@ -19,17 +20,25 @@ const ELEMENTS_MAX: usize = 20;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let components = state.components.list();
+    let findings = of_cluster(&state).await;
     let body = html! {
+        @if findings.members > 1 {
+            p .faint {
+                "Rates and health are those of " (state.ownership.me()) " alone. The table has the problems of all "
+                (findings.members) " members, and " a href="/delivery" { "Delivery" } " has their totals."
+            }
+        }
         (graph::graph(&components, &state.components.accounts()))
         h2 { "All components" }
         div .scroll tabindex="0" role="region" aria-label="Components" {
             table {
-                thead { tr { th scope="col" { "Component" } th scope="col" { "Health" } th scope="col" { "Depends on" } th scope="col" { "Defined at" } } }
+                thead { tr { th scope="col" { "Component" } th scope="col" { "Health" } th scope="col" { "Problems" } th scope="col" { "Depends on" } th scope="col" { "Defined at" } } }
                 tbody {
                     @for component in &components {
                         tr {
                             td .name { (link(&component.id())) }
                             td { (health(component)) }
+                            td { (problems::titles_of(&findings, &component.id())) }
                             td { @for id in &component.references_to { (link(id)) br; } }
                             td .mono .faint { (component.position) }
                         }
@@ -39,6 +48,24 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
     };
     framed(&state, "/components", "Components", &body)
+}
+
+/// Shows all running components as a configuration.
+pub(super) async fn configuration(Extract(state): Extract<Arc<State>>) -> Response {
+    let components = state.components.list();
+    let all = components
+        .iter()
+        .filter_map(|one| state.components.details(&one.id()));
+    let body = html! {
+        p .faint { "These components run on this agent. Expressions are evaluated, secrets are hidden, and long lists are cut." }
+        pre .mono tabindex="0" {
+            @for Details { component, arguments, .. } in all {
+                span .faint { "// " (link(&component.id())) ", " (component.position) } "\n"
+                (component.name) " \"" (component.label) "\" {\n" (lines(&arguments, 1)) "}\n\n"
+            }
+        }
+    };
+    framed(&state, "/configuration", "Configuration", &body)
 }
 
 /// The query of a component's page.

@@ -9,7 +9,7 @@
 //! | `targets.rs` | `/targets`: the scrape targets of the cluster with their labels and states |
 //! | `series.rs` | `/targets/series`: the largest metrics and labels of a job |
 //! | `ownership.rs` | `/ownership`: the owner of each key, the key's state, the reasons for its owner |
-//! | `components.rs` | `/components`: the running components and their arguments |
+//! | `components.rs` | `/components`, `/configuration`: the running components and their arguments |
 //! | `relabeled.rs` | the effect of each rule, on the pages of a target and of a component that relabels targets |
 //! | `tail.rs` | `/debug/ID`: live view of the data that a component receives |
 //! | `drawing.rs` | drawings: bars, lines over time |

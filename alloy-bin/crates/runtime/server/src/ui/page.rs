@@ -16,12 +16,13 @@ use super::{cluster, components, logs, ownership, series, tail, targets};
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-const PAGES: [(&str, &str); 5] = [
+const PAGES: [(&str, &str); 6] = [
     ("/", "Overview"),
     ("/targets", "Targets"),
     ("/ownership", "Ownership"),
     ("/components", "Components"),
     ("/delivery", "Delivery"),
+    ("/configuration", "Configuration"),
 ];
 
 pub(crate) fn routes() -> Router<Arc<State>> {
@@ -32,6 +33,7 @@ pub(crate) fn routes() -> Router<Arc<State>> {
         .route("/ownership", get(ownership::page))
         .route("/ownership/{key}", get(ownership::explained))
         .route("/components", get(components::page))
+        .route("/configuration", get(components::configuration))
         .route("/component/{*id}", get(components::details))
         .route("/debug/{*id}", get(tail::page))
         .route("/delivery", get(logs::page))

@@ -14,17 +14,24 @@ pub(super) fn of_cluster(
         ..
     }: &Findings,
 ) -> Markup {
-    let names = |members: &[String]| match members.len() {
-        _ if *asked == 1 => String::new(),
-        count if count == *asked => "on all members".to_owned(),
-        _ => format!("on {}", members.join(", ")),
-    };
     html! {
         @if problems.iter().all(|finding| finding.problem.severity == "notice") {
             p { (state_word("Nothing is wrong", "good")) }
         }
         @if !problems.is_empty() {
-            ul .problems { @for Finding { problem, members } in problems { (entry(problem, &names(members))) } }
+            ul .problems { @for Finding { problem, members } in problems { (entry(problem, &names(members, *asked))) } }
+        }
+    }
+}
+
+/// Renders the titles of a component's problems on all members.
+pub(super) fn titles_of(findings: &Findings, id: &str) -> Markup {
+    let all = findings.problems.iter();
+    let own = all.filter(|finding| finding.problem.component.as_deref() == Some(id));
+    html! {
+        @for Finding { problem, members } in own {
+            a href="/" { (state_word(&problem.title, class_of(&problem.severity))) } " "
+            span .faint { (names(members, findings.members)) } br;
         }
     }
 }
@@ -39,6 +46,22 @@ pub(super) fn of_accounts<'a>(accounts: impl IntoIterator<Item = &'a Account>) -
     }
 }
 
+fn names(members: &[String], asked: usize) -> String {
+    match members.len() {
+        _ if asked == 1 => String::new(),
+        count if count == asked => "on all members".to_owned(),
+        _ => format!("on {}", members.join(", ")),
+    }
+}
+
+fn class_of(severity: &str) -> &'static str {
+    match severity {
+        "notice" => "faint",
+        "warning" => "warn",
+        _ => "bad",
+    }
+}
+
 fn entry(
     Problem {
         severity,
@@ -50,11 +73,7 @@ fn entry(
     }: &Problem,
     members: &str,
 ) -> Markup {
-    let class = match severity.as_str() {
-        "notice" => "faint",
-        "warning" => "warn",
-        _ => "bad",
-    };
+    let class = class_of(severity);
     html! {
         li .(class) {
             (state_word(title, class)) " "
