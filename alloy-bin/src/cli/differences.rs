@@ -14,6 +14,14 @@ enum When {
     Without(&'static str),
 }
 
+/// The differences that are wanted.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Extent {
+    All,
+    /// Only those after which a stored series has other labels or values, or ends.
+    Series,
+}
+
 /// The comment in a file that was converted from another program. Its user does not come from Alloy.
 const CONVERTED: &str = "// Converted by `alloy convert` from ";
 
@@ -205,7 +213,7 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
 ];
 
 /// Returns each difference that applies to a configuration or its modules once, at its first place.
-pub(super) fn find(sources: &Sources) -> Vec<Diagnostic> {
+pub(super) fn find(sources: &Sources, extent: Extent) -> Vec<Diagnostic> {
     let is_for_alloy = |id: &_| !sources.text(*id).contains(CONVERTED);
     let ids = sources.ids().filter(is_for_alloy);
     let files: Vec<_> = ids.map(|id| parse(sources, id).0).collect();
@@ -216,6 +224,9 @@ pub(super) fn find(sources: &Sources) -> Vec<Diagnostic> {
     }
     let mut found = Vec::new();
     for (name, when, text) in DIFFERENCES {
+        if extent == Extent::Series && !changes_series(name, when) {
+            continue;
+        }
         let block = blocks.iter().find_map(|block| place_in(block, name, when));
         let function = || {
             let mut uses = names.iter();
@@ -237,6 +248,18 @@ pub(super) fn render(differences: &[Diagnostic], sources: &Sources) -> String {
         format!("Differs from Alloy: {place}: {}\n", difference.message)
     };
     differences.iter().map(line).collect()
+}
+
+fn changes_series(name: &str, when: &When) -> bool {
+    match name {
+        "prometheus.scrape" => matches!(when, When::With("enable_protobuf_negotiation")),
+        "otelcol.connector.spanmetrics"
+        | "otelcol.exporter.prometheus"
+        | "prometheus.exporter.cadvisor"
+        | "prometheus.exporter.self"
+        | "prometheus.exporter.unix" => true,
+        _ => false,
+    }
 }
 
 fn collect_blocks<'a>(statements: &'a [Statement], blocks: &mut Vec<&'a Block>) {
@@ -279,7 +302,7 @@ mod tests {
         let module = "declare \"m\" {\nloki.process \"p\" {\nstage.cri { }\nstage.cri { }\n}\n\
                       prometheus.operator.probes \"o\" { a = encoding.from_yaml(b).c }\n}\n";
         sources.add("module", module);
-        let text = render(&find(&sources), &sources);
+        let text = render(&find(&sources, Extent::All), &sources);
         let places: Vec<Vec<&str>> = text
             .lines()
             .map(|line| line.split(": ").skip(1).take(2).collect())

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
+use super::differences::Extent;
 use super::left_out::LeftOut;
 use crate::components::registrations;
 use crate::graph::Checkup;
@@ -17,6 +18,7 @@ Examples:
   alloy validate config.alloy
   alloy validate prod/ staging/              each folder is one configuration
   alloy validate --format=json config.alloy  for programs
+  alloy validate --differences config.alloy  before a move from Grafana Alloy
   alloy validate --map=/etc/alloy=. .        in a checkout of the folder /etc/alloy
 
 It checks syntax, names, references, cycles, types, values, and the files that components load. It starts nothing and
@@ -47,6 +49,9 @@ pub(super) struct Flags {
     /// Refuse configurations of which a part cannot be checked.
     #[arg(long)]
     complete: bool,
+    /// Print all differences from Grafana Alloy that apply, and not only those that change a stored series.
+    #[arg(long)]
+    differences: bool,
     /// Read the files and modules below a path or a URL from this folder instead. It can be repeated.
     #[arg(long, value_name = "FROM=TO")]
     map: Vec<Mapping>,
@@ -73,6 +78,10 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     } else {
         flags.format
     };
+    let extent = match flags.differences {
+        true => Extent::All,
+        false => Extent::Series,
+    };
     let map = PathMap(flags.map.clone());
     for path in &flags.paths {
         flags.foreign.apply(path)?;
@@ -91,7 +100,7 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             });
             continue;
         }
-        let differences = super::differences::find(&checkup.sources);
+        let differences = super::differences::find(&checkup.sources, extent);
         if is_valid && !differences.is_empty() {
             super::complain(&super::differences::render(&differences, &checkup.sources));
         }
@@ -179,7 +188,7 @@ impl Report {
             }
         };
         let messages = checkup.diagnostics.iter().map(message);
-        let differences = super::differences::find(&checkup.sources);
+        let differences = super::differences::find(&checkup.sources, Extent::All);
         Report {
             path,
             differences: differences.iter().map(message).collect(),

@@ -126,3 +126,14 @@ fn differences_are_printed_and_refuse_nothing() {
     let without = validate(&config("include_scope_labels = false"), &[]);
     assert_eq!(without, (Some(0), String::new()));
 }
+
+#[test]
+fn a_difference_that_changes_no_series_is_printed_on_request() {
+    let config = "prometheus.scrape \"a\" {;targets = [];forward_to = [];}";
+    assert_eq!(validate(config, &[]), (Some(0), String::new()));
+    let (code, errors) = validate(config, &["--differences"]);
+    assert!(
+        code == Some(0) && errors.starts_with("Differs from Alloy: "),
+        "{errors}"
+    );
+}
