@@ -16,6 +16,9 @@ pub(crate) struct Selector(Vec<Matcher>);
 struct Matcher {
     label: String,
     pattern: Regex,
+    /// The text with which every value begins that the pattern matches.
+    #[cfg_attr(not(feature = "pipeline_tests"), allow(dead_code))]
+    beginning: String,
     is_negated: bool,
 }
 
@@ -28,6 +31,14 @@ impl Selector {
                 .is_match(labels.get(&matcher.label).unwrap_or_default())
                 != matcher.is_negated
         })
+    }
+
+    /// Returns the labels that a selected series must have, each with the beginning of its value.
+    #[cfg(feature = "pipeline_tests")]
+    pub(crate) fn required(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.0.iter();
+        all.filter(|matcher| matcher.pattern.is_match("") == matcher.is_negated)
+            .map(|matcher| (matcher.label.as_str(), matcher.beginning.as_str()))
     }
 }
 
@@ -73,7 +84,17 @@ fn matcher(label: &str, operator: &str, value: &str) -> Result<Matcher, String> 
             Regex::new(&format!("^{}$", regex::escape(value))).map_err(|error| error.to_string())?
         }
     };
+    let beginning = match operator {
+        "=" => value,
+        "=~" if !value.contains(['|', '?', '{']) => {
+            let is_special = |character: char| !character.is_alphanumeric() && character != '_';
+            let (literal, rest) = value.split_at(value.find(is_special).unwrap_or(value.len()));
+            if rest.starts_with('*') { "" } else { literal }
+        }
+        _ => "",
+    };
     Ok(Matcher {
+        beginning: beginning.to_owned(),
         label: label.to_owned(),
         pattern,
         is_negated: operator.starts_with('!'),

@@ -12,6 +12,7 @@ use super::nodes::Nodes;
 use super::record::{Clock, Kind, Pairs, Record};
 use super::statements;
 use super::test_file::{Data, Expectation, Input, Setting};
+use super::vocabulary::Vocabulary;
 use crate::offline::Builder;
 
 /// The receiving components that run in tests, because they need no network and no storage.
@@ -184,6 +185,35 @@ impl Flow {
             .collect()
     }
 
+    /// Returns the words of the configuration, and of all targets and records in the run.
+    pub(super) fn vocabulary(&self) -> Vocabulary {
+        let (mut vocabulary, sources) = (Vocabulary::default(), &self.nodes.sources);
+        sources
+            .ids()
+            .for_each(|id| vocabulary.add(sources.text(id)));
+        for (index, visit) in self.visits.iter().enumerate() {
+            let targets = self.targets(index).unwrap_or_default().into_iter();
+            let targets: Vec<Record> = targets.map(|one| Record::target(one.0)).collect();
+            let sent = visit.endpoints.iter().flatten().flatten();
+            for record in visit.arrived.iter().chain(sent).chain(&targets) {
+                vocabulary.add(&record.to_string());
+            }
+        }
+        vocabulary
+    }
+
+    /// Returns true if an input gives lines to a source without the labels of its targets.
+    pub(super) fn lacks_labels_of_targets(&self, input: &Input) -> bool {
+        let is_lines =
+            matches!(&input.data, Data::Batches(all) if matches!(all[..], [Batch::Lines(_)]));
+        let targets = self
+            .nodes
+            .find(&input.to)
+            .and_then(|index| self.source_targets(index));
+        let has_labels = |target: &Target| target.0.keys().any(|name| !name.starts_with("__"));
+        is_lines && targets.is_ok_and(|all| all.iter().any(has_labels))
+    }
+
     /// Returns all journeys, in their order.
     pub(super) fn journeys(&self) -> impl Iterator<Item = &Journey> {
         self.journeys.iter().map(|(_, journey)| journey)
@@ -286,6 +316,7 @@ impl Flow {
                 }
             }
             Data::Page(page, select) => self.scrape(index, page, select.as_ref())?,
+            Data::LinesOfTargets(lines, select) => self.read_targets(index, lines, select)?,
             Data::Batches(batches) => {
                 for batch in batches {
                     match &self.nodes.all[index].receiver {

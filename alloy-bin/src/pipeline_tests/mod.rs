@@ -9,6 +9,8 @@
 //! | `flow/previews.rs` | the work of a scrape and of the sinks, without requests |
 //! | `execution.rs` | runs one component on its batches |
 //! | `journey.rs`, `statements.rs` | the effect of each rule, stage and OTTL statement on a record |
+//! | `partial.rs` | compares records that leave out labels and times |
+//! | `vocabulary.rs` | finds a misspelt `select` |
 //! | `difference.rs` | the diff of a failed expectation, with its causes |
 //! | `update.rs` | writes what has arrived into a test file |
 //! | `standard_input.rs` | shows what each stage does to lines |
@@ -22,23 +24,27 @@ mod flow;
 mod journey;
 mod nodes;
 mod otlp;
+mod partial;
 mod record;
 mod standard_input;
 mod statements;
 mod test_file;
 mod text_file;
 mod update;
+mod vocabulary;
 mod yaml;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 
 use self::difference::Difference;
 use self::flow::{Detail, Flow};
-use self::test_file::{Test, TestFile};
+use self::record::{Kind, Record};
+use self::test_file::{Expectation, Test, TestFile};
 use self::text_file::TextFile;
 use self::update::Update;
 use crate::cli::test::Flags;
@@ -140,7 +146,24 @@ impl Session<'_> {
         let mut report = Report::default();
         for (index, expectation) in test.expectations.iter().enumerate() {
             let place = format!("{}:{}", path.display(), expectation.key.line);
-            let arrived = flow.arrived(expectation).context(place.clone())?;
+            let mut arrived = flow.arrived(expectation).context(place.clone())?;
+            if let Some(series) = conflict(&arrived) {
+                writeln!(
+                    report.text,
+                    "  warning: {place}: a series has two values at one time, and a receiver takes only one: {series}"
+                )?;
+            }
+            if arrived.is_empty()
+                && let Some(word) = unknown_word(&flow, expectation).context(place.clone())?
+            {
+                writeln!(
+                    report.text,
+                    "  warning: {place}: `select` tests nothing, because {word:?} is neither in the data nor in the configuration"
+                )?;
+            }
+            if expectation.is_partial {
+                arrived = partial::as_expected(expectation, arrived);
+            }
             let difference = Difference::new(&expectation.records, &arrived);
             if difference.is_empty() {
                 continue;
@@ -157,7 +180,19 @@ impl Session<'_> {
             for line in flow.summary(at) {
                 writeln!(report.text, "  flow: {line}")?;
             }
+            let loosely = partial::as_expected(expectation, arrived.clone());
+            if Difference::new(&expectation.records, &loosely).is_empty() {
+                report.text += "  note: more has arrived than is written here; `partial: true` ignores other labels, times and the series of the scrape\n";
+            }
             report.differences.push((index, arrived));
+        }
+        let mut inputs = test.inputs.iter().filter(|_| is_explained);
+        if let Some(input) = inputs.find(|input| flow.lacks_labels_of_targets(input)) {
+            writeln!(
+                report.text,
+                "  note: {}: the lines get the labels of the source's targets only with `select: '{{}}'`",
+                input.place
+            )?;
         }
         for note in flow.notes() {
             writeln!(report.text, "  note: {note}")?;
@@ -171,7 +206,39 @@ impl Session<'_> {
 struct Report {
     text: String,
     /// The indices of the expectations that are not met, each with the records that have arrived.
-    differences: Vec<(usize, Vec<record::Record>)>,
+    differences: Vec<(usize, Vec<Record>)>,
+}
+
+/// Describes two samples of one series that have the same time and different values.
+fn conflict(arrived: &[Record]) -> Option<String> {
+    let mut seen = BTreeMap::new();
+    for sample in arrived.iter().filter(|record| record.kind == Kind::Sample) {
+        let value = seen
+            .entry((&sample.labels, sample.time_ns))
+            .or_insert(&sample.value);
+        if **value != sample.value {
+            return Some(format!("{sample} and {value}"));
+        }
+    }
+    None
+}
+
+/// Returns a word of the selector that no item can have. Fails if the word seems misspelt.
+fn unknown_word(flow: &Flow, expectation: &Expectation) -> anyhow::Result<Option<String>> {
+    let select = expectation
+        .select
+        .as_ref()
+        .filter(|_| expectation.records.is_empty());
+    let Some(unknown) = select.and_then(|select| flow.vocabulary().unknown(select)) else {
+        return Ok(None);
+    };
+    match unknown.suggestion {
+        Some(suggestion) => bail!(
+            "`select` can match nothing, because {:?} occurs nowhere in the test; {suggestion}",
+            unknown.word
+        ),
+        None => Ok(Some(unknown.word)),
+    }
 }
 
 /// Returns a file, or the test files of a folder.

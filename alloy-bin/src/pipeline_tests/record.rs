@@ -132,7 +132,24 @@ impl Record {
         }
     }
 
-    /// Reads the text that `Display` writes. Labels may have any order and spacing.
+    /// Returns true if the other record has the value of this one, and all of its labels, its metadata and its time. An
+    /// empty label stands for one that must be missing.
+    pub(super) fn describes(&self, other: &Record) -> bool {
+        let has_all = |own: &Pairs, others: &Pairs| {
+            own.iter()
+                .all(|(name, value)| others.get(name).map_or("", String::as_str) == value)
+        };
+        self.value == other.value
+            && self.time_ns.is_none_or(|ns| other.time_ns == Some(ns))
+            && has_all(&self.labels, &other.labels)
+            && has_all(&self.metadata, &other.metadata)
+    }
+
+    pub(super) fn remove_empty_labels(&mut self) {
+        self.labels.retain(|_, value| !value.is_empty());
+    }
+
+    /// Reads the text that `Display` writes. Labels may have any order and spacing, and empty ones are kept.
     pub(super) fn parse(kind: Kind, text: &str, clock: Clock) -> Result<Self, String> {
         let text = text.trim_matches([' ', '\t']);
         let head_ends = match kind {
@@ -141,7 +158,8 @@ impl Record {
         };
         let (head, rest) = text.split_at(head_ends.unwrap_or(text.len()));
         let (head, mut rest) = (head.trim(), rest.trim_start());
-        let mut record = Record::new(kind, parse_pairs(&mut rest, kind)?);
+        let mut record = Record::new(kind, Pairs::new());
+        record.labels = parse_pairs(&mut rest, kind)?;
         match kind {
             _ if head.is_empty() => {}
             Kind::Line => record.time_ns = clock.other(parse_time(head)?),

@@ -18,7 +18,9 @@ use crate::offline::{Mapping, PathMap};
 /// The most lines of one input. Each line is kept once for each stage.
 const LINES_MAX: usize = 100_000;
 
-const FILE_KEYS: [&str; 6] = ["config", "env", "map", "time", "hostname", "tests"];
+const FILE_KEYS: [&str; 7] = [
+    "config", "env", "map", "time", "hostname", "partial", "tests",
+];
 const TEST_KEYS: [&str; 4] = ["name", "env", "input", "expect"];
 const INPUT_DATA: [&str; 6] = ["targets", "page", "samples", "lines", "otlp", "exports"];
 
@@ -57,6 +59,8 @@ pub(super) enum Data {
     /// The answer of all targets of a scrape, or of the selected ones.
     Page(String, Option<Selector>),
     Batches(Vec<Batch>),
+    /// The lines that each selected target of a source has.
+    LinesOfTargets(Batch, Selector),
     Exports(Vec<(String, Value)>),
 }
 
@@ -68,6 +72,8 @@ pub(super) struct Expectation {
     /// The index of the endpoint of a `prometheus.remote_write`.
     pub(super) endpoint: Option<usize>,
     pub(super) records: Vec<Record>,
+    /// True if the records name only the parts that matter.
+    pub(super) is_partial: bool,
     /// The key above the records.
     pub(super) key: Node,
 }
@@ -99,6 +105,7 @@ impl TestFile {
             path,
             folder,
             setting,
+            is_partial: partial(&fields)?.unwrap_or(false),
         };
         let mut tests = Vec::new();
         for test in not_empty(fields.required("tests")?)? {
@@ -143,6 +150,7 @@ struct Reader<'a> {
     path: &'a Path,
     folder: &'a Path,
     setting: Setting,
+    is_partial: bool,
 }
 
 impl Reader<'_> {
@@ -173,17 +181,20 @@ impl Reader<'_> {
         if name != "lines" {
             fields.refuse(&["labels", "metadata"], name)?;
         }
-        if name != "page" {
+        if name != "page" && name != "lines" {
             fields.refuse(&["select"], name)?;
         }
         let data = match name {
             "targets" => {
-                let records = self.records(Kind::Target, value)?;
+                let records = self.whole_records(Kind::Target, value)?;
                 Data::Targets(records.into_iter().map(|one| Target(one.labels)).collect())
             }
             "page" => Data::Page(self.text(value)?, selector(&fields)?),
             "samples" => Data::Batches(vec![self.samples(value)?]),
-            "lines" => Data::Batches(vec![self.lines(value, &fields)?]),
+            "lines" => match (self.lines(value, &fields)?, selector(&fields)?) {
+                (lines, Some(select)) => Data::LinesOfTargets(lines, select),
+                (lines, None) => Data::Batches(vec![lines]),
+            },
             "otlp" => {
                 let json = match &*value.content {
                     Content::Map(_) if file_name(value).is_none() => {
@@ -204,7 +215,8 @@ impl Reader<'_> {
 
     fn expectation(&self, node: &Node) -> Result<Expectation, Error> {
         let kinds = Kind::ALL.map(Kind::key);
-        let fields = node.fields(&[&["at", "select", "endpoint"], &kinds[..]].concat())?;
+        let fields =
+            node.fields(&[&["at", "select", "endpoint", "partial"], &kinds[..]].concat())?;
         let (key, value) = fields.one_of(&kinds)?;
         let kind = Kind::ALL
             .into_iter()
@@ -218,14 +230,27 @@ impl Reader<'_> {
                 .and_then(|n| n.checked_sub(1));
             index.ok_or_else(|| number.error("expected the number of an endpoint, from 1"))
         });
+        let is_partial = partial(&fields)?.unwrap_or(self.is_partial);
+        let records = match is_partial {
+            true => self.records(kind, value)?,
+            false => self.whole_records(kind, value)?,
+        };
         Ok(Expectation {
             at: fields.required("at")?.text()?.to_owned(),
             kind,
             select: selector(&fields)?,
             endpoint: endpoint.transpose()?,
-            records: self.records(kind, value)?,
+            records,
+            is_partial,
             key: key.clone(),
         })
+    }
+
+    /// Reads records that have all their labels, so that an empty one means nothing.
+    fn whole_records(&self, kind: Kind, node: &Node) -> Result<Vec<Record>, Error> {
+        let mut records = self.records(kind, node)?;
+        records.iter_mut().for_each(Record::remove_empty_labels);
+        Ok(records)
     }
 
     /// Reads a text with a record in each line, or a list of records. A target may also be a map.
@@ -237,7 +262,9 @@ impl Reader<'_> {
         let mut records = Vec::new();
         for element in elements {
             if kind == Kind::Target && matches!(&*element.content, Content::Map(_)) {
-                records.push(Record::target(element.texts()?));
+                let mut target = Record::target(BTreeMap::new());
+                target.labels = element.texts()?;
+                records.push(target);
                 continue;
             }
             for (index, line) in element.text()?.lines().enumerate() {
@@ -259,7 +286,7 @@ impl Reader<'_> {
 
     fn samples(&self, node: &Node) -> Result<Batch, Error> {
         let mut batch = SampleBatch::new(0);
-        for record in self.records(Kind::Sample, node)? {
+        for record in self.whole_records(Kind::Sample, node)? {
             let value = record.value.parse();
             let value = value.map_err(|_| node.error("native histograms cannot be an input"))?;
             let time_ms = record.time_ns.unwrap_or(self.setting.clock.ns()) / 1_000_000;
@@ -323,6 +350,15 @@ fn selector(fields: &Fields<'_>) -> Result<Option<Selector>, Error> {
             .map_err(|reason: String| node.error(reason))
     };
     fields.get("select").map(parse).transpose()
+}
+
+fn partial(fields: &Fields<'_>) -> Result<Option<bool>, Error> {
+    let parse = |node: &Node| {
+        let text = node.text()?.to_ascii_lowercase();
+        text.parse()
+            .map_err(|_| node.error("expected true or false"))
+    };
+    fields.get("partial").map(parse).transpose()
 }
 
 /// Returns the elements of a list without which nothing would be tested.

@@ -1,4 +1,4 @@
-//! The components at both ends of a pipeline: a scrape and the sinks. They are not built, because they would use the network
+//! The components at both ends of a pipeline: a scrape, a source of lines, and the sinks. They are not built, because they would use the network
 //! and storage. Their own code turns a page into samples, and data into requests.
 
 use std::collections::BTreeSet;
@@ -60,6 +60,56 @@ impl Flow {
                 }
                 Err(error) => self.notes.push(format!("{id}: {error}")),
             }
+        }
+        Ok(())
+    }
+
+    /// Returns the targets of a component that reads lines from them.
+    pub(super) fn source_targets(&self, index: usize) -> anyhow::Result<Vec<Target>> {
+        let node = &self.nodes.all[index];
+        ensure!(
+            node.registration.name.starts_with("loki.source.") && node.targets_argument().is_some(),
+            "{} reads no lines from targets; give the lines `labels` instead of `select`",
+            node.id
+        );
+        self.targets(index)
+    }
+
+    /// Sends the lines once for each selected target of a source, with the target's labels below their own.
+    pub(super) fn read_targets(
+        &mut self,
+        index: usize,
+        lines: &Batch,
+        select: &Selector,
+    ) -> anyhow::Result<()> {
+        let mut targets = self.source_targets(index)?;
+        targets.retain(|target| select.matches(&Labels::new(&target.0)));
+        let node = &self.nodes.all[index];
+        ensure!(
+            !targets.is_empty(),
+            "no target of {} matches `select`",
+            node.id
+        );
+        let reads_files = node.registration.name == "loki.source.file";
+        for Target(mut labels) in targets {
+            if let Some(path) = labels.remove("__path__").filter(|_| reads_files) {
+                labels.insert("filename".to_owned(), path);
+            }
+            labels.retain(|name, _| !name.starts_with("__") || name == TENANT_LABEL);
+            let Batch::Lines(mut batch) = lines.clone() else {
+                unreachable!("the input has lines")
+            };
+            for stream in &mut batch.streams {
+                labels.extend(
+                    stream
+                        .labels
+                        .iter()
+                        .map(|(name, value)| (name.to_owned(), value.to_owned())),
+                );
+                stream.labels = Labels::new(&labels);
+                batch.lane = stream.labels.as_ref().fingerprint();
+            }
+            self.forward(index, &Batch::Lines(batch))?;
         }
         Ok(())
     }

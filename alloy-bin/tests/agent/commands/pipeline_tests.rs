@@ -483,3 +483,147 @@ fn the_example_in_the_manual_passes() {
     std::fs::write(world.0.path().join("config.alloy"), wrong).expect("writable");
     world.check("test logs.test.yaml", 1, block("text"), "");
 }
+
+/// Returns the fixtures with a file `a.test.yaml`, whose only test has this input and this expectation.
+fn with_test(input: &str, expectation: &str) -> World {
+    let indented = |text: &str| text.replace("; ", "\n    ");
+    let (input, expectation) = (indented(input), indented(expectation));
+    let pods = "{to: discovery.kubernetes.pods, targets: [{__address__: 'a:80', __meta_kubernetes_namespace: shop}]}";
+    let test = format!(
+        "config: config.alloy\nenv: {{CLUSTER: prod}}\ntests:\n- name: a\n  input:\n  - {pods}\n  - {input}\n  expect:\n  - {expectation}\n"
+    );
+    let config = CONFIG.replace("app.log\"}", "app.log\", team = \"shop\"}");
+    World::new(&[("config.alloy", &config), ("a.test.yaml", &test)])
+}
+
+const PAGE: &str = r#"to: prometheus.scrape.pods; page: "a{x=\"1\",y=\"1\"} 7\na{x=\"1\",y=\"2\"} 7\ngo_threads 3\n""#;
+
+#[test]
+fn a_partial_expectation_checks_only_what_it_names() {
+    #[track_caller]
+    fn check(input: &str, expectation: &str, expected: i32) {
+        let world = with_test(input, &format!("partial: true; {expectation}"));
+        let (code, out, err) = world.run("test a.test.yaml");
+        assert!(code == expected && err.is_empty(), "{out}{err}");
+    }
+    let samples =
+        |list: &str| format!("at: prometheus.relabel.trim; samples: [{list}, go_threads 3]");
+    // The first record fits both samples, and has to leave one to the second.
+    check(PAGE, &samples(r#"'a{x="1"} 7', 'a{y="1"} 7'"#), 0);
+    check(PAGE, &samples(r#"a 7, 'a{z=""} 7', up 1"#), 0);
+    check(PAGE, &samples(r#"'a{y="1"} 7', 'a{y="1"} 7'"#), 1);
+    check(PAGE, &samples(r#"a 7, 'a{x=""} 7'"#), 1);
+    check(PAGE, &samples("a 7"), 1);
+    check(PAGE, &samples("a 7, a 8"), 1);
+    check(PAGE, &samples("a 7, a 7, up 0"), 1);
+    check(PAGE, &samples("a 7, a 7 1000"), 1);
+    check(
+        PAGE,
+        "at: prometheus.scrape.pods; targets: [{namespace: shop}]",
+        0,
+    );
+    check(
+        PAGE,
+        "at: prometheus.scrape.pods; targets: [{namespace: ''}]",
+        1,
+    );
+    let line = "level=error time=2024-12-31T23:00:00Z trace=ab12 crash";
+    let input = format!("to: loki.process.app; lines: ['{line}']");
+    let lines = |head: &str| format!("at: loki.write.store; lines: ['{head} {line}']");
+    check(&input, &lines(r#"{level="error"}"#), 0);
+    check(
+        &input,
+        &lines(r#"2024-12-31T23:00:00Z {}+{trace="ab12"}"#),
+        0,
+    );
+    check(&input, &lines("2024-12-31T22:00:00Z {}"), 1);
+    check(&input, &lines(r#"{}+{trace="cd34"}"#), 1);
+    fails(
+        &with_test(&input, &lines("{}")),
+        "test a.test.yaml",
+        &["`partial: true` ignores"],
+    );
+    let world = with_test(&input, &format!("partal: true; {}", lines("{}")));
+    fails(&world, "test a.test.yaml", &["did you mean \"partial\"?"]);
+}
+
+#[test]
+fn update_keeps_the_partial_records_that_fit() {
+    let world = with_test(
+        PAGE,
+        "at: prometheus.relabel.trim; partial: true; samples: [a 7, a 7, go_threads 4]",
+    );
+    assert_eq!(world.run("test --update a.test.yaml").0, 0);
+    let text = world.read("a.test.yaml");
+    assert!(
+        text.contains("a 7\n      a 7\n      go_threads{") && !text.contains("up{"),
+        "{text}"
+    );
+    assert_eq!(world.run("test a.test.yaml").0, 0);
+}
+
+#[test]
+fn a_misspelt_select_is_an_error_and_one_for_dropped_items_is_not() {
+    let run = |select: &str| {
+        let expectation =
+            format!("at: prometheus.remote_write.store; select: '{select}'; samples: []");
+        let (code, out, err) = with_test(PAGE, &expectation).run("test a.test.yaml");
+        (code, out + &err)
+    };
+    for select in [
+        "go_thraeds",
+        r#"{__name__=~"og_.*"}"#,
+        r#"{jbo="pods"}"#,
+        r#"{namespce!=""}"#,
+    ] {
+        let (code, said) = run(select);
+        assert!(
+            code == 1 && said.contains("did you mean"),
+            "{select}: {said}"
+        );
+    }
+    for select in [
+        "go_threads",
+        r#"{__name__=~"go_.*|jvm_.*"}"#,
+        r#"{__meta_kubernetes_namespace!=""}"#,
+    ] {
+        let (code, said) = run(select);
+        assert!(code == 0 && !said.contains("warning"), "{select}: {said}");
+    }
+    let (code, said) = run(r#"{password!=""}"#);
+    assert!(
+        code == 0 && said.contains("`select` tests nothing"),
+        "{said}"
+    );
+}
+
+#[test]
+fn two_values_of_one_series_are_a_warning() {
+    let update = |samples: &str| {
+        let input = format!("to: prometheus.relabel.trim; samples: [{samples}]");
+        with_test(&input, "at: prometheus.remote_write.store; samples: []")
+            .run("test --update a.test.yaml")
+            .1
+    };
+    assert!(update("a 1, a 2").contains("two values at one time"));
+    assert!(!update("a 1 1000, a 2 2000").contains("warning"));
+}
+
+#[test]
+fn lines_with_select_get_the_labels_of_the_targets() {
+    let input = "to: loki.source.file.app; labels: {job: app}; lines: [hello]";
+    let expected = r#"at: loki.process.app; lines: ['{filename="/var/log/app.log", job="app", team="shop"} hello']"#;
+    let selecting = |select: &str| with_test(&format!("{input}; select: '{select}'"), expected);
+    let (code, out, err) = selecting("{}").run("test a.test.yaml");
+    assert_eq!(code, 0, "{out}{err}");
+    fails(
+        &selecting(r#"{team="other"}"#),
+        "test a.test.yaml",
+        &["no target of"],
+    );
+    fails(
+        &with_test(input, expected),
+        "test a.test.yaml",
+        &["only with `select: '{}'`"],
+    );
+}
