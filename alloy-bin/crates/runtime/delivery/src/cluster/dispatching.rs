@@ -131,6 +131,11 @@ impl Dispatching {
             Action::Resume(name) => {
                 if let Some(log) = logs.find(name) {
                     log.delivery.gate.connect(&link, name);
+                    if log.delivery.policy.has_series
+                        && alloy_ownership::internal::is_handover_only()
+                    {
+                        log.delivery.oldest_first.among(&logs);
+                    }
                     self.sending.insert(name, log.start());
                 }
             }

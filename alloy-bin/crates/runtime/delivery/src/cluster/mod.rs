@@ -7,6 +7,7 @@
 //! | `dispatching.rs` | the task that gives it its inputs, and starts its actions |
 //! | `gate.rs`, `reading.rs` | the records of a log as the dispatcher sees them |
 //! | `logs.rs` | the logs of one endpoint: its own, adopted ones, and copies |
+//! | `oldest_first.rs` | the order of these logs among members that share no work |
 //! | `parcel.rs` | the format of records between members |
 //! | `status.rs` | metrics, problems and log lines |
 //! | `leaving.rs` | the last work of a member that leaves |
@@ -23,6 +24,7 @@ pub(crate) mod leaving;
 pub(crate) mod link;
 pub(crate) mod logs;
 pub(crate) mod older_members;
+pub(crate) mod oldest_first;
 pub(crate) mod owner_fence;
 pub(crate) mod parcel;
 pub(crate) mod reading;

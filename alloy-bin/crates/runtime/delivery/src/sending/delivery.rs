@@ -19,6 +19,7 @@ use super::search::{Search, TRIES_BEFORE_SPLIT};
 pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
 use crate::cluster::gate::Gate;
+use crate::cluster::oldest_first::OldestFirst;
 use crate::refusals::answer::Obstacle;
 use crate::settings::options::Options;
 use crate::settings::policy::Protocol;
@@ -42,6 +43,7 @@ pub(crate) struct Delivery {
     pub(crate) options: Arc<Options>,
     pub(crate) policy: Policy,
     pub(crate) gate: Gate,
+    pub(crate) oldest_first: OldestFirst,
     /// The records of shared files, if the log can have some.
     pub(crate) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
@@ -72,6 +74,7 @@ impl Delivery {
             options,
             policy,
             gate: Gate::default(),
+            oldest_first: OldestFirst::default(),
             closing: Pause::default(),
         }
     }

@@ -434,6 +434,14 @@ impl EndpointLog {
         }
     }
 
+    /// Returns the time at which the oldest undelivered record was accepted.
+    pub(crate) fn oldest_stamp_ms(&self) -> Option<u64> {
+        self.wal
+            .cursor(self.consumer)
+            .unwrap_or_default()
+            .oldest_stamp_ms
+    }
+
     /// Ends the thread after a last sync. Then waits for the remaining calls into the log, which
     /// belong to lanes that were stopped: the log must be released before it is opened again.
     /// Records that are accepted later are refused.

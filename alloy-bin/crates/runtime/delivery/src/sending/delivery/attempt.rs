@@ -134,6 +134,11 @@ impl Delivery {
 
     /// Sends a request that begins with this piece.
     async fn post(&self, request: &Request, piece: &Piece) -> Result<Outcome, Closing> {
+        let turn = self.oldest_first.wait(&self.endpoint_log);
+        self.closing
+            .run_until_cancelled(turn)
+            .await
+            .ok_or(Closing)?;
         self.gate.wait_after_stall().await;
         if self.queue.is_some() && self.client.set_aside.is_closed() {
             // The record has gone back into the endpoint's own log.
