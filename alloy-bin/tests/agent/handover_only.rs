@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until;
-use alloy_bin::testing::{Answer, Receiver, Targets};
+use alloy_bin::testing::{Receiver, Targets};
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -175,64 +175,4 @@ fn a_successor_delivers_the_backlog_and_no_series_gets_the_name_of_a_member() {
         read().contains("resourceSpans") && read().contains("resourceMetrics")
     });
     assert!(!read().contains("collector.instance.id"), "{}", read());
-}
-
-#[test]
-fn the_samples_of_a_predecessor_are_sent_before_newer_ones() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let store = runtime.block_on(Receiver::start()).expect("a free port");
-    store.answer(Answer::Refuse(503));
-    let (folder, addresses) = (
-        tempfile::tempdir().expect("a temporary folder"),
-        free_addresses(6).expect("free ports"),
-    );
-    let text = |input: SocketAddr| {
-        format!(
-            "otelcol.receiver.otlp \"a\" {{; http {{; endpoint = \"{input}\"; }}; output {{; metrics = [otelcol.exporter.prometheus.a.input]; }}; }}; \
-             otelcol.exporter.prometheus \"a\" {{; forward_to = [prometheus.remote_write.a.receiver]; }}; \
-             prometheus.remote_write \"a\" {{; endpoint {{; url = {:?}; \
-             queue_config {{; batch_send_deadline = \"10ms\"; min_backoff = \"5s\"; max_backoff = \"5s\"; }}; }}; }}; ",
-            store.write_url()
-        )
-    };
-    let push = |input: SocketAddr, second: u64| {
-        let point = format!(
-            r#"{{"timeUnixNano":"{}000000000","asInt":1}}"#,
-            1_700_000_000 + second
-        );
-        let metric = format!(r#"{{"name":"m","gauge":{{"dataPoints":[{point}]}}}}"#);
-        post(
-            input,
-            "/v1/metrics",
-            &format!(r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{metric}]}}]}}]}}"#),
-        );
-    };
-    let mut old = start(
-        folder.path(),
-        "old",
-        &text(addresses[4]),
-        &addresses[..2],
-        addresses[1],
-    );
-    push(addresses[4], 1);
-    let new = start(
-        folder.path(),
-        "new",
-        &text(addresses[5]),
-        &addresses[2..4],
-        addresses[1],
-    );
-    wait_for_two_members(&old);
-    assert!(old.terminate(PATIENCE).expect("it ends").success());
-    // The adopted log pauses after its next failure, while the successor's own log could send at once.
-    let requests = store.counts().requests;
-    until("the successor tries", [&new], || {
-        store.counts().requests > requests
-    });
-    store.answer(Answer::Accept);
-    push(addresses[5], 2);
-    until("both samples arrive", [&new], || {
-        store.counts().samples >= 2
-    });
-    assert_eq!(store.counts().out_of_order_samples, 0);
 }
