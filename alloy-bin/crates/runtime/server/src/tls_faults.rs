@@ -47,6 +47,7 @@ pub(super) fn report_plain_client() {
 
 /// Checks a new connection to a port without TLS. If it begins with a handshake (RFC 8446, section 5.1), this function
 /// reports and answers that, and returns `None`. Otherwise nothing is read.
+#[doc(hidden)]
 pub async fn refuse_tls(stream: TcpStream) -> Option<TcpStream> {
     let mut head = [0; 6];
     let _bytes_or_silence = timeout(HELLO_PATIENCE, stream.peek(&mut head)).await;
