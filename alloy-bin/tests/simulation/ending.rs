@@ -60,8 +60,9 @@ impl World {
         match problem["title"].as_str().unwrap() {
             "Data lost" => true,
             "Clocks differ" => machines.any(|machine| machine.clock_offset_ms != 0),
-            "Member down" => machines.any(|machine| {
-                machine.member.is_none() && detail.starts_with(&format!("{},", machine.name))
+            "Member down" | "Delivery delayed" => machines.any(|machine| {
+                let mut words = detail.split([' ', ',']);
+                machine.member.is_none() && words.any(|word| word == machine.name)
             }),
             _ => false,
         }
