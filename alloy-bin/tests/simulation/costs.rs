@@ -9,6 +9,7 @@ use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
 use crate::promise::times::{DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
+use crate::store::is_of_dead_shard;
 
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
@@ -54,6 +55,13 @@ fn of_samples(run: &Run) -> Vec<Budget> {
     for hit in run
         .hits
         .iter()
+        .filter(|hit| hit.fault.kind == Kind::DeadShard)
+    {
+        budgets.push(budget(Harm::Lost, set_aside_by_former_owners(hit, run)));
+    }
+    for hit in run
+        .hits
+        .iter()
         .filter(|hit| hit.fault.kind == Kind::WrongClock)
     {
         // A member whose clock is set leaves out the next slot.
@@ -74,6 +82,22 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         budgets.push(budget(Harm::Missed, passed_during_moves(run, hit.fault.at)));
     }
     budgets
+}
+
+/// Returns the scrapes for a dead shard whose target has moved since. They may be set aside, and then the next owner does not
+/// wait for them.
+fn set_aside_by_former_owners(hit: &Hit, run: &Run) -> Vec<Item> {
+    let all = &run.history.items;
+    items(run, |item| {
+        let first = all[&item].accepted[0];
+        let later = all
+            .range(item..)
+            .take_while(|(other, _)| other.key == item.key);
+        let mut steps = later.flat_map(|(_, life)| &life.accepted);
+        is_of_dead_shard(item.key)
+            && (hit.pending.contains(&item) || (hit.fault.at..=hit.fault.end()).contains(&first.at))
+            && steps.any(|step| step.by != first.by && step.at <= hit.fault.end() + TAKEOVER_MS)
+    })
 }
 
 /// Returns the single slots between two owners of a target. One whose clock is behind does not catch up on them.

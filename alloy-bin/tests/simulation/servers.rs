@@ -85,7 +85,8 @@ impl World {
             "/mirror" => (self.receive_samples(Stream::Mirror, step, body), Vec::new()),
             "/lines" => (self.receive_lines(step, body), Vec::new()),
             "/v1/traces" => (Answer::text(200, ""), self.receive_spans(step, body)),
-            other => panic!("no endpoint has the path {other}"),
+            // The exporter of OTLP also sends empty requests for the signals that it does not get.
+            _ => (Answer::text(404, "not found"), Vec::new()),
         }
     }
 }

@@ -87,10 +87,9 @@ impl Store {
 impl World {
     pub(crate) fn receive_samples(&mut self, stream: Stream, step: Step, body: &[u8]) -> Answer {
         let samples = decode(body);
-        let is_of_dead_shard =
-            |sample: &Sample| sample.series.target.is_some_and(|key| key % 6 == 1);
+        let mut targets = samples.iter().filter_map(|sample| sample.series.target);
         let has_dead_shard = stream == Stream::Samples && self.is_current(Kind::DeadShard);
-        if has_dead_shard && samples.iter().any(is_of_dead_shard) {
+        if has_dead_shard && targets.any(is_of_dead_shard) {
             return Answer::text(500, "internal error");
         }
         let store = match stream {
@@ -121,6 +120,10 @@ impl World {
             }
         }
     }
+}
+
+pub(crate) fn is_of_dead_shard(target: Key) -> bool {
+    target % 6 == 1
 }
 
 fn decode(body: &[u8]) -> Vec<Sample> {
