@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::internal::Counts;
+use crate::internal::{Attempts, Counts};
 use crate::problems::{Discarded, Problem, Problems};
 use crate::rate::Rate;
 use crate::{Fate, Reason};
@@ -44,6 +44,8 @@ struct Batch {
     settled: AtomicU64,
     /// True if a refusal of the batch is counted already, here or by a later component.
     is_refusal_counted: AtomicBool,
+    /// True if some of its items have passed all filters, here and in later components.
+    has_arrived: AtomicBool,
 }
 
 /// Drops or refuses data. This is the only way to do so: the metric, a log line each minute, the entry in the list of
@@ -113,6 +115,9 @@ struct Inner {
     waiting: AtomicI64,
     /// The time of the last delivery, in seconds since the Unix epoch.
     delivered_s: AtomicU64,
+    /// The batches that other components have taken from this one, and those of them that were not filtered out entirely.
+    batches: AtomicU64,
+    arrived_batches: AtomicU64,
     counts: Mutex<Counts>,
     senders: Mutex<BTreeMap<Arc<str>, Rate>>,
     problems: Mutex<Problems>,
@@ -191,11 +196,12 @@ impl Account {
                 items: 0,
             };
             let result = work.await;
-            let (settled, is_counted) = self
+            let (settled, is_counted, has_arrived) = self
                 .with_batch(|batch| {
                     (
                         batch.settled.load(Relaxed),
                         batch.is_refusal_counted.load(Relaxed),
+                        batch.has_arrived.load(Relaxed),
                     )
                 })
                 .unwrap_or_default();
@@ -209,17 +215,35 @@ impl Account {
                 _ => {}
             }
             unbalanced.items = if is_received { items } else { 0 };
-            (result, is_received)
+            (result, is_received, has_arrived)
         };
-        let (result, is_received) = CURRENT.scope(scope, balanced).await;
+        let (result, is_received, has_arrived) = CURRENT.scope(scope, balanced).await;
         let sender = Account::current();
         if is_received {
             self.count_sender(sender.id(), items);
         }
         if result.is_err() {
             sender.with_batch(|batch| batch.is_refusal_counted.store(true, Relaxed));
+        } else if items > 0 {
+            // A converter may pass the items on later, so they cannot be followed any further.
+            let has_arrived = has_arrived || matches!(self.0.flow, Flow::Converts | Flow::Ends);
+            sender.0.batches.fetch_add(1, Relaxed);
+            if has_arrived {
+                sender.0.arrived_batches.fetch_add(1, Relaxed);
+                sender.with_batch(|batch| batch.has_arrived.store(true, Relaxed));
+            }
         }
         result
+    }
+
+    /// Returns the batches that this component has passed on. One has succeeded unless later components have filtered
+    /// out all its items.
+    #[doc(hidden)]
+    pub fn arrivals(&self) -> Attempts {
+        Attempts {
+            succeeded: self.0.arrived_batches.load(Relaxed),
+            tried: self.0.batches.load(Relaxed),
+        }
     }
 
     /// Counts the items of a batch that the component has neither passed on nor discarded.
@@ -249,7 +273,10 @@ impl Account {
     /// Does the same as [`discard`], for this account.
     pub fn discard(&self, reason: &Reason, items: u64, detail: impl Display) {
         if reason.fate != Fate::Filtered {
-            self.with_batch(|batch| batch.is_refusal_counted.store(true, Relaxed));
+            self.with_batch(|batch| {
+                batch.is_refusal_counted.store(true, Relaxed);
+                batch.has_arrived.store(true, Relaxed);
+            });
         }
         if reason.fate != Fate::Refused {
             self.settle(items);
@@ -287,6 +314,7 @@ impl Account {
     /// Counts items that are written to a log, or are found in one.
     pub fn stored(&self, items: u64) {
         self.0.waiting.fetch_add(items as i64, Relaxed);
+        self.with_batch(|batch| batch.has_arrived.fetch_or(items > 0, Relaxed));
         if self
             .with_batch(|batch| batch.settled.fetch_add(items, Relaxed))
             .is_none()
@@ -511,6 +539,23 @@ mod tests {
                 (received, received * 6 / 10)
             );
             assert!(sink.problems()[0].detail.ends_with("the disk is full"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_source_learns_whether_a_shared_filter_has_left_anything_of_its_batch() {
+        let filter = Account::new("filter".into(), Flow::Filters);
+        let sink = Account::new("sink".into(), Flow::FiltersAndStores);
+        for (passed, stored) in [(0, 0), (3, 0), (3, 1)] {
+            let source = Account::new("source".into(), Flow::Source);
+            let storing = pin!(async {
+                sink.stored(stored);
+                Ok::<(), &str>(())
+            });
+            let filtering = pin!(sink.take(passed, &FULL, storing));
+            let taking = filter.take(10, &FULL, filtering);
+            source.scope(taking).await.unwrap();
+            assert_eq!(source.arrivals(), Attempts::one(stored > 0));
         }
     }
 
