@@ -260,7 +260,9 @@ impl Ownership {
             .expect("no code panics while holding it")
     }
 
-    pub(super) fn is_joining(&self) -> bool {
+    /// True until this member takes its share of the keys for the first time.
+    #[doc(hidden)]
+    pub fn is_joining(&self) -> bool {
         let view = self.inner.membership.view();
         view.member(self.inner.membership.me())
             .is_some_and(|me| me.phase == Phase::Joining)

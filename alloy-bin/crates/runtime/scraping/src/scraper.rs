@@ -51,6 +51,7 @@ use self::shown_labels::ShownLabels;
 use self::successors::Successors;
 use self::updates::{Current, lock};
 use crate::known_series::KnownSeries;
+use crate::slots::Slots;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::{Account, ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
@@ -77,6 +78,8 @@ pub struct Scraper {
     moved: AtomicU64,
     removal: Removal,
     farewells: Farewells,
+    /// True if a reload has created the component in a running member.
+    is_added: bool,
     /// Set if other members can share the targets.
     copies: Option<Arc<Copies>>,
     removals: Option<Arc<Removals>>,
@@ -143,6 +146,7 @@ impl Scraper {
         Ok(Scraper {
             copies: is_shared.then(|| Arc::new(Copies::new(context, shard.keeper()))),
             farewells: Farewells::default(),
+            is_added: !context.ownership.is_joining(),
             removals: is_shared
                 .then(|| Removals::new(context, shard.keeper(), Arc::downgrade(&current))),
             account: context.health.account().clone(),
@@ -183,6 +187,9 @@ impl Scraper {
     }
 
     fn run_boxed(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        if self.is_added {
+            self.additions().note_start(crate::now_ms());
+        }
         let copying = async {
             match self.copies.as_ref().zip(self.removals.as_ref()) {
                 Some((copies, removals)) => _ = tokio::join!(copies.run(self), removals.run(self)),
@@ -382,6 +389,11 @@ impl Scraper {
             // only the slot.
             self.shard.update_state(key, encode(slot_ms, &[]));
         }
+        let done_ms = done_ms.or_else(|| {
+            self.copies.as_ref()?;
+            let slots = Slots::new(key, way.settings.interval.as_millis() as i64);
+            self.additions().due_after_ms(key, slots, crate::now_ms())
+        });
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
         let failures = fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
