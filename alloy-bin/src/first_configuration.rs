@@ -1,4 +1,5 @@
-//! The configuration with which the agent starts: that in the files or, with staged rollouts, the last good one.
+//! The configuration with which the agent starts: that in the files or, with staged rollouts, the last good one if it
+//! ran in their place. The graph replaces it by that of the running members before any component starts.
 
 use std::path::PathBuf;
 
@@ -22,6 +23,16 @@ impl FirstConfiguration {
             true => Checked::load_saved(&flags.config, &registrations(), hostname, &flags.storage),
             false => Ok(None),
         };
+        let checked = Checked::load(&flags.config, &registrations(), hostname);
+        // The volume of an installation may outlive it, so other files than the known ones may be those of a new one.
+        let is_installed = more
+            .installation
+            .as_ref()
+            .is_some_and(|name| !name.is_empty());
+        let is_wanted = |saved: &Checked| {
+            saved.stands_for(checked.as_ref().ok()) || checked.is_err() && !is_installed
+        };
+        let saved = saved.map(|saved| saved.filter(is_wanted));
         if let Ok(Some(checked)) = saved {
             return Ok(FirstConfiguration {
                 checked,
@@ -29,7 +40,6 @@ impl FirstConfiguration {
                 unusable: None,
             });
         }
-        let checked = Checked::load(&flags.config, &registrations(), hostname);
         Ok(FirstConfiguration {
             checked: checked.map_err(anyhow::Error::msg)?,
             fallback: None,

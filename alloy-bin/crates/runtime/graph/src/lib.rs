@@ -19,6 +19,7 @@
 //! | `running.rs` | the running graph, and reloads as transactions |
 //! | `reloading.rs` | the way from the files to a transaction |
 //! | `staging.rs`, `snapshot.rs` | staged rollouts; the files at one time, and the last good ones on disk |
+//! | `exchange.rs`, `shared_work.rs` | the accepted files for other members; the changes that all members load at once |
 //! | `normal.rs`, `monitor.rs` | compares the components with what was normal, and lists the deviations |
 //! | `stop.rs` | the order in which components stop |
 //! | `watch.rs` | detects changed files |
@@ -30,6 +31,7 @@
 mod check;
 mod definitions;
 mod discovery;
+mod exchange;
 mod expand;
 mod foreign;
 mod git;
@@ -51,6 +53,7 @@ mod plan;
 mod reloading;
 mod remotecfg;
 mod running;
+mod shared_work;
 mod shown;
 mod snapshot;
 mod staging;

@@ -120,6 +120,13 @@ impl Monitor {
             ..Progress::default()
         };
         for (index, live) in pipelines.components().enumerate() {
+            if self.normal.drops_shared_samples(live.id()) {
+                let sinks = pipelines.sinks(index).iter();
+                let sinks = sinks.map(|sink| pipelines.component(*sink).id().to_string());
+                progress
+                    .dropping
+                    .push((live.id().to_string(), sinks.collect()));
+            }
             if pipelines.role(index) != Role::Sink {
                 continue;
             }

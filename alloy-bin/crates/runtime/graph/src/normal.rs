@@ -1,5 +1,5 @@
 //! Compares the components with what was normal for them, without I/O. The result is a part of the list of problems,
-//! and it decides the trial of a new configuration.
+//! and the facts among it decide the trial of a new configuration.
 //!
 //! | file | content |
 //! | --- | --- |
@@ -8,6 +8,7 @@
 //! | `level.rs` | a number that collapses or multiplies: targets, the series of a target, streams |
 //! | `blame.rs` | the beginning of a deviation, and the reload before it |
 //! | `history.rs` | all of these for one component |
+//! | `trial.rs` | the faults of one component that count against a new configuration |
 //! | `finding.rs` | the output, with its texts |
 //!
 //! Rates are never compared, only shares and sizes. So a source that is quiet, or sends bursts, is no fault.
@@ -18,22 +19,30 @@ mod history;
 mod level;
 mod reading;
 mod share;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alloy_config::hide_passwords;
+use alloy_ownership::internal::Verdict;
 use twox_hash::XxHash3_64;
 
 pub(super) use self::blame::Reload;
+use self::finding::{FLOW_STOPPED, SOURCE_DROPPED};
 pub(super) use self::finding::{Finding, NO_TARGETS};
 use self::history::History;
 pub(super) use self::reading::{Effect, Measure, Reading, Role};
+use self::trial::{Failure, Trial};
 
 /// The shortest time whose counts are compared. It includes the 5 s for which a request waits to fill up.
 const WINDOW_MIN: Duration = Duration::from_secs(15);
-/// The shortest trial. Two trials, and the waits before them, take less than two minutes.
+/// The shortest trial.
 const TRIAL_MIN: Duration = Duration::from_secs(40);
+/// The longest wait before a trial, and the longest trial while other members wait. Together they are below two minutes.
+const SETTLE_MAX: Duration = Duration::from_secs(40);
+const SHORT_TRIAL_MAX: Duration = Duration::from_secs(70);
 /// The longest time by which a trial is extended while its result is open. A request times out after 30 s.
 const EXTENSION_MAX: Duration = Duration::from_secs(45);
 
@@ -48,19 +57,22 @@ pub(super) enum Purpose {
     Intended,
 }
 
+/// The length of a trial.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum TrialLength {
+    /// Each affected target is scraped.
+    Full,
+    /// Other members wait, so slow jobs are judged later.
+    Short,
+    /// The user has set it.
+    Fixed(Duration),
+}
+
 /// The normal values of all components.
 pub(super) struct Normal {
     histories: BTreeMap<Arc<str>, History>,
     /// The time of the start, or of the last reload.
     loaded_at: Instant,
-    /// The last reload, if it may break something.
-    change: Option<Change>,
-}
-
-struct Change {
-    reload: Arc<Reload>,
-    /// The sources and sinks that were connected before it, each with the number of items that it had taken.
-    ends: BTreeMap<Arc<str>, (Role, u64)>,
 }
 
 impl Normal {
@@ -68,7 +80,6 @@ impl Normal {
         Normal {
             histories: BTreeMap::new(),
             loaded_at: now,
-            change: None,
         }
     }
 
@@ -93,7 +104,8 @@ impl Normal {
         purpose: Purpose,
         readings: Vec<Reading>,
     ) {
-        let (reload, ends) = (Arc::new(reload), self.ends());
+        let reload = Arc::new(reload);
+        let was_any_failing = self.histories.values().any(|it| it.is_failing(now));
         let suspect = (purpose == Purpose::Change).then_some(&reload);
         let mut before = std::mem::take(&mut self.histories);
         for reading in readings {
@@ -101,18 +113,22 @@ impl Normal {
             let known = before
                 .remove(&id)
                 .filter(|_| purpose != Purpose::Intended || reading.effect == Effect::None);
+            // A new component may replace one that was failing.
+            let was_failing = known
+                .as_ref()
+                .map_or(was_any_failing, |it| it.is_failing(now));
             let mut history = known.unwrap_or_else(|| History::new(now, &reading));
-            history.handle_reload(now, suspect, reading);
+            let trial = suspect.filter(|_| reading.effect != Effect::None);
+            let trial = trial.map(|_| Trial::new(&history, &reading, was_failing));
+            history.handle_reload(now, suspect, reading, trial);
             self.histories.insert(id, history);
         }
         self.loaded_at = now;
-        self.change = (purpose == Purpose::Change).then_some(Change { reload, ends });
     }
 
     /// Takes the current state as normal.
     pub(super) fn forget(&mut self) {
         self.histories.clear();
-        self.change = None;
     }
 
     /// Returns the deviations from what was normal.
@@ -120,6 +136,13 @@ impl Normal {
         let mut findings = Vec::new();
         for history in self.histories.values() {
             history.add_findings(&mut findings);
+        }
+        // A component that drops everything explains why the data of its sources does not arrive.
+        if findings
+            .iter()
+            .any(|it| it.is(&FLOW_STOPPED) && it.cause().is_some())
+        {
+            findings.retain(|it| !it.is(&SOURCE_DROPPED));
         }
         findings
     }
@@ -129,82 +152,72 @@ impl Normal {
         self.histories.values().all(History::has_observed)
     }
 
-    /// Returns one bit for each component that has data on this member.
+    /// True if a component has dropped all samples of shared targets. Other members may have the wanted ones.
+    pub(super) fn drops_shared_samples(&self, id: &str) -> bool {
+        let history = self.histories.get(id);
+        history.is_some_and(History::drops_shared_samples)
+    }
+
+    /// True if the start or the last reload is long enough ago for a first trial.
+    pub(super) fn has_settled(&self, now: Instant) -> bool {
+        now >= self.loaded_at + SETTLE_MAX
+    }
+
+    /// Returns a set of bits in which those of the components are clear that pass no data on.
     pub(super) fn work(&self, now: Instant) -> u64 {
-        let mut work = 0;
+        let mut work = u64::MAX;
         for (id, history) in &self.histories {
-            if history.has_data(now) {
-                work |= 1 << (XxHash3_64::oneshot(id.as_bytes()) % 64);
+            if history.is_idle(now) {
+                work &= !bit(id);
             }
         }
         work
     }
 
-    /// Judges the last reload. `None` means that it is too early. `trial_time` replaces the usual length of a trial.
+    /// Judges the last reload. `None` means that it is too early. `elsewhere` is the work of the other members that run
+    /// the same version: this member may only have got the targets that are down or unwanted.
     pub(super) fn verdict(
         &self,
         now: Instant,
-        trial_time: Option<Duration>,
-    ) -> Option<Result<(), String>> {
-        let Some(change) = &self.change else {
-            return Some(Ok(()));
-        };
-        let age = now.duration_since(self.loaded_at);
-        let mut reasons = Vec::new();
-        for finding in self.findings() {
-            if finding.is_caused_by(&change.reload) {
-                reasons.push(format!("{}: {}", finding.component, finding.figures));
+        length: TrialLength,
+        elsewhere: u64,
+    ) -> Option<Verdict> {
+        let (mut certain, mut doubtful) = (Vec::new(), Vec::new());
+        for (id, history) in &self.histories {
+            let is_idle_everywhere = history.is_idle(now) && elsewhere & bit(id) == 0;
+            match history.failure(now) {
+                Some(Failure::Drops(why)) if is_idle_everywhere => {
+                    certain.push(format!("{id}: {why}"))
+                }
+                Some(Failure::Misses(why)) if is_idle_everywhere => {
+                    doubtful.push(format!("{id}: {why}"))
+                }
+                Some(Failure::Fails(why)) => doubtful.push(format!("{id}: {why}")),
+                _ => {}
             }
         }
-        for (id, history) in &self.histories {
-            reasons.extend(history.failure(now).map(|why| format!("{id}: {why}")));
+        let reason = |all: Vec<String>| hide_passwords(&all.join("; ")).into_owned();
+        if !certain.is_empty() {
+            return Some(Verdict::Failed(reason(certain)));
         }
-        // Components in a `foreach` come back when their discovery has answered.
-        if age >= WINDOW_MIN {
-            reasons.extend(self.disconnected(change));
-        }
-        if !reasons.is_empty() {
-            return Some(Err(reasons.join("; ")));
+        if !doubtful.is_empty() {
+            return Some(Verdict::Doubtful(reason(doubtful)));
         }
         let windows = self.histories.values().map(History::affected_window);
-        let usual = TRIAL_MIN.max(windows.max().unwrap_or_default() + WINDOW_MIN);
-        let length = trial_time.unwrap_or(usual).max(WINDOW_MIN);
+        let full = TRIAL_MIN.max(windows.max().unwrap_or_default() + WINDOW_MIN);
+        let length = match length {
+            TrialLength::Full => full,
+            TrialLength::Short => full.min(SHORT_TRIAL_MAX),
+            TrialLength::Fixed(time) => time.max(WINDOW_MIN),
+        };
+        let age = now.duration_since(self.loaded_at);
         let is_open = self.histories.values().any(History::is_open);
-        (age >= length + EXTENSION_MAX || age >= length && !is_open).then_some(Ok(()))
+        (age >= length + EXTENSION_MAX || age >= length && !is_open).then_some(Verdict::Passed)
     }
+}
 
-    /// Describes the sources and sinks that had data and are in no pipeline any more, unless others replace them.
-    fn disconnected(&self, change: &Change) -> Vec<String> {
-        let (ends, mut reasons) = (self.ends(), Vec::new());
-        for role in [Role::Source, Role::Sink] {
-            let added = ends
-                .iter()
-                .filter(|(id, end)| end.0 == role && !change.ends.contains_key(*id));
-            let mut gone = Vec::new();
-            for (id, &(old_role, taken)) in &change.ends {
-                if old_role == role && taken > 0 && !ends.contains_key(id) {
-                    gone.push(format!(
-                        "{id}: had {taken} items, and is in no pipeline now"
-                    ));
-                }
-            }
-            if gone.len() > added.count() {
-                reasons.append(&mut gone);
-            }
-        }
-        reasons
-    }
-
-    fn ends(&self) -> BTreeMap<Arc<str>, (Role, u64)> {
-        let mut ends = BTreeMap::new();
-        for (id, history) in &self.histories {
-            let reading = history.last();
-            if reading.is_connected && reading.role != Role::Other {
-                ends.insert(id.clone(), (reading.role, reading.taken));
-            }
-        }
-        ends
-    }
+fn bit(id: &str) -> u64 {
+    1 << (XxHash3_64::oneshot(id.as_bytes()) % 64)
 }
 
 #[cfg(test)]

@@ -50,7 +50,11 @@ impl Inner {
     ) -> Result<String, String> {
         let read = self.read_files(trigger == Trigger::Noticed).await;
         if let Some(staging) = &mut staging {
-            staging.handle_files(read.as_ref().ok().map(Valid::snapshot));
+            let files = read.as_ref().ok().map(Valid::snapshot);
+            staging.handle_files(self, files).await;
+            if trigger == Trigger::Asked {
+                staging.retry();
+            }
         }
         let valid = match read {
             Ok(valid) => valid,
@@ -92,6 +96,13 @@ impl Inner {
         }
         self.load(Ok(valid), purpose).await?;
         Ok(RELOADED.to_owned())
+    }
+
+    /// Reads the files without loading them, and reports them if they are invalid.
+    pub(super) async fn read_or_refuse(self: &Arc<Self>) -> Option<Snapshot> {
+        let read = self.read_files(true).await;
+        let read = read.map_err(|error| self.refuse(&mut Work::begin("reload"), error));
+        read.ok().as_ref().map(Valid::snapshot)
     }
 
     /// Loads files that were read earlier.

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -37,8 +37,8 @@ use super::node::{Node, Role};
 use super::normal::Purpose;
 use super::reloading::Trigger;
 use super::remotecfg::{self, Offered};
-use super::snapshot::{Refusal, Snapshot};
-use super::staging::{POLL_EVERY, Staging};
+use super::snapshot::{Notes, Snapshot};
+use super::staging::Staging;
 use super::status::Status;
 use super::stop::{stop_all, stop_order};
 use alloy_component::Registration;
@@ -50,8 +50,8 @@ pub struct Checked {
     contents: Contents,
     world: World,
     checkup: Checkup,
-    /// The refusal that was saved with the configuration.
-    refusal: Option<Refusal>,
+    /// The notes that were saved with the configuration.
+    notes: Notes,
 }
 
 /// The values that do not change while the agent runs.
@@ -82,7 +82,7 @@ impl Checked {
         storage: &Path,
     ) -> Result<Option<Self>, String> {
         let saved = Snapshot::read_saved(storage, path).map_err(|error| format!("{error:#}"))?;
-        let Some((snapshot, refusal)) = saved else {
+        let Some((snapshot, notes)) = saved else {
             return Ok(None);
         };
         let contents = Contents::default().with_files(snapshot.imported);
@@ -93,7 +93,17 @@ impl Checked {
             hostname,
         )?;
         checked.settings()?;
-        Ok(Some(Checked { refusal, ..checked }))
+        Ok(Some(Checked { notes, ..checked }))
+    }
+
+    /// True if this saved configuration ran in the place of exactly the present files. `files` is `None` if they are
+    /// invalid. Blocks.
+    #[doc(hidden)]
+    pub fn stands_for(&self, files: Option<&Checked>) -> bool {
+        let version =
+            files.map(|files| Snapshot::of(&files.parsed.original, &files.contents).version());
+        let refused = self.notes.refusal.as_ref().map(|(version, _)| version);
+        self.notes.are_files_unchanged() || refused.is_some() && refused == version.as_ref()
     }
 
     fn new(
@@ -115,7 +125,7 @@ impl Checked {
             contents,
             world,
             checkup,
-            refusal: None,
+            notes: Notes::default(),
         })
     }
 
@@ -136,7 +146,7 @@ impl Checked {
             contents,
             world,
             checkup,
-            refusal,
+            notes,
         } = self;
         // The log starts only after the check.
         checkup.tell_warnings();
@@ -156,8 +166,8 @@ impl Checked {
             inner: Arc::new(inner),
             requests,
             asked: Mutex::new(Some(asked)),
-            refusal,
-            staging: Mutex::default(),
+            notes,
+            trial_time: OnceLock::new(),
         };
         graph.inner.status.attempted(&parsed.original, &contents);
         let (first, _) = graph.inner.clone().make(Arc::new(parsed), contents).await?;
@@ -177,10 +187,10 @@ pub struct Graph {
     inner: Arc<Inner>,
     requests: mpsc::Sender<Request>,
     asked: Mutex<Option<mpsc::Receiver<Request>>>,
-    /// The refusal that was saved with the first configuration.
-    refusal: Option<Refusal>,
-    /// Set from [`Graph::stage_rollouts`] until the graph runs.
-    staging: Mutex<Option<Staging>>,
+    /// The notes that were saved with the first configuration.
+    notes: Notes,
+    /// Set by [`Graph::stage_rollouts`].
+    trial_time: OnceLock<Option<Duration>>,
 }
 
 pub(super) struct Inner {
@@ -223,12 +233,7 @@ impl Graph {
     /// the usual length of a trial.
     #[doc(hidden)]
     pub fn stage_rollouts(&self, trial_time: Option<Duration>) {
-        let me = self.inner.host.ownership.me();
-        let staging = |good| Staging::new(&me, good, self.refusal.clone(), trial_time);
-        *self
-            .staging
-            .lock()
-            .expect("no code panics while holding it") = self.inner.snapshot().map(staging);
+        self.trial_time.get_or_init(|| trial_time);
     }
 
     /// Runs all components until `stop`, then stops each one after those that send to it. It can be
@@ -240,16 +245,7 @@ impl Graph {
             .expect("no code panics while holding it")
             .take();
         let mut asked = asked.expect("a graph runs once");
-        let mut staging = self
-            .staging
-            .lock()
-            .expect("no code panics while holding it")
-            .take();
         self.inner.observe();
-        self.inner
-            .live_components()
-            .iter()
-            .for_each(|live| live.start());
         // Announce the configuration here and not when the graph is built: the task that talks to
         // the other members runs only now.
         self.inner
@@ -257,11 +253,17 @@ impl Graph {
             .ownership
             .announce_configuration(&self.hash())
             .await;
-        if staging.is_some() {
-            // The files may be newer than the saved configuration. The graph logs the result.
-            let _ = self.inner.reload(Trigger::Noticed, staging.as_mut()).await;
+        let mut staging = None;
+        if let Some(trial_time) = self.trial_time.get() {
+            // IMPORTANT: no component may have started, because the cluster may have refused this member's files.
+            staging = Some(Staging::start(&self.inner, self.notes.clone(), *trial_time).await);
             self.inner.status.decided();
-        } else {
+        }
+        self.inner
+            .live_components()
+            .iter()
+            .for_each(|live| live.start());
+        if staging.is_none() {
             let storage = self.inner.host.storage.clone();
             blocking(move || Snapshot::remove_saved(&storage)).await;
         }
@@ -286,12 +288,12 @@ impl Graph {
                     self.inner.observe();
                     read_at = Instant::now() + READ_EVERY;
                 }
-                () = tokio::time::sleep_until(poll_at), if staging.as_ref().is_some_and(Staging::is_busy) => {
+                () = tokio::time::sleep_until(poll_at), if staging.is_some() => {
                     if let Some(staging) = &mut staging {
                         // The graph logs a version that cannot be loaded.
                         let _ = staging.step(&self.inner).await;
+                        poll_at = Instant::now() + staging.pause();
                     }
-                    poll_at = Instant::now() + POLL_EVERY;
                 }
             }
         }

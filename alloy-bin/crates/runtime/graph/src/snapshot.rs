@@ -25,8 +25,26 @@ pub(super) struct Snapshot {
     pub(super) imported: Arc<Files>,
 }
 
-/// A version that has failed its trial, and the reason.
-pub(super) type Refusal = (String, String);
+/// The state of rollouts that is saved with the last good snapshot.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Notes {
+    /// The version in the files and the reason, if it has failed its trial.
+    pub(super) refusal: Option<(String, String)>,
+    /// The versions that were accepted before.
+    pub(super) earlier: Vec<String>,
+    /// The files and folders that were read last, with the hashes of their contents.
+    pub(super) files: BTreeMap<PathBuf, String>,
+}
+
+impl Notes {
+    /// True if the files on the disk are still those that were read last. Blocks.
+    pub(super) fn are_files_unchanged(&self) -> bool {
+        let is_unchanged = |(path, hash): (&PathBuf, &String)| {
+            load::read(path).is_ok_and(|texts| load::hash(&texts) == *hash)
+        };
+        !self.files.is_empty() && self.files.iter().all(is_unchanged)
+    }
+}
 
 impl Snapshot {
     pub(super) fn of(original: &Arc<Original>, contents: &Contents) -> Self {
@@ -67,16 +85,40 @@ impl Snapshot {
             .map(|(name, _)| name.as_str())
     }
 
-    /// Saves the snapshot as the last good one, with the refusal of a newer version. Blocks.
-    pub(super) fn save(&self, storage: &Path, refusal: Option<&Refusal>) -> io::Result<()> {
+    pub(super) fn encode(&self) -> Value {
         let imported = self.imported.iter();
         let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
-        let saved = json!({
+        json!({
             "path": self.original.path.to_string_lossy(),
             "texts": encode(&self.original.texts),
             "imported": imported.collect::<BTreeMap<_, _>>(),
-            "refusal": refusal,
-        });
+        })
+    }
+
+    /// Decodes texts that stand for the configuration at `path`.
+    pub(super) fn decode(encoded: &Value, path: &Path) -> Option<Snapshot> {
+        let mut imported = Files::new();
+        for (path, texts) in encoded["imported"].as_object()? {
+            imported.insert(PathBuf::from(path), Arc::new(decode(texts)?));
+        }
+        let original = Original {
+            path: path.to_owned(),
+            texts: decode(&encoded["texts"])?,
+        };
+        Some(Snapshot {
+            original: Arc::new(original),
+            imported: Arc::new(imported),
+        })
+    }
+
+    /// Saves the snapshot as the last good one. Blocks.
+    pub(super) fn save(&self, storage: &Path, notes: &Notes) -> io::Result<()> {
+        let files = notes.files.iter();
+        let files = files.map(|(path, hash)| json!([path.to_string_lossy(), hash]));
+        let mut saved = self.encode();
+        saved["refusal"] = json!(notes.refusal);
+        saved["earlier"] = json!(notes.earlier);
+        saved["files"] = files.collect();
         storage::replace(&storage.join(FILE), |file| {
             file.write_all(saved.to_string().as_bytes())
         })
@@ -86,7 +128,7 @@ impl Snapshot {
     pub(super) fn read_saved(
         storage: &Path,
         path: &Path,
-    ) -> anyhow::Result<Option<(Snapshot, Option<Refusal>)>> {
+    ) -> anyhow::Result<Option<(Snapshot, Notes)>> {
         let file = storage.join(FILE);
         let of = || format!("cannot read {}", file.display());
         let bytes = match std::fs::read(&file) {
@@ -97,24 +139,22 @@ impl Snapshot {
         if saved["path"] != *path.to_string_lossy() {
             return Ok(None);
         }
-        let mut imported = Files::new();
-        for (path, texts) in saved["imported"].as_object().with_context(of)? {
-            imported.insert(
-                PathBuf::from(path),
-                Arc::new(decode(texts).with_context(of)?),
-            );
-        }
-        let original = Original {
-            path: path.to_owned(),
-            texts: decode(&saved["texts"]).with_context(of)?,
-        };
-        let snapshot = Snapshot {
-            original: Arc::new(original),
-            imported: Arc::new(imported),
-        };
+        let snapshot = Snapshot::decode(&saved, path).with_context(of)?;
+        // The file of an older version has only the refusal.
+        let list = |name: &str| saved[name].as_array().into_iter().flatten();
         let refusal = pair(&saved["refusal"]);
-        let refusal = refusal.map(|(version, reason)| (version.to_owned(), reason.to_owned()));
-        Ok(Some((snapshot, refusal)))
+        let files = list("files").filter_map(pair);
+        let notes = Notes {
+            refusal: refusal.map(|(version, reason)| (version.to_owned(), reason.to_owned())),
+            earlier: list("earlier")
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect(),
+            files: files
+                .map(|(path, hash)| (path.into(), hash.to_owned()))
+                .collect(),
+        };
+        Ok(Some((snapshot, notes)))
     }
 
     /// Removes the saved snapshot, so that a later start with staged rollouts does not return to an old one. Blocks.

@@ -1,31 +1,45 @@
-//! Staged rollouts: connects the protocol ([`Rollout`]) with the files, the graph, the comparison with what was
-//! normal, and the other members.
+//! Staged rollouts: connects the protocol ([`Rollout`]) with the files, the graph, the judge of trials, and the other
+//! members.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use alloy_config::hide_passwords;
-use alloy_ownership::internal::{Action, Rollout, Stage, Status};
-use alloy_system::{Condition, Fault};
+use alloy_ownership::internal::{Beginning, Rollout, Stage, Status, Verdict};
+use alloy_system::{Condition, Fault, now_s};
 
+use super::exchange::Exchange;
 use super::live::blocking;
 use super::monitor::now;
-use super::normal::Purpose;
+use super::normal::{Purpose, TrialLength};
 use super::running::Inner;
-use super::snapshot::{Refusal, Snapshot};
+use super::shared_work;
+use super::snapshot::{Notes, Snapshot};
 
-/// The interval at which a member with a new version looks at the others.
-pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
+/// The intervals at which a member looks at the others, in a rollout and otherwise. Members load a version so far apart.
+const POLL_BUSY: Duration = Duration::from_millis(50);
+const POLL_IDLE: Duration = Duration::from_millis(250);
+/// The longest time for which a starting member looks for running ones. The cluster waits as long for them.
+const JOIN_PATIENCE: Duration = Duration::from_secs(3);
+/// The pause after the cluster's version could not be fetched or loaded.
+const RETRY_WAIT: Duration = Duration::from_secs(15);
+/// The time in which all members usually get new files. A kubelet takes up to two minutes.
+const FILES_PATIENCE: Duration = Duration::from_secs(300);
 
 const IN_PROGRESS: Fault = Fault::notice(
     "Rollout in progress",
-    "a new configuration is tried before all members load it",
+    "a new configuration is tried before the cluster accepts it",
     "Wait for the result with `alloy doctor --wait=5m`.",
+);
+const BLOCKED: Fault = Fault::warning(
+    "Rollout blocked",
+    "the members have had different files for five minutes",
+    "Give all members the same files, or load this member's on all with `alloy reload --force`.",
 );
 const REFUSED: Fault = Fault::error(
     "Rollout refused",
-    "a new configuration has failed its trial; the last good one runs",
-    "Correct the configuration. If the effect is intended, run `alloy reload --force=VERSION`.",
+    "a new configuration has failed its trial",
+    "Correct or revert the configuration. If the cause is gone, `alloy reload` repeats the trial.",
 );
 const NOT_SAVED: Fault = Fault::warning(
     "Configuration not saved",
@@ -36,186 +50,325 @@ const NOT_SAVED: Fault = Fault::warning(
 /// The staged rollouts of one member.
 pub(super) struct Staging {
     rollout: Rollout,
-    good: Arc<Snapshot>,
-    /// The files that were read last, if they are valid.
-    newest: Option<Arc<Snapshot>>,
+    exchange: Exchange,
     trial_time: Option<Duration>,
-    /// The refusal from before the start, until the files are read.
-    earlier_refusal: Option<Refusal>,
-    /// The version and the refusal in the saved file.
-    saved: Option<(String, Option<Refusal>)>,
+    /// The newest accepted version whose texts this member has.
+    accepted: Version,
+    /// The files that were read last, if they are valid.
+    files: Option<Version>,
+    /// The files that the protocol deals with. They are older ones until their trial has ended.
+    candidate: Option<Version>,
+    running: String,
+    /// The version that could not be fetched or loaded, and the time of the next attempt.
+    failed: Option<(String, Instant)>,
+    /// The time since which other members have other files.
+    blocked_since: Option<Instant>,
+    /// The version and the notes in the saved file.
+    saved: Option<(String, Notes)>,
     shown: Option<Status>,
     problem: Condition,
     not_saved: Condition,
 }
 
+/// The texts of a version, with the hashes that are computed from them.
+#[derive(Clone)]
+struct Version {
+    name: String,
+    shared_work: Option<u64>,
+    snapshot: Arc<Snapshot>,
+}
+
+impl Version {
+    async fn of(snapshot: Snapshot, graph: &Arc<Inner>) -> Self {
+        let graph = graph.clone();
+        blocking(move || Version {
+            name: snapshot.version(),
+            shared_work: shared_work::hash(&snapshot, graph.registrations()),
+            snapshot: Arc::new(snapshot),
+        })
+        .await
+    }
+}
+
 impl Staging {
-    /// Creates the rollouts of a member that has started with `good`.
-    pub(super) fn new(
-        me: &str,
-        good: Snapshot,
-        earlier_refusal: Option<Refusal>,
+    /// Loads the version of the running members, if there are any, and reads the files. Call it before the components
+    /// start. `notes` were saved with the configuration from which they were built.
+    pub(super) async fn start(
+        graph: &Arc<Inner>,
+        notes: Notes,
         trial_time: Option<Duration>,
     ) -> Self {
-        Staging {
-            rollout: Rollout::new(me, &good.version()),
-            good: Arc::new(good),
-            newest: None,
+        let first = graph.snapshot().expect("the graph is built");
+        let first = Version::of(first, graph).await;
+        let mut staging = Staging {
+            rollout: Rollout::new(&graph.ownership().me(), &first.name, now_s()),
+            exchange: Exchange::new(graph.ownership()),
             trial_time,
-            earlier_refusal,
+            running: first.name.clone(),
+            accepted: first,
+            files: None,
+            candidate: None,
+            failed: None,
+            blocked_since: None,
             saved: None,
             shown: None,
             problem: Condition::default(),
             not_saved: Condition::default(),
+        };
+        let files = graph.read_or_refuse().await;
+        staging.handle_files(graph, files).await;
+        staging.rollout.handle_earlier(notes.earlier);
+        if let Some((version, reason)) = notes.refusal {
+            staging.rollout.handle_saved_refusal(&version, &reason);
         }
+        if let Some(members) = running_members(graph).await {
+            staging.rollout.handle_running(&members);
+            let earlier = staging.exchange.earlier(&members).await;
+            staging.rollout.handle_earlier(earlier);
+        }
+        // The graph logs a version that cannot be loaded.
+        let _ = staging.step(graph).await;
+        staging
     }
 
-    /// True while the member has a version that it may still have to load.
-    pub(super) fn is_busy(&self) -> bool {
-        let status = self.rollout.status();
-        status.is_some_and(|status| status.stage.is_open() || status.stage == Stage::Refused)
+    /// Returns the time until the next call of [`Staging::step`].
+    pub(super) fn pause(&self) -> Duration {
+        match self.rollout.status().stage.is_open() {
+            true => POLL_BUSY,
+            false => POLL_IDLE,
+        }
     }
 
     /// Handles the files that were just read; `None` if they are invalid.
-    pub(super) fn handle_files(&mut self, files: Option<Snapshot>) {
-        let version = files.as_ref().map(Snapshot::version);
-        self.rollout.handle_files(version.as_deref());
-        if let Some((version, reason)) = self.earlier_refusal.take() {
-            self.rollout.handle_saved_refusal(&version, &reason);
-        }
-        self.newest = files.map(Arc::new);
+    pub(super) async fn handle_files(&mut self, graph: &Arc<Inner>, files: Option<Snapshot>) {
+        self.files = match files {
+            Some(files) => Some(Version::of(files, graph).await),
+            None => None,
+        };
+        self.follow_files();
     }
 
     /// Handles an operator's order to run the version that was just read.
     pub(super) fn force(&mut self, version: &str) {
         self.rollout.handle_force(version);
+        self.follow_files();
     }
 
-    /// Returns the version that is not loaded because of the rollout, with its status.
-    pub(super) fn pending(&self) -> Option<&Status> {
-        self.rollout.status().filter(|_| self.is_busy())
+    /// Handles an operator's request to load the version that was just read, which may be refused.
+    pub(super) fn retry(&mut self) {
+        self.rollout.handle_retry();
+    }
+
+    /// Returns the status of the version in the files, unless it is accepted.
+    pub(super) fn pending(&self) -> Option<Status> {
+        let status = self.rollout.status();
+        (status.version != self.rollout.decision().version).then_some(status)
     }
 
     /// Takes the steps that are due. The error is that of a version that cannot be loaded.
     pub(super) async fn step(&mut self, graph: &Arc<Inner>) -> Result<(), String> {
-        self.judge(graph);
-        let mut result = Ok(());
-        loop {
-            let members = graph.ownership().rollout_statuses();
-            let action = self.rollout.poll_action(now(), &members);
-            // The others learn of a trial before it begins, and of an accepted version after it is loaded.
-            if action != Some(Action::Accept) {
-                self.show(graph).await;
-            }
-            match action {
-                Some(action) => result = result.and(self.act(graph, action).await),
-                None => break,
-            }
+        let members = graph.ownership().rollout_statuses();
+        self.judge(graph, &members);
+        let beginning = match &self.candidate {
+            Some(files) if files.shared_work != self.accepted.shared_work => Beginning::All,
+            _ => Beginning::One,
+        };
+        self.rollout.handle_members(&members, beginning);
+        self.follow_files();
+        // The others are told first, so that all load a version at the same time.
+        self.show(graph, &members).await;
+        let result = self.load(graph, &members).await;
+        if let Err(error) = &result {
+            // The rest quotes the configuration, which does not belong into metrics and events.
+            let headline = error.lines().next().unwrap_or_default();
+            let reason = hide_passwords(headline).into_owned();
+            self.rollout.handle_verdict(Verdict::Failed(reason));
         }
         self.save(graph).await;
         result
     }
 
-    /// Tells the protocol what the comparison with the normal values has found.
-    fn judge(&mut self, graph: &Inner) {
-        let monitor = graph.monitor();
-        let normal = monitor.normal();
-        match self.rollout.status().map(|status| status.stage) {
-            Some(Stage::Observing) if normal.has_observed() => {
-                self.rollout.handle_observed(now(), normal.work(now()));
-            }
-            Some(Stage::Trying) => {
-                if let Some(verdict) = normal.verdict(now(), self.trial_time) {
-                    let verdict = verdict.map_err(|reason| hide_passwords(&reason).into_owned());
-                    self.rollout.handle_verdict(verdict);
-                }
-            }
-            _ => {}
+    /// Gives the protocol the newest files, and keeps the texts of a version that it has accepted.
+    fn follow_files(&mut self) {
+        let before = self.candidate.clone();
+        let name = self.files.as_ref().map(|files| files.name.as_str());
+        if self.rollout.handle_files(name) {
+            self.candidate.clone_from(&self.files);
+        }
+        let mut known = before.iter().chain(&self.candidate);
+        if let Some(accepted) = known.find(|one| one.name == self.rollout.decision().version) {
+            self.accepted = accepted.clone();
         }
     }
 
-    async fn act(&mut self, graph: &Arc<Inner>, action: Action) -> Result<(), String> {
-        let stage = self.rollout.status().map(|status| status.stage);
-        let (Some(newest), Action::Try | Action::Accept) = (self.newest.clone(), action) else {
-            return graph.load_snapshot(&self.good, Purpose::Return).await;
+    /// Tells the protocol what the components have done since the last load.
+    fn judge(&mut self, graph: &Inner, members: &[(String, Status)]) {
+        let Some(Status { stage, reason, .. }) = self.pending() else {
+            return;
         };
-        let purpose = match stage {
-            Some(Stage::Forced) => Purpose::Intended,
-            _ => Purpose::Change,
+        let monitor = graph.monitor();
+        let normal = monitor.normal();
+        if stage == Stage::Observing {
+            // A trial is repeated only after each component has shown whether it works with the accepted version.
+            let is_due = reason.is_empty() && normal.has_settled(now());
+            let is_back = self.running == self.rollout.wanted() || self.failed.is_some();
+            if is_back && (is_due || normal.has_observed()) {
+                self.rollout.handle_work(normal.work(now()));
+            }
+        } else if stage.is_on_trial() && self.running == self.rollout.wanted() {
+            self.rollout.handle_work(normal.work(now()));
+            let do_others_wait = members.iter().any(|(_, it)| it.stage == Stage::Waiting);
+            let length = match self.trial_time {
+                Some(time) => TrialLength::Fixed(time),
+                None if do_others_wait => TrialLength::Short,
+                None => TrialLength::Full,
+            };
+            let elsewhere = self.rollout.work_of_others(members);
+            if let Some(verdict) = normal.verdict(now(), length, elsewhere) {
+                self.rollout.handle_verdict(verdict);
+            }
+        }
+    }
+
+    /// Loads the version that has to run, unless it does.
+    async fn load(
+        &mut self,
+        graph: &Arc<Inner>,
+        members: &[(String, Status)],
+    ) -> Result<(), String> {
+        let wanted = self.rollout.wanted().to_owned();
+        let decision = self.rollout.decision().clone();
+        self.failed.take_if(|(version, _)| *version != wanted);
+        if self.failed.as_ref().is_some_and(|(_, at)| now() < *at) {
+            return Ok(());
+        }
+        if self.accepted.name != wanted && decision.version == wanted {
+            match self.exchange.fetch(members, &wanted, graph.path()).await {
+                Ok(snapshot) => self.accepted = Version::of(snapshot, graph).await,
+                Err(error) => {
+                    tracing::warn!(
+                        version = wanted,
+                        error,
+                        "cannot get the cluster's configuration from another member"
+                    );
+                    self.failed = Some((wanted, now() + RETRY_WAIT));
+                    return Ok(());
+                }
+            }
+        }
+        let is_replaced = self.rollout.earlier().contains(&self.running);
+        let (version, purpose) = match &self.candidate {
+            _ if self.running == wanted => return Ok(()),
+            Some(files) if decision.version != wanted => (files, Purpose::Change),
+            _ if decision.is_forced && is_replaced => (&self.accepted, Purpose::Intended),
+            _ => (&self.accepted, Purpose::Return),
         };
-        let result = graph.load_snapshot(&newest, purpose).await;
-        match (action, &result) {
-            (Action::Accept, Ok(())) => {
-                self.good = newest;
-                self.rollout.handle_accepted();
-            }
-            (Action::Accept, Err(_)) => self.handle_files(None),
-            (_, Ok(())) => {}
-            (_, Err(error)) => {
-                // The rest quotes the configuration, which the other members need not get.
-                let headline = error.lines().next().unwrap_or_default();
-                let reason = hide_passwords(headline).into_owned();
-                self.rollout.handle_verdict(Err(reason));
-            }
+        let errors = graph.status().refused().filter(|_| self.files.is_none());
+        let result = graph.load_snapshot(&version.snapshot, purpose).await;
+        if let Some(errors) = errors {
+            // The files are still invalid.
+            graph.status().keep_errors(errors);
+        }
+        match result {
+            Ok(()) => (self.running, self.failed) = (wanted, None),
+            Err(_) => self.failed = Some((wanted, now() + RETRY_WAIT)),
         }
         result
     }
 
-    /// Shows a new status to the other members, and in the events, the metrics and the list of problems.
-    async fn show(&mut self, graph: &Inner) {
-        let status = self.rollout.status().cloned();
-        if status == self.shown {
+    /// Shows the status to the other members, and in the events, the metrics and the list of problems.
+    async fn show(&mut self, graph: &Inner, members: &[(String, Status)]) {
+        let Version { name, snapshot, .. } = &self.accepted;
+        self.exchange.offer(name, snapshot, self.rollout.earlier());
+        let status = self.rollout.status();
+        let detail = self.list(&status, members);
+        let before = self.shown.replace(status.clone());
+        if before.as_ref() == Some(&status) {
             return;
         }
-        self.shown.clone_from(&status);
         graph.status().set_rollout(status.clone());
         graph.ownership().announce_rollout(status.clone()).await;
-        let Some(Status {
-            stage,
-            version,
-            reason,
-            ..
-        }) = status
-        else {
-            self.problem.clear();
-            return;
+        let is_news = match before {
+            Some(before) => (before.stage, &before.version) != (status.stage, &status.version),
+            None => status.stage == Stage::Refused,
         };
-        let mut detail = format!("version {version}");
-        if stage == Stage::Refused {
-            detail += &format!(", on {reason}");
-            self.problem.raise(&REFUSED, &detail);
-        } else {
-            self.problem
-                .set(&IN_PROGRESS, stage.is_open().then_some(&detail));
-        }
-        let (level, what) = match stage {
+        let (level, what) = match status.stage {
+            _ if !is_news => return,
+            Stage::Observing if !status.reason.is_empty() => ("info", "a trial is repeated"),
             Stage::Observing | Stage::Waiting => return,
             Stage::Trying => ("info", "a new configuration is tried here"),
             Stage::Passed => ("info", "a new configuration has passed its trial here"),
             Stage::Refused => ("error", "a new configuration is refused"),
             Stage::Accepted => ("info", "a configuration is the last good one"),
-            Stage::Forced => ("info", "a configuration is forced"),
+            Stage::Forced => ("info", "a configuration is accepted without a trial"),
         };
-        tracing::info!(version, "{what}");
+        tracing::info!(detail, "{what}");
         graph.ownership().note_change(level, what, detail);
     }
 
-    /// Saves the good version and a refusal, unless the file has them.
+    /// Updates the entry in the list of problems, and returns its text.
+    fn list(&mut self, status: &Status, members: &[(String, Status)]) -> String {
+        let Status {
+            version, reason, ..
+        } = status;
+        let mut awaited = self.rollout.awaited(members);
+        awaited.retain(|_| status.stage.is_open());
+        let since = self.blocked_since.unwrap_or_else(now);
+        self.blocked_since = (!awaited.is_empty()).then_some(since);
+        let mut detail = format!("version {version}");
+        let mut fault = &IN_PROGRESS;
+        if status.stage == Stage::Refused {
+            let accepted = &self.rollout.decision().version;
+            detail += &format!(
+                " is refused on {reason}. Version {accepted} runs. If the effect is intended, run `alloy reload --force={version}`"
+            );
+            fault = &REFUSED;
+        } else if let Some(first) = awaited.first() {
+            detail += &format!(
+                " waits for members with other files ({}), such as {first}",
+                awaited.len()
+            );
+            if now() >= since + FILES_PATIENCE {
+                fault = &BLOCKED;
+            }
+        } else if !reason.is_empty() {
+            detail += &format!(" is tried again after a fault on {reason}");
+        }
+        self.problem.set(fault, self.pending().map(|_| &detail));
+        detail
+    }
+
+    /// Saves the accepted version, unless the file has it.
     async fn save(&mut self, graph: &Inner) {
-        let refused = self
-            .rollout
-            .status()
-            .filter(|status| status.stage == Stage::Refused);
-        let refusal = refused.map(|status| (status.version.clone(), status.reason.clone()));
-        let wanted = Some((self.rollout.good().to_owned(), refusal.clone()));
-        if self.saved == wanted {
+        let refused = self.pending().filter(|it| it.stage == Stage::Refused);
+        let notes = Notes {
+            refusal: refused.map(|status| (status.version, status.reason)),
+            earlier: self.rollout.earlier().to_vec(),
+            files: graph.status().files(),
+        };
+        let wanted = Some((self.accepted.name.clone(), notes.clone()));
+        // A version that does not load is not a good one.
+        if self.saved == wanted || self.failed.is_some() {
             return;
         }
-        let (good, storage) = (self.good.clone(), graph.storage().to_owned());
-        let result = blocking(move || good.save(&storage, refusal.as_ref())).await;
+        let (snapshot, storage) = (self.accepted.snapshot.clone(), graph.storage().to_owned());
+        let result = blocking(move || snapshot.save(&storage, &notes)).await;
         if result.is_ok() {
             self.saved = wanted;
         }
         self.not_saved.set(&NOT_SAVED, result.err());
     }
+}
+
+/// Waits until a member that knows the cluster's version is in the view. Returns `None` if there is none.
+async fn running_members(graph: &Inner) -> Option<Vec<(String, Status)>> {
+    let deadline = now() + JOIN_PATIENCE;
+    while graph.ownership().has_cluster() && now() < deadline {
+        let members = graph.ownership().rollout_statuses();
+        if members.iter().any(|(_, status)| status.decision.is_some()) {
+            return Some(members);
+        }
+        tokio::time::sleep(POLL_BUSY).await;
+    }
+    None
 }

@@ -92,8 +92,8 @@ impl Status {
         (last.is_success, last.errors) = (true, None);
     }
 
-    pub(super) fn set_rollout(&self, rollout: Option<RolloutStatus>) {
-        self.lock().rollout = rollout;
+    pub(super) fn set_rollout(&self, rollout: RolloutStatus) {
+        self.lock().rollout = Some(rollout);
     }
 
     /// Adds the state of the configuration.
@@ -117,9 +117,14 @@ impl Status {
 
     pub(super) fn failed(&self, errors: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
+        self.keep_errors(errors.to_owned());
+    }
+
+    /// Notes the errors of the files, without counting another failure.
+    pub(super) fn keep_errors(&self, errors: String) {
         let mut last = self.lock();
         last.is_success = false;
-        last.errors = Some(errors.to_owned());
+        last.errors = Some(errors);
     }
 
     /// Returns the errors of the last load, if it failed.

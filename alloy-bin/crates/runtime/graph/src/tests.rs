@@ -29,7 +29,7 @@ mod running;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The components of the tests.
-const REGISTRATIONS: [Registration; 2] = [
+pub(crate) const REGISTRATIONS: [Registration; 2] = [
     Registration::of::<Node>(),
     Registration::of::<Polled<polled::Text>>(),
 ];

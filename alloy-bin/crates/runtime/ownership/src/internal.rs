@@ -7,8 +7,8 @@ mod rollout;
 pub(crate) mod survey;
 
 pub use alloy_cluster::{delivery, timeouts};
-pub use announcement::{Stage, Status};
+pub use announcement::{Decision, Stage, Status};
 pub use key_changes::KeyChanges;
 pub use placement::Placement;
-pub use rollout::{Action, Rollout};
+pub use rollout::{Beginning, Rollout, Verdict};
 pub use survey::{KeyCount, Preview};

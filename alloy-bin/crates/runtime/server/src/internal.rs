@@ -25,6 +25,9 @@ pub struct Progress {
     /// The components that deliver data of shared targets or files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub senders: Vec<Sender>,
+    /// The components that have dropped all samples of shared targets, each with the sinks behind it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dropping: Vec<(String, Vec<String>)>,
 }
 
 /// The items of a component that delivers data, since its start.

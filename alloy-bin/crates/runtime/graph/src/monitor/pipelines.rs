@@ -111,6 +111,7 @@ impl Pipelines {
             let mut reading = read_own(&place.live);
             reading.role = self.role(index);
             reading.is_connected = self.is_connected(index);
+            reading.has_suppliers = !place.suppliers.is_empty();
             let is_idle = |sink: &usize| readings.get(*sink).is_some_and(|sink| sink.taken == 0);
             reading.leads_to_idle_sinks = place.sinks.iter().all(is_idle);
             if let Some(own) = keys.get(&reading.id) {
@@ -138,6 +139,14 @@ impl Pipelines {
                     before[receiver].origins = Some(0);
                 }
                 add_sender(&mut before[receiver], sender);
+            }
+        }
+        let mut leads_to_change = Vec::<bool>::with_capacity(readings.len());
+        for (place, reading) in self.0.iter().zip(&mut readings) {
+            let is_before_change = place.receivers.iter().any(|other| leads_to_change[*other]);
+            leads_to_change.push(is_before_change || reading.effect == Effect::Direct);
+            if is_before_change && reading.role == Role::Source {
+                reading.effect = reading.effect.max(Effect::Receivers);
             }
         }
         readings
@@ -188,6 +197,9 @@ fn read_own(live: &Live) -> Reading {
         (Measure::Passed, of(passed, balance.filtered)),
         (Measure::Kept, of(left, balance.lost)),
     ];
+    if account.flow() == Flow::Source {
+        attempts.push((Measure::Arrived, account.arrivals()));
+    }
     let (trouble, delay) = (health.trouble(), health.delays().pop());
     let counts = account.counts();
     for (name, counted) in counts.attempts() {

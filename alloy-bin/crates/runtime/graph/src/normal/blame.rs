@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The time after which a deviation is the new normal.
-const NEW_NORMAL_AFTER: Duration = Duration::from_hours(1);
+pub(super) const NEW_NORMAL_AFTER: Duration = Duration::from_hours(1);
 
 /// A reload, as findings name it.
 #[derive(Debug)]

@@ -11,6 +11,16 @@ pub(super) const FLOW_STOPPED: Fault = Fault::notice(
     "its rules or stages drop nearly all data",
     "Check them, and what has changed in the data. Live debugging shows what the component takes in.",
 );
+pub(super) const SOURCE_DROPPED: Fault = Fault::notice(
+    "Source dropped",
+    "later rules or stages drop all its data",
+    "Check the components behind it. Live debugging shows what they take in.",
+);
+pub(super) const SOURCE_SILENT: Fault = Fault::notice(
+    "Source silent",
+    "it gets no data any more",
+    "Check that its senders use its address, port and credentials, unless they have stopped on purpose.",
+);
 pub(super) const STAGE_FAILS: Fault = Fault::notice(
     "Stage fails",
     "a stage parses nearly no line",
@@ -84,14 +94,12 @@ impl Finding {
         self.cause.as_deref()
     }
 
-    pub(super) fn is_caused_by(&self, reload: &Arc<Reload>) -> bool {
-        self.cause
-            .as_ref()
-            .is_some_and(|cause| Arc::ptr_eq(cause, reload))
+    pub(super) fn is(&self, fault: &Fault) -> bool {
+        self.fault.message == fault.message
     }
 
     /// True if the labels of streams explain the finding.
     pub(crate) fn is_about_streams(&self) -> bool {
-        self.fault.message == STREAMS_MULTIPLY.message
+        self.is(&STREAMS_MULTIPLY)
     }
 }

@@ -6,20 +6,22 @@ use std::time::{Duration, Instant};
 
 use alloy_system::internal::Attempts;
 
+use super::blame::NEW_NORMAL_AFTER;
 use super::finding::{
-    FLOW_STOPPED, Finding, NO_TARGETS, SERIES_GONE, SERIES_MULTIPLY, STAGE_FAILS, STREAMS_MULTIPLY,
-    TARGETS_GONE,
+    FLOW_STOPPED, Finding, NO_TARGETS, SERIES_GONE, SERIES_MULTIPLY, SOURCE_DROPPED, SOURCE_SILENT,
+    STAGE_FAILS, STREAMS_MULTIPLY, TARGETS_GONE,
 };
 use super::level::{Levels, Outlier};
 use super::share::Share;
+use super::trial::{Failure, Trial};
 use super::{Effect, Measure, Reading, Reload, Role, WINDOW_MIN};
 
 /// The time in a window beyond the interval, for the duration of scrapes.
 const SCRAPE_TIME: Duration = Duration::from_secs(5);
 /// The longest window. Scrapes with a longer interval may not be seen in a trial.
 const WINDOW_MAX: Duration = Duration::from_secs(305);
-/// The time for which a component has to be unhealthy before its trial fails. A start may fail once.
-const TROUBLE_TIME: Duration = Duration::from_secs(10);
+/// The least time without data after which a changed receiver is listed. Senders repeat a request sooner.
+const SILENCE_MIN: Duration = Duration::from_secs(30);
 /// The least number of lines of which none has succeeded, before this is listed.
 const FAILURES_MIN: u64 = 20;
 /// The least growth of a target's series that is listed, and the least that is a warning. A program that has just
@@ -38,7 +40,14 @@ pub(super) struct History {
     window_began: Instant,
     /// True if a window has ended since the start or the last reload.
     has_observed: bool,
+    read_at: Instant,
     had_data_at: Option<Instant>,
+    /// The longest time between two readings that showed new data.
+    longest_pause: Option<Duration>,
+    /// The reload that has changed the component, as long as no data has come after it, and its time.
+    silent_since: Option<(Arc<Reload>, Instant)>,
+    /// The time of the last success of each measure.
+    succeeded_at: BTreeMap<Measure, Instant>,
     /// The number of origins in the last window in which items passed as usual.
     normal_origins: Option<usize>,
     shares: BTreeMap<Measure, Share>,
@@ -46,14 +55,6 @@ pub(super) struct History {
     series: Levels,
     streams: Levels,
     trial: Option<Trial>,
-}
-
-/// The state of a component that the last reload has affected.
-struct Trial {
-    effect: Effect,
-    had_trouble: bool,
-    trouble_since: Option<Instant>,
-    delivered_before: u64,
 }
 
 impl History {
@@ -67,7 +68,11 @@ impl History {
             last: Reading::default(),
             window_began: now,
             has_observed: false,
+            read_at: now,
             had_data_at: None,
+            longest_pause: None,
+            silent_since: None,
+            succeeded_at: BTreeMap::new(),
             normal_origins: None,
             shares,
             keys: Levels::default(),
@@ -78,14 +83,10 @@ impl History {
     }
 
     pub(super) fn handle_reading(&mut self, now: Instant, reading: Reading) {
-        if reading.taken > self.last.taken {
-            self.had_data_at = Some(now);
-        }
-        self.last = reading;
-        let has_trouble = self.new_trouble().is_some();
         if let Some(trial) = &mut self.trial {
-            trial.trouble_since = has_trouble.then(|| trial.trouble_since.unwrap_or(now));
+            trial.handle_reading(now, &reading);
         }
+        self.note(now, reading);
         if now.duration_since(self.window_began) >= self.window() {
             self.close_shares(now, self.last.interval.is_some());
             self.close_levels(now);
@@ -99,14 +100,21 @@ impl History {
         now: Instant,
         suspect: Option<&Arc<Reload>>,
         reading: Reading,
+        trial: Option<Trial>,
     ) {
-        self.trial = None;
-        if reading.effect != Effect::None {
+        self.trial = trial;
+        let effect = reading.effect;
+        if effect != Effect::None {
             // A part of a window has only some of the targets.
             self.close_shares(now, false);
-            for share in self.shares.values_mut() {
-                share.handle_reload(suspect);
+            for (measure, share) in &mut self.shares {
+                if effect > Effect::Receivers || *measure == Measure::Arrived {
+                    share.handle_reload(suspect);
+                }
             }
+            (self.window_began, self.has_observed) = (now, false);
+        }
+        if effect > Effect::Receivers {
             // A new component has no past that the reload could have changed.
             let known = suspect.filter(|_| self.had_data_at.is_some());
             let keys = self.last.keys.map(|keys| keys as u64);
@@ -114,15 +122,11 @@ impl History {
             self.series.handle_reload(suspect, &self.last.targets);
             self.streams
                 .handle_reload(known, &[(0, Some(self.last.streams as u64))]);
-            self.trial = suspect.map(|_| Trial {
-                effect: reading.effect,
-                had_trouble: self.last.trouble.is_some() || self.last.delay.is_some(),
-                trouble_since: None,
-                delivered_before: reading.delivered,
-            });
-            (self.window_began, self.has_observed) = (now, false);
         }
-        self.last = reading;
+        self.note(now, reading);
+        if effect == Effect::Direct {
+            self.silent_since = suspect.map(|reload| (reload.clone(), now));
+        }
     }
 
     pub(super) fn last(&self) -> &Reading {
@@ -133,10 +137,70 @@ impl History {
         self.has_observed
     }
 
-    /// True if the component has taken items in the last three windows.
-    pub(super) fn has_data(&self, now: Instant) -> bool {
-        self.had_data_at
-            .is_some_and(|at| now.duration_since(at) < 3 * self.window())
+    /// True if the component has passed nothing on for a window, or none of its data has arrived.
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        let mut measures = self.shares.keys();
+        measures.any(|measure| {
+            matches!(
+                measure,
+                Measure::Passed | Measure::Arrived | Measure::Scrapes
+            ) && !self.has_succeeded(now, measure)
+        })
+    }
+
+    /// True if the component is unhealthy, or its data does not leave.
+    pub(super) fn is_failing(&self, now: Instant) -> bool {
+        let Reading {
+            trouble,
+            delay,
+            waiting,
+            ..
+        } = &self.last;
+        let is_losing =
+            self.collapsed_measures().contains(&Measure::Kept) || self.all_lost().is_some();
+        let is_stuck = (*waiting > 0 || is_losing) && !self.has_succeeded(now, &Measure::Kept);
+        trouble.is_some() || delay.is_some() || is_stuck
+    }
+
+    pub(super) fn collapsed_measures(&self) -> Vec<Measure> {
+        let collapsed = self
+            .shares
+            .iter()
+            .filter(|(_, share)| share.collapsed().is_some());
+        collapsed.map(|(measure, _)| measure.clone()).collect()
+    }
+
+    /// Returns the figures of a share that has collapsed after a reload, and has had no success for a window.
+    pub(super) fn stopped(&self, now: Instant, measure: &Measure) -> Option<String> {
+        let share = self.shares.get(measure)?;
+        let (low, percent) = share.suspect().and(share.collapsed())?;
+        let what = match measure {
+            Measure::Arrived => "batches reach a destination",
+            Measure::Kept => "items are not lost",
+            Measure::Scrapes => "scrapes succeed",
+            Measure::Passed | Measure::Stage(_) => "items are passed on",
+        };
+        (!self.has_succeeded(now, measure)).then(|| figures(low, what, percent))
+    }
+
+    /// Returns the number of items if the component has lost all that it has ever had.
+    pub(super) fn all_lost(&self) -> Option<u64> {
+        self.shares.get(&Measure::Kept)?.never_succeeds()
+    }
+
+    /// True if the component has dropped all samples of shared targets, and no sink behind it has data on this member.
+    pub(super) fn drops_shared_samples(&self) -> bool {
+        let Reading {
+            interval,
+            is_shared,
+            leads_to_idle_sinks,
+            ..
+        } = self.last;
+        let passed = self.shares.get(&Measure::Passed);
+        interval.is_some()
+            && is_shared
+            && leads_to_idle_sinks
+            && passed.and_then(Share::never_succeeds).is_some()
     }
 
     /// Returns the length of a window if the last reload has affected the component, and otherwise zero.
@@ -146,36 +210,14 @@ impl History {
             .map_or(Duration::ZERO, |_| self.window())
     }
 
-    /// True if the component may still fail its trial: it has just become unhealthy, or has not delivered yet.
+    /// True if the component may still fail its trial.
     pub(super) fn is_open(&self) -> bool {
-        self.trial.as_ref().is_some_and(|trial| {
-            let has_not_delivered = trial.effect == Effect::Direct
-                && self.last.waiting > 0
-                && self.last.delivered == trial.delivered_before;
-            trial.trouble_since.is_some() || has_not_delivered && !trial.had_trouble
-        })
+        let trial = self.trial.as_ref();
+        trial.is_some_and(|trial| trial.is_open(&self.last))
     }
 
-    /// Returns a reason to fail the trial that is no finding, because the list of problems has its own entry for it.
-    pub(super) fn failure(&self, now: Instant) -> Option<String> {
-        let trial = self.trial.as_ref()?;
-        let has_lasted = |since: Instant| now.duration_since(since) >= TROUBLE_TIME;
-        if trial.trouble_since.is_some_and(has_lasted) {
-            return self.new_trouble().cloned();
-        }
-        for (measure, what) in [
-            (Measure::Kept, "items are not lost"),
-            (Measure::Scrapes, "scrapes succeed"),
-        ] {
-            let share = self.shares.get(&measure);
-            let blamed = share.filter(|share| share.suspect().is_some());
-            if let Some((low, percent)) = blamed.and_then(Share::collapsed) {
-                return Some(figures(low, what, percent));
-            }
-        }
-        let lost = self.shares.get(&Measure::Kept)?.never_succeeds()?;
-        let is_new_sink = trial.effect == Effect::Direct && self.last.role == Role::Sink;
-        is_new_sink.then(|| format!("all {lost} items are lost"))
+    pub(super) fn failure(&self, now: Instant) -> Option<Failure> {
+        self.trial.as_ref()?.failure(now, self)
     }
 
     pub(super) fn add_findings(&self, findings: &mut Vec<Finding>) {
@@ -183,9 +225,11 @@ impl History {
             findings.extend(match measure {
                 Measure::Passed => self.stopped_flow(share),
                 Measure::Stage(name) => self.failing_stage(name, share),
+                Measure::Arrived => self.dropped_source(share),
                 Measure::Kept | Measure::Scrapes => None,
             });
         }
+        findings.extend(self.silent_source());
         findings.extend(self.fallen_keys());
         findings.extend(self.fallen_series());
         findings.extend(self.risen_series());
@@ -204,7 +248,7 @@ impl History {
             let text = figures(low, "items are passed on", percent);
             (text, self.normal_origins == self.last.origins)
         } else {
-            let least = if is_constant { 1 } else { FAILURES_MIN };
+            let least = if interval.is_some() { 1 } else { FAILURES_MIN };
             let tried = share.never_succeeds().filter(|tried| *tried >= least)?;
             let text = format!("0 of {tried} items are passed on");
             (text, self.last.leads_to_idle_sinks)
@@ -215,6 +259,27 @@ impl History {
             finding.warn();
         }
         Some(finding)
+    }
+
+    fn dropped_source(&self, share: &Share) -> Option<Finding> {
+        let text = self.stopped(self.read_at, &Measure::Arrived)?;
+        Some(Finding::new(&self.last.id, SOURCE_DROPPED, text).after(share.suspect()))
+    }
+
+    /// Lists a receiver that has had no data since its arguments changed, for much longer than ever before.
+    fn silent_source(&self) -> Option<Finding> {
+        let (reload, since) = self.silent_since.as_ref()?;
+        let (silence, pause) = (self.read_at - *since, self.longest_pause?);
+        let is_receiver = self.last.role == Role::Source && self.last.keys.is_none();
+        // A source that was quiet before the reload proves nothing.
+        let was_busy = *since - self.had_data_at? <= pause.max(WINDOW_MIN);
+        let is_long = (SILENCE_MIN.max(2 * pause)..NEW_NORMAL_AFTER).contains(&silence);
+        let text = format!(
+            "no item has come, normally one at least every {} s",
+            pause.as_secs()
+        );
+        (is_receiver && was_busy && is_long)
+            .then(|| Finding::new(&self.last.id, SOURCE_SILENT, text).after(Some(reload)))
     }
 
     fn failing_stage(&self, name: &str, share: &Share) -> Option<Finding> {
@@ -288,12 +353,31 @@ impl History {
         finding
     }
 
-    /// Returns a trouble that began after the reload. The outage of an endpoint counts only if its sink has changed.
-    fn new_trouble(&self) -> Option<&String> {
-        let trial = self.trial.as_ref().filter(|trial| !trial.had_trouble)?;
-        let delay = self.last.delay.as_ref();
-        let delay = delay.filter(|_| trial.effect == Effect::Direct);
-        self.last.trouble.as_ref().or(delay)
+    /// Stores a reading, and notes which of its counts have risen.
+    fn note(&mut self, now: Instant, reading: Reading) {
+        if reading.taken > self.last.taken {
+            let pause = self.had_data_at.replace(now).map(|at| now - at);
+            // A silence that a reload has caused is not normal.
+            if self.silent_since.take().is_none() {
+                self.longest_pause = self.longest_pause.max(pause);
+            }
+        }
+        for (measure, attempts) in &reading.attempts {
+            let before = self
+                .last
+                .attempts
+                .iter()
+                .find(|(known, _)| known == measure);
+            if attempts.succeeded > before.map_or(0, |(_, before)| before.succeeded) {
+                self.succeeded_at.insert(measure.clone(), now);
+            }
+        }
+        (self.last, self.read_at) = (reading, now);
+    }
+
+    fn has_succeeded(&self, now: Instant, measure: &Measure) -> bool {
+        let at = self.succeeded_at.get(measure);
+        at.is_some_and(|at| now < *at + self.window())
     }
 
     fn window(&self) -> Duration {

@@ -16,6 +16,8 @@ pub(crate) struct Reading {
     pub(crate) is_connected: bool,
     /// True if no sink behind the component has ever got an item.
     pub(crate) leads_to_idle_sinks: bool,
+    /// True if it gets targets or other values from other components.
+    pub(crate) has_suppliers: bool,
     /// The longest interval, if all its data comes from scrapes.
     pub(crate) interval: Option<Duration>,
     /// True if other members share the work of its sources, so that data can move away.
@@ -55,6 +57,8 @@ pub(crate) enum Role {
 pub(crate) enum Effect {
     #[default]
     None,
+    /// The component is a source whose data passes a component that has changed.
+    Receivers,
     /// The component gets its targets or its data from a component that has changed.
     Indirect,
     /// The component is new, or has new arguments.
@@ -66,6 +70,8 @@ pub(crate) enum Effect {
 pub(crate) enum Measure {
     /// Items that the configuration does not filter out.
     Passed,
+    /// Batches of a source of which later components do not filter out everything.
+    Arrived,
     /// Items that are not lost.
     Kept,
     /// Scrapes that succeed.

@@ -80,12 +80,15 @@ impl Bench {
             .collect()
     }
 
-    fn verdict(&self) -> Option<Result<(), String>> {
-        self.normal.verdict(self.now, None)
+    fn verdict(&self) -> Option<Verdict> {
+        self.normal.verdict(self.now, TrialLength::Full, 0)
     }
 
     fn refusal(&self) -> String {
-        self.verdict().unwrap().unwrap_err()
+        match self.verdict() {
+            Some(Verdict::Failed(reason)) => reason,
+            other => panic!("{other:?}"),
+        }
     }
 }
 
@@ -104,7 +107,7 @@ fn a_reload_that_stops_a_flow_fails_with_the_figures_until_it_is_taken_back() {
     bench.reload(Purpose::Return, Effect::Direct);
     assert_eq!(bench.findings(), []);
     bench.change();
-    bench.run(15, 100, 1);
+    bench.run(15, 100, 0);
     assert!(
         bench.refusal().contains("normally 80 %"),
         "the failure is not learned"
@@ -113,14 +116,14 @@ fn a_reload_that_stops_a_flow_fails_with_the_figures_until_it_is_taken_back() {
 
 #[test]
 fn a_reload_that_drops_a_part_or_meets_a_quiet_source_passes() {
-    for (taken, passed) in [(100, 20), (0, 0)] {
+    for (taken, passed) in [(100, 20), (100, 1), (0, 0)] {
         let mut bench = Bench::of_lines();
         bench.run(60, 100, 80);
         bench.change();
         bench.run(35, taken, passed);
         assert_eq!(bench.verdict(), None);
         bench.run(5, taken, passed);
-        assert_eq!(bench.verdict(), Some(Ok(())));
+        assert_eq!(bench.verdict(), Some(Verdict::Passed));
     }
 }
 
@@ -145,7 +148,7 @@ fn a_night_with_only_unwanted_lines_is_no_fault_and_not_that_of_a_reload() {
     assert_eq!(bench.findings(), [(Severity::Notice, "Flow stopped")]);
     bench.change();
     bench.run(40, 10, 0);
-    assert_eq!(bench.verdict(), Some(Ok(())));
+    assert_eq!(bench.verdict(), Some(Verdict::Passed));
 
     bench.run(600, 100, 50);
     bench.run(600, 10, 0);
@@ -192,7 +195,7 @@ fn a_forced_version_and_a_reload_of_other_components_are_not_blamed() {
         bench.reload(purpose, effect);
         bench.run(60, 100, 0);
         assert_eq!(bench.findings(), [(Severity::Notice, "Flow stopped")]);
-        assert_eq!(bench.verdict(), Some(Ok(())));
+        assert_eq!(bench.verdict(), Some(Verdict::Passed));
     }
 }
 
@@ -223,27 +226,98 @@ fn streams_may_grow_with_the_files_but_not_beyond() {
 }
 
 #[test]
-fn a_reload_fails_if_it_leaves_no_targets() {
+fn a_stopped_flow_does_not_count_while_another_member_passes_data_on() {
     let mut bench = Bench::of_scrapes(5);
-    bench.reading.keys = Some(3);
-    bench.run(30, 1, 1);
+    bench.run(30, 100, 80);
+    let working = bench.normal.work(bench.now);
     bench.change();
-    bench.reading.keys = Some(0);
-    bench.run(15, 0, 0);
-    assert_eq!(bench.refusal(), "it: 0 targets or files, normally 3");
+    bench.run(40, 100, 0);
+    let verdict = |elsewhere| {
+        bench
+            .normal
+            .verdict(bench.now, TrialLength::Full, elsewhere)
+    };
+    assert_eq!(verdict(working), Some(Verdict::Passed));
+    let idle = bench.normal.work(bench.now);
+    assert!(matches!(verdict(idle), Some(Verdict::Failed(_))));
 }
 
 #[test]
-fn a_changed_sink_has_to_deliver_and_an_outage_of_another_does_not_count() {
-    for (effect, expected) in [
-        (Effect::Direct, Err("it: timeout".to_owned())),
-        (Effect::Indirect, Ok(())),
+fn a_flow_that_an_earlier_change_has_stopped_does_not_count() {
+    let mut bench = Bench::of_lines();
+    bench.run(60, 100, 80);
+    for _ in 0..2 {
+        bench.change();
+        bench.run(40, 100, 0);
+    }
+    assert_eq!(bench.verdict(), Some(Verdict::Passed));
+}
+
+#[test]
+fn a_job_that_a_later_rule_drops_is_named_and_fails() {
+    let mut bench = Bench::of_scrapes(5);
+    bench.reading.attempts[0].0 = Measure::Arrived;
+    bench.run(30, 3, 3);
+    bench.reload(Purpose::Change, Effect::Receivers);
+    bench.run(15, 3, 0);
+    assert_eq!(bench.findings(), [(Severity::Warning, "Source dropped")]);
+    assert!(bench.refusal().starts_with("it: 0 of 9 batches"));
+}
+
+#[test]
+fn a_changed_receiver_that_goes_silent_is_named_and_passes_unless_it_was_quiet_before() {
+    for (pause_s, expected) in [
+        (0, vec![(Severity::Warning, "Source silent")]),
+        (60, vec![]),
+    ] {
+        let mut bench = Bench::new(Reading {
+            role: Role::Source,
+            ..Reading::default()
+        });
+        bench.run(10, 1, 1);
+        bench.run(pause_s, 0, 0);
+        bench.run(10, 1, 1);
+        bench.change();
+        bench.run(40, 0, 0);
+        assert_eq!(bench.findings(), expected);
+        assert_eq!(bench.verdict(), Some(Verdict::Passed));
+        bench.run(5, 1, 1);
+        assert_eq!(bench.findings(), []);
+    }
+}
+
+#[test]
+fn a_reload_fails_if_it_leaves_no_targets_unless_the_file_lists_none() {
+    for has_suppliers in [true, false] {
+        let mut bench = Bench::of_scrapes(5);
+        (bench.reading.keys, bench.reading.has_suppliers) = (Some(3), has_suppliers);
+        bench.run(30, 1, 1);
+        bench.change();
+        bench.reading.keys = Some(0);
+        bench.run(40, 0, 0);
+        assert_eq!(bench.verdict() == Some(Verdict::Passed), !has_suppliers);
+    }
+}
+
+#[test]
+fn an_outage_counts_only_for_a_changed_sink_that_has_worked_before() {
+    for (effect, was_down, expected) in [
+        (
+            Effect::Direct,
+            false,
+            Verdict::Doubtful("it: timeout".to_owned()),
+        ),
+        (Effect::Direct, true, Verdict::Passed),
+        (Effect::Indirect, false, Verdict::Passed),
     ] {
         let mut bench = Bench::of_lines();
+        bench.reading.role = Role::Sink;
+        bench.reading.waiting = u64::from(was_down);
+        bench.run(15, 1, 1);
         bench.reload(Purpose::Change, effect);
         bench.reading.waiting = 10;
         bench.run(40, 1, 1);
-        assert_eq!(bench.verdict().is_none(), effect == Effect::Direct);
+        assert_eq!(bench.verdict().is_none(), expected != Verdict::Passed);
         bench.reading.delay = Some("timeout".to_owned());
         bench.run(15, 1, 1);
         assert_eq!(bench.verdict(), Some(expected));
@@ -251,16 +325,12 @@ fn a_changed_sink_has_to_deliver_and_an_outage_of_another_does_not_count() {
 }
 
 #[test]
-fn a_source_may_be_renamed_but_not_removed() {
-    for (role, is_refused) in [(Role::Source, false), (Role::Other, true)] {
-        let mut bench = Bench::new(Reading {
-            role: Role::Source,
-            ..Reading::default()
-        });
-        bench.run(30, 1, 1);
-        (bench.reading.id, bench.reading.role) = ("another".into(), role);
-        bench.change();
-        bench.run(40, 1, 1);
-        assert_eq!(bench.verdict().unwrap().is_err(), is_refused);
-    }
+fn a_source_may_be_removed() {
+    let mut bench = Bench::of_lines();
+    bench.reading.role = Role::Source;
+    bench.run(30, 1, 1);
+    (bench.reading.id, bench.reading.role) = ("another".into(), Role::Other);
+    bench.change();
+    bench.run(40, 1, 1);
+    assert_eq!(bench.verdict(), Some(Verdict::Passed));
 }

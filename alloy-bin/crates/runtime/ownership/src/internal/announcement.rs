@@ -1,33 +1,38 @@
 //! The metadata of a member: the hash of its configuration, and its part in a rollout.
 //!
 //! ```text
-//! HASH                                 no rollout, or a member without the protocol
-//! HASH STAGE VERSION WORK [REASON]     WORK is hexadecimal
+//! HASH                                           no staged rollouts
+//! HASH STAGE VERSION +WORK [REASON] (DECISION)   WORK is hexadecimal; DECISION is GENERATION/FOUNDED/VERSION/FORCED
+//! HASH STAGE VERSION WORK [REASON]               an older member, which decides for itself
 //! ```
+//!
+//! An older member ignores the plus sign, and takes the decision for a part of the reason, which it may repeat.
+
+use std::cmp::Reverse;
 
 use alloy_cluster::{Member, Phase, View};
 
 use crate::Ownership;
 
-/// The most bytes of a reason. Metadata has 512 bytes, of which the other fields take at most 104.
-const REASON_BYTES_MAX: usize = 400;
+/// The most bytes of a reason. Metadata has 512 bytes, of which the other fields take at most 167.
+const REASON_BYTES_MAX: usize = 340;
 
 /// The progress of a member with one version of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// The member has read the version, and does not know yet what is normal.
+    /// The member has read the version, and still observes the accepted one.
     Observing,
-    /// The member has read the version, and could try it.
+    /// The member has read the version, and is ready to try it.
     Waiting,
     /// The version runs on trial.
     Trying,
-    /// The version has passed its trial here. It still runs on trial, until the work of all members is covered.
+    /// The version has passed its trial here. It still runs on trial, until it has passed on all members.
     Passed,
     /// The version has failed on some member, and does not run here.
     Refused,
-    /// The version is the member's last good one.
+    /// The version is that of the cluster.
     Accepted,
-    /// The version is the member's last good one, because an operator has said so.
+    /// The version is that of the cluster without a trial: it is a revert, or an operator has ordered it.
     Forced,
 }
 
@@ -59,6 +64,44 @@ impl Stage {
     pub fn is_open(self) -> bool {
         !matches!(self, Stage::Refused | Stage::Accepted | Stage::Forced)
     }
+
+    /// True if the version runs on the member, and may still be taken back.
+    pub fn is_on_trial(self) -> bool {
+        matches!(self, Stage::Trying | Stage::Passed)
+    }
+}
+
+/// The version that a cluster runs outside of trials. The order of the fields tells which of two decisions holds.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Decision {
+    /// This number rises with each decision, also with one to keep the version.
+    pub(super) generation: u64,
+    /// The start of the first member, in seconds since the Unix epoch. A member that has started alone follows an older one.
+    pub(super) founded_s: Reverse<u64>,
+    /// The version.
+    pub version: String,
+    /// True if the version was accepted without a trial.
+    pub is_forced: bool,
+}
+
+impl Decision {
+    fn decode(text: &str) -> Option<Decision> {
+        let mut fields = text.split('/');
+        Some(Decision {
+            generation: fields.next()?.parse().ok()?,
+            founded_s: Reverse(fields.next()?.parse().ok()?),
+            version: fields.next()?.to_owned(),
+            is_forced: fields.next()? == "1",
+        })
+    }
+
+    fn encode(&self) -> String {
+        let (founded_s, is_forced) = (self.founded_s.0, u8::from(self.is_forced));
+        format!(
+            "{}/{founded_s}/{}/{is_forced}",
+            self.generation, self.version
+        )
+    }
 }
 
 /// A member's part in the rollout of one version.
@@ -68,43 +111,41 @@ pub struct Status {
     pub stage: Stage,
     /// The version: a short hash of the configuration's files.
     pub version: String,
-    /// One bit for each component that has data on the member. After [`Stage::Accepted`], those that trials have covered.
+    /// Each component has a bit by the hash of its id. The bit is clear if the component passes no data on here.
     pub work: u64,
-    /// The reason for [`Stage::Refused`], which begins with the name of the member that found it.
+    /// The reason for a refusal, or for the repetition of a trial. It begins with the name of the member that found it.
     pub reason: String,
+    /// The last decision that the member knows. An older member has none.
+    pub decision: Option<Decision>,
 }
 
 impl Status {
-    pub(super) fn new(stage: Stage, version: &str) -> Self {
-        Status {
-            stage,
-            version: version.to_owned(),
-            work: 0,
-            reason: String::new(),
-        }
-    }
-
     /// Reads a member's status. A stage of a newer version counts as none.
     pub(super) fn of(member: &Member) -> Option<Status> {
         let text = std::str::from_utf8(&member.metadata).ok()?;
         let mut fields = text.splitn(5, ' ').skip(1);
-        let name = fields.next()?;
+        let (name, version, work) = (fields.next()?, fields.next()?, fields.next()?);
+        let (mut reason, mut decision) = (fields.next().unwrap_or_default(), None);
+        if work.starts_with('+') {
+            let (before, encoded) = reason.strip_suffix(')')?.rsplit_once(" (")?;
+            (reason, decision) = (before, Some(Decision::decode(encoded)?));
+        }
         Some(Status {
             stage: Stage::ALL.into_iter().find(|stage| stage.name() == name)?,
-            version: fields.next()?.to_owned(),
-            work: u64::from_str_radix(fields.next()?, 16).ok()?,
-            reason: fields.next().unwrap_or_default().to_owned(),
+            version: version.to_owned(),
+            work: u64::from_str_radix(work, 16).ok()?,
+            reason: reason.to_owned(),
+            decision,
         })
     }
 
-    /// Makes this a refusal. The reason is cut, so that it is the same on all members.
-    pub(super) fn refuse(&mut self, reason: &str) {
-        self.stage = Stage::Refused;
-        self.reason = reason.to_owned();
-        if reason.len() > REASON_BYTES_MAX {
-            let end = reason.floor_char_boundary(REASON_BYTES_MAX - 3);
-            self.reason.replace_range(end.., "...");
+    /// Cuts a reason, so that it fits into the metadata.
+    pub(super) fn cut(reason: &str) -> String {
+        if reason.len() <= REASON_BYTES_MAX {
+            return reason.to_owned();
         }
+        let end = reason.floor_char_boundary(REASON_BYTES_MAX - 3);
+        format!("{}...", &reason[..end])
     }
 }
 
@@ -120,14 +161,17 @@ impl Announcement {
         let Some(status) = &self.status else {
             return self.hash.clone();
         };
-        format!(
-            "{} {} {} {:x} {}",
-            self.hash,
-            status.stage.name(),
-            status.version,
-            status.work,
-            status.reason
-        )
+        let Status {
+            version,
+            work,
+            reason,
+            ..
+        } = status;
+        let (hash, stage) = (&self.hash, status.stage.name());
+        match status.decision.as_ref().map(Decision::encode) {
+            Some(decision) => format!("{hash} {stage} {version} +{work:x} {reason} ({decision})"),
+            None => format!("{hash} {stage} {version} {work:x} {reason}"),
+        }
     }
 }
 
@@ -141,12 +185,13 @@ pub(crate) fn configuration_of(member: &Member) -> &[u8] {
     fields.next().unwrap_or_default()
 }
 
-/// Returns the members that take part in a rollout. A member that leaves will finish no trial.
+/// Returns the members that take part in a rollout. A member that leaves will finish no trial, and may belong to an
+/// installation that has ended.
 pub(super) fn statuses(view: &View) -> Vec<(String, Status)> {
     let mut statuses = Vec::new();
     for member in view.members() {
         if let Some(status) = Status::of(member)
-            && !(member.phase == Phase::Leaving && status.stage.is_open())
+            && member.phase != Phase::Leaving
         {
             statuses.push((member.node.name.to_string(), status));
         }
@@ -157,10 +202,10 @@ pub(super) fn statuses(view: &View) -> Vec<(String, Status)> {
 impl Ownership {
     /// Tells the other members this member's part in a rollout.
     #[doc(hidden)]
-    pub async fn announce_rollout(&self, status: Option<Status>) {
+    pub async fn announce_rollout(&self, status: Status) {
         let mut announcement = self.announcement().lock().await;
-        if announcement.status != status {
-            announcement.status = status;
+        if announcement.status.as_ref() != Some(&status) {
+            announcement.status = Some(status);
             self.announce(&announcement).await;
         }
     }

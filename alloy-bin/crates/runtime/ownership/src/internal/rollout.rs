@@ -1,267 +1,379 @@
-//! The protocol of a staged rollout, without I/O and without a coordinator.
+//! The protocol of a staged rollout, without I/O, timers or a coordinator.
 //!
-//! Each member announces one [`Status`], and decides from the statuses in its view. So nothing has to be sent again,
-//! and a member that dies takes only its own status with it.
+//! Each member announces one [`Status`]: the cluster's last [`Decision`] as it knows it, and the stage of the version in
+//! its own files. The highest decision in a view holds for all members.
 //!
 //! ```text
-//! Observing ──► Waiting ──► Trying ──► Passed ──► Accepted     all work is covered by trials that have passed
-//!     └────────────┴───────────┴──────────┴─────► Refused      the trial fails here, or another member says so
-//!                                                    └─► Forced   from any stage: an operator, or another member says so
+//! Observing ──► Waiting ──► Trying ──► Passed ──► Accepted     all members have passed
+//!     ▲                        ├──────────┴─────► Refused      a member has found a fault of the change
+//!     └────────────────────────┘                               a member has found a fault that may be an outage
+//! any stage ────────────────────────────────────► Forced       a revert, or an operator's order
 //! ```
 //!
-//! The waiting member with the most work tries first. Its trial says nothing about components that have no data there,
-//! so members with such work try next, at the same time. Only then do all follow.
+//! A trial runs only while all members have the same files. The member with the most work tries first, and then all
+//! others. If the versions divide shared work differently, all members try at once.
 
 use std::cmp::Reverse;
-use std::time::{Duration, Instant};
 
-use super::announcement::{Stage, Status};
+use super::announcement::{Decision, Stage, Status};
 
-/// The time for which a member waits before a trial. Its status reaches the others in less.
-const SETTLE: Duration = Duration::from_secs(3);
+/// The number of earlier versions that load without a trial. Helm keeps as many revisions.
+const EARLIER_MAX: usize = 10;
 
-/// A step that the member has to take before it polls again.
+/// The steps by which a decision raises the generation. Of two decisions that members take without knowing of each
+/// other, going back outranks accepting, and an order outranks both.
+const ACCEPT: u64 = 1;
+const GO_BACK: u64 = 2;
+const FORCE: u64 = 3;
+
+/// The result of a trial on one member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// The trial has found no fault.
+    Passed,
+    /// The trial has found a fault that an outage could have caused, too. It counts if it occurs in a second trial.
+    Doubtful(String),
+    /// The trial has found a fault that only the change can have caused.
+    Failed(String),
+}
+
+/// The members that load a version at the beginning of its trial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// Load the new version, and report the result of its trial to [`Rollout::handle_verdict`].
-    Try,
-    /// Load the last good version again.
-    GoBack,
-    /// Load the new version unless it runs, save it as the last good one, and call [`Rollout::handle_accepted`]. If it
-    /// cannot be loaded, call [`Rollout::handle_files`] with `None`.
-    Accept,
+pub enum Beginning {
+    /// One member tries first.
+    One,
+    /// All members try at once, because two versions would both collect the same targets, or neither would.
+    All,
 }
 
 /// One member's part in rollouts.
 #[derive(Debug)]
 pub struct Rollout {
     me: String,
-    good: String,
-    /// The status for the good version. A member that has only started with it has none, because it proves nothing.
-    proof: Option<Status>,
-    /// The status for the version in the member's files, if that is another one.
-    new: Option<Status>,
-    waiting_since: Option<Instant>,
-    /// True if another version than the good one runs.
-    is_on_trial: bool,
-}
-
-/// The combined statuses of all members for one version, as one member sees them.
-#[derive(Default)]
-struct Tally<'a> {
-    is_forced: bool,
-    refusal: Option<&'a str>,
-    is_accepted: bool,
-    /// The work that trials have covered, if one has passed.
-    covered: Option<u64>,
-    /// The work of the other members that wait.
-    waiting: u64,
-    /// The work of the other members that try, if there are any.
-    trying: Option<u64>,
-    /// The work of those waiting members that go before this one, if there are any.
-    waiting_before: Option<u64>,
-    /// The work of those trying members that go before this one, if there are any.
-    trying_before: Option<u64>,
+    decision: Decision,
+    /// The versions that were accepted before, the oldest first.
+    earlier: Vec<String>,
+    /// The version in the member's files, if they are valid. It stays while it is on trial.
+    files: Option<String>,
+    /// The stage of that version, unless it is the accepted one.
+    stage: Stage,
+    work: u64,
+    /// The reason for a refusal, or for the repetition of a trial.
+    reason: String,
 }
 
 impl Rollout {
-    /// Creates the protocol for a member that runs the version `good`.
-    pub fn new(me: &str, good: &str) -> Self {
+    /// Creates the protocol for a member that has started with `version`, at a time in seconds since the Unix epoch.
+    pub fn new(me: &str, version: &str, started_s: u64) -> Self {
         Rollout {
             me: me.to_owned(),
-            good: good.to_owned(),
-            proof: None,
-            new: None,
-            waiting_since: None,
-            is_on_trial: false,
+            decision: Decision {
+                generation: 0,
+                founded_s: Reverse(started_s),
+                version: version.to_owned(),
+                is_forced: false,
+            },
+            earlier: Vec::new(),
+            files: None,
+            stage: Stage::Observing,
+            work: 0,
+            reason: String::new(),
         }
     }
 
-    /// Returns the last good version.
-    pub fn good(&self) -> &str {
-        &self.good
+    /// Returns the last decision.
+    pub fn decision(&self) -> &Decision {
+        &self.decision
+    }
+
+    /// Returns the versions that were accepted before, the oldest first.
+    pub fn earlier(&self) -> &[String] {
+        &self.earlier
+    }
+
+    /// Returns the version that the member has to run.
+    pub fn wanted(&self) -> &str {
+        let tried = self.new_version().filter(|_| self.stage.is_on_trial());
+        tried.unwrap_or(&self.decision.version)
     }
 
     /// Returns the status that the member has to announce.
-    pub fn status(&self) -> Option<&Status> {
-        self.new.as_ref().or(self.proof.as_ref())
-    }
-
-    /// Handles the version that the member's files have now. `None` stands for files that cannot be loaded.
-    pub fn handle_files(&mut self, version: Option<&str>) {
-        if self.new.as_ref().map(|new| new.version.as_str()) != version {
-            let version = version.filter(|version| *version != self.good);
-            self.new = version.map(|version| Status::new(Stage::Observing, version));
+    pub fn status(&self) -> Status {
+        let (stage, work) = match self.new_version() {
+            Some(_) => (self.stage, self.work),
+            None if self.decision.is_forced => (Stage::Forced, 0),
+            // An older member follows without a trial if the work of an accepted version covers its own.
+            None if self.decision.generation > 0 => (Stage::Accepted, u64::MAX),
+            None => (Stage::Accepted, 0),
+        };
+        Status {
+            stage,
+            version: self.new_version().unwrap_or(self.wanted()).to_owned(),
+            work,
+            reason: self.reason.clone(),
+            decision: Some(self.decision.clone()),
         }
     }
 
-    /// Handles the news that the member knows what is normal, and which components have data.
-    pub fn handle_observed(&mut self, now: Instant, work: u64) {
-        if let Some(new) = self.new_in(Stage::Observing) {
-            new.stage = Stage::Waiting;
-            new.work = work;
-            self.waiting_since = Some(now);
-        }
+    /// Returns the members whose files have another version than those of this member.
+    pub fn awaited<'a>(&self, members: &'a [(String, Status)]) -> Vec<&'a str> {
+        let version = self.status().version;
+        let others = self
+            .others(members)
+            .filter(|(_, status)| status.decision.is_some() && status.version != version);
+        others.map(|(name, _)| name.as_str()).collect()
     }
 
-    /// Handles the end of the trial on this member.
-    pub fn handle_verdict(&mut self, verdict: Result<(), String>) {
-        let verdict = verdict.map_err(|reason| format!("{}: {reason}", self.me));
-        match (self.new_in(Stage::Trying), verdict) {
-            (Some(new), Ok(())) => new.stage = Stage::Passed,
-            (Some(new), Err(reason)) => new.refuse(&reason),
-            (None, _) => {}
+    /// Returns the work of the other members on which the new version runs.
+    pub fn work_of_others(&self, members: &[(String, Status)]) -> u64 {
+        let mut work = 0;
+        for (_, status) in self.peers(members) {
+            if status.stage.is_on_trial() {
+                work |= status.work;
+            }
         }
+        work
     }
 
-    /// Handles a refusal that the member has saved before a restart.
-    pub fn handle_saved_refusal(&mut self, version: &str, reason: &str) {
-        if let Some(new) = self.new.as_mut().filter(|new| new.version == version) {
-            new.refuse(reason);
-        }
+    /// Handles the versions that were accepted before this member started.
+    pub fn handle_earlier(&mut self, versions: Vec<String>) {
+        versions.into_iter().for_each(|one| self.remember(one));
     }
 
-    /// Handles an operator's order to run a version. Returns false if the member's files have another one.
-    pub fn handle_force(&mut self, version: &str) -> bool {
-        let forced = Some(Status::new(Stage::Forced, version));
-        match &self.new {
-            Some(new) if new.version == version => self.new = forced,
-            None if self.good == version => self.proof = forced,
-            _ => return false,
+    /// Handles the version that the member's files have now. `None` stands for files that cannot be loaded. Returns false
+    /// if a trial has to end first, which only a revert interrupts; then call this again later.
+    pub fn handle_files(&mut self, version: Option<&str>) -> bool {
+        if self.files.as_deref() == version {
+            return true;
+        }
+        let has_run = |version| version == self.decision.version || self.is_earlier(version);
+        if self.stage.is_on_trial() && !version.is_some_and(has_run) {
+            return false;
+        }
+        // The first files of a member may be outdated, so they are no revert.
+        let is_change = self.files.is_some();
+        self.files = version.map(str::to_owned);
+        self.begin();
+        if is_change && self.is_revert() {
+            self.accept(FORCE);
         }
         true
     }
 
-    /// Handles the end of [`Action::Accept`].
-    pub fn handle_accepted(&mut self) {
-        if let Some(new) = self.new.take() {
-            self.good.clone_from(&new.version);
-            self.proof = Some(new);
-            self.is_on_trial = false;
+    /// Handles a refusal that the member has saved before a restart.
+    pub fn handle_saved_refusal(&mut self, version: &str, reason: &str) {
+        if self.new_version() == Some(version) {
+            self.stage = Stage::Refused;
+            self.reason = Status::cut(reason);
         }
     }
 
-    /// Decides from the statuses of the members, and returns the next step. Call it at least once a second.
-    pub fn poll_action(&mut self, now: Instant, members: &[(String, Status)]) -> Option<Action> {
-        let stage_before = self.new.as_ref().map(|new| new.stage);
-        // A trial of an earlier version ends before anything else begins.
-        if self.is_on_trial && matches!(stage_before, None | Some(Stage::Observing)) {
-            return self.go_back();
-        }
-        match self.decide(now, members)? {
-            Stage::Accepted | Stage::Forced => Some(Action::Accept),
-            Stage::Trying if !self.is_on_trial => {
-                self.is_on_trial = true;
-                Some(Action::Try)
-            }
-            Stage::Trying | Stage::Passed => None,
-            Stage::Observing | Stage::Waiting | Stage::Refused => self.go_back(),
+    /// Handles the components that pass data on. The first call tells that the accepted version has been observed.
+    pub fn handle_work(&mut self, work: u64) {
+        if self.stage == Stage::Observing {
+            (self.stage, self.work) = (Stage::Waiting, work);
+        } else if self.stage.is_on_trial() {
+            // The work of waiting members stays as it is, so that all agree on their order.
+            self.work = work;
         }
     }
 
-    fn go_back(&mut self) -> Option<Action> {
-        std::mem::take(&mut self.is_on_trial).then_some(Action::GoBack)
-    }
-
-    /// Moves the new version to its next stage, and returns that.
-    fn decide(&mut self, now: Instant, members: &[(String, Status)]) -> Option<Stage> {
-        let new = self.new.as_mut()?;
-        let tally = Tally::of(&self.me, new, members);
-        let has_settled = self
-            .waiting_since
-            .is_some_and(|since| now >= since + SETTLE);
-        if tally.is_forced {
-            *new = Status::new(Stage::Forced, &new.version);
-        } else if !new.stage.is_open() {
-            // Only an operator changes a decision.
-        } else if let Some(reason) = tally.refusal {
-            new.refuse(reason);
-        } else if let Some(covered) = tally.allows_to_follow(new) {
-            new.stage = Stage::Accepted;
-            new.work = covered;
-        } else if new.stage == Stage::Trying && covers(tally.trying_before, new.work) {
-            // Two members have begun without seeing each other.
-            new.stage = Stage::Waiting;
-            self.waiting_since = Some(now);
-        } else if new.stage == Stage::Waiting && has_settled && tally.needs_trial(new.work) {
-            new.stage = Stage::Trying;
+    /// Handles the result of the trial on this member.
+    pub fn handle_verdict(&mut self, verdict: Verdict) {
+        if !self.stage.is_on_trial() {
+            return;
         }
-        Some(new.stage)
-    }
-
-    fn new_in(&mut self, stage: Stage) -> Option<&mut Status> {
-        self.new.as_mut().filter(|new| new.stage == stage)
-    }
-}
-
-impl<'a> Tally<'a> {
-    fn of(me: &str, own: &Status, members: &'a [(String, Status)]) -> Self {
-        let mut tally = Tally {
-            covered: (own.stage == Stage::Passed).then_some(own.work),
-            ..Tally::default()
+        let (stage, reason) = match verdict {
+            Verdict::Passed => return self.stage = Stage::Passed,
+            Verdict::Doubtful(reason) if self.reason.is_empty() => (Stage::Observing, reason),
+            Verdict::Doubtful(reason) | Verdict::Failed(reason) => (Stage::Refused, reason),
         };
-        for (name, status) in members {
-            if name == me || status.version != own.version {
+        self.go_back(stage, &format!("{}: {reason}", self.me));
+    }
+
+    /// Handles an operator's order to try a refused version again.
+    pub fn handle_retry(&mut self) {
+        if self.stage == Stage::Refused {
+            self.go_back(Stage::Observing, "");
+        }
+    }
+
+    /// Handles an operator's order to run the version in the member's files.
+    pub fn handle_force(&mut self, version: &str) {
+        self.files = Some(version.to_owned());
+        self.accept(FORCE);
+    }
+
+    /// Takes the decision of the running members at the start, even if this member's clock says that it is older.
+    pub fn handle_running(&mut self, members: &[(String, Status)]) {
+        if let Some(decision) = self.highest(members) {
+            self.adopt(decision.clone());
+        }
+    }
+
+    /// Decides from the statuses of the members. Call it whenever they or this member's status may have changed.
+    pub fn handle_members(&mut self, members: &[(String, Status)], beginning: Beginning) {
+        if let Some(decision) = self.highest(members).filter(|it| **it > self.decision) {
+            self.adopt(decision.clone());
+        }
+        if self.new_version().is_none() {
+            return;
+        }
+        let peers: Vec<_> = self.peers(members).collect();
+        for (_, status) in &peers {
+            if status.stage == Stage::Refused && self.stage != Stage::Refused {
+                self.refuse(&status.reason);
+            } else if self.reason.is_empty() {
+                self.reason.clone_from(&status.reason);
+            }
+        }
+        if !self.awaited(members).is_empty() {
+            if self.stage.is_on_trial() {
+                self.stage = Stage::Observing;
+            }
+        } else if self.is_revert() && self.reason.is_empty() {
+            self.accept(FORCE);
+        } else if !self.follow_older(members) && self.stage.is_open() {
+            self.advance(members, beginning);
+        }
+    }
+
+    /// Follows the decision of a member of an older version, which would not follow this one. Returns false without one.
+    fn follow_older(&mut self, members: &[(String, Status)]) -> bool {
+        for (_, status) in self.others(members) {
+            if status.decision.is_some() || self.files.as_ref() != Some(&status.version) {
                 continue;
             }
-            let is_before = place(name, status) < place(me, own);
             match status.stage {
-                Stage::Observing => {}
-                Stage::Waiting => {
-                    tally.waiting |= status.work;
-                    if is_before {
-                        add(&mut tally.waiting_before, status.work);
-                    }
+                Stage::Forced => self.accept(FORCE),
+                Stage::Accepted if self.stage.is_open() => self.accept(ACCEPT),
+                Stage::Refused if self.stage.is_open() => {
+                    self.go_back(Stage::Refused, &status.reason)
                 }
-                Stage::Trying => {
-                    add(&mut tally.trying, status.work);
-                    if is_before {
-                        add(&mut tally.trying_before, status.work);
-                    }
-                }
-                Stage::Passed => add(&mut tally.covered, status.work),
-                Stage::Accepted => {
-                    tally.is_accepted = true;
-                    add(&mut tally.covered, status.work);
-                }
-                Stage::Refused => tally.refusal = tally.refusal.or(Some(&status.reason)),
-                Stage::Forced => tally.is_forced = true,
+                _ => continue,
+            }
+            return true;
+        }
+        false
+    }
+
+    /// Takes the next step of a trial. All members have the same files.
+    fn advance(&mut self, members: &[(String, Status)], beginning: Beginning) {
+        let own = (Reverse(self.work.count_ones()), &self.me);
+        let (mut are_ready, mut have_passed, mut is_first) = (true, true, true);
+        let (mut is_tried, mut has_one_passed) = (false, false);
+        for (name, status) in self.others(members) {
+            let is_current = status.decision.as_ref() == Some(&self.decision);
+            if status.decision.is_some() {
+                are_ready &= is_current && status.stage != Stage::Observing;
+                have_passed &= is_current && status.stage == Stage::Passed;
+                is_first &= own < (Reverse(status.work.count_ones()), name);
+            }
+            if is_current
+                || status.decision.is_none() && self.files.as_ref() == Some(&status.version)
+            {
+                is_tried |= status.stage.is_on_trial();
+                has_one_passed |= status.stage == Stage::Passed;
             }
         }
-        tally
-    }
-
-    /// Returns the covered work if no further trial is needed before this member follows.
-    fn allows_to_follow(&self, own: &Status) -> Option<u64> {
-        let is_decided = self.is_accepted
-            || (own.stage != Stage::Observing
-                && self.trying.is_none()
-                && covers(self.covered, self.waiting));
-        self.covered
-            .filter(|_| is_decided && covers(self.covered, own.work))
-    }
-
-    /// True if a waiting member with this work has to try.
-    fn needs_trial(&self, work: u64) -> bool {
-        let Some(covered) = self.covered else {
-            return self.trying.is_none() && self.waiting_before.is_none();
+        are_ready &= self.stage == Stage::Waiting;
+        let may_try = match beginning {
+            Beginning::One => has_one_passed || are_ready && is_first && !is_tried,
+            Beginning::All => is_tried || are_ready,
         };
-        let by_others = self.trying.unwrap_or(0) | self.waiting_before.unwrap_or(0);
-        !covers(Some(covered | by_others), work)
+        if self.stage == Stage::Passed && have_passed {
+            self.accept(ACCEPT);
+        } else if may_try && !self.stage.is_on_trial() {
+            self.stage = Stage::Trying;
+        }
     }
-}
 
-/// Returns a member's place in the order of trials: more work comes first.
-fn place<'a>(name: &'a str, status: &Status) -> (Reverse<u32>, &'a str) {
-    (Reverse(status.work.count_ones()), name)
-}
+    fn accept(&mut self, step: u64) {
+        if let Some(version) = self.files.clone() {
+            self.adopt(Decision {
+                generation: self.decision.generation.saturating_add(step),
+                version,
+                is_forced: step == FORCE,
+                ..self.decision
+            });
+        }
+    }
 
-fn add(all: &mut Option<u64>, work: u64) {
-    *all.get_or_insert(0) |= work;
-}
+    /// Ends the trial on all members.
+    fn go_back(&mut self, stage: Stage, reason: &str) {
+        self.decision.generation = self.decision.generation.saturating_add(GO_BACK);
+        (self.stage, self.reason) = (stage, Status::cut(reason));
+    }
 
-fn covers(all: Option<u64>, work: u64) -> bool {
-    all.is_some_and(|all| work & !all == 0)
+    fn refuse(&mut self, reason: &str) {
+        (self.stage, self.reason) = (Stage::Refused, reason.to_owned());
+        // The other side of a split may have accepted the version.
+        self.earlier.retain(|one| Some(one) != self.files.as_ref());
+    }
+
+    fn adopt(&mut self, decision: Decision) {
+        let before = std::mem::replace(&mut self.decision, decision);
+        // A member's first version was never the cluster's if the cluster had another founder.
+        let has_run = before.founded_s == self.decision.founded_s && self.decision.generation > 0;
+        if has_run && before.version != self.decision.version {
+            self.remember(before.version);
+        }
+        self.begin();
+    }
+
+    fn remember(&mut self, version: String) {
+        self.earlier.retain(|one| *one != version);
+        self.earlier.push(version);
+        if self.earlier.len() > EARLIER_MAX {
+            self.earlier.remove(0);
+        }
+    }
+
+    fn begin(&mut self) {
+        (self.stage, self.work) = (Stage::Observing, 0);
+        self.reason.clear();
+    }
+
+    fn is_revert(&self) -> bool {
+        self.new_version()
+            .is_some_and(|version| self.is_earlier(version))
+    }
+
+    fn is_earlier(&self, version: &str) -> bool {
+        self.earlier.iter().any(|one| one == version)
+    }
+
+    /// Returns the version in the member's files, unless it is the accepted one.
+    fn new_version(&self) -> Option<&str> {
+        let files = self.files.as_deref();
+        files.filter(|version| *version != self.decision.version)
+    }
+
+    fn highest<'a>(&self, members: &'a [(String, Status)]) -> Option<&'a Decision> {
+        let others = self.others(members);
+        others
+            .filter_map(|(_, status)| status.decision.as_ref())
+            .max()
+    }
+
+    /// Returns the other members with the same decision and the same files.
+    fn peers<'a>(
+        &self,
+        members: &'a [(String, Status)],
+    ) -> impl Iterator<Item = &'a (String, Status)> + use<'a> {
+        let (decision, files) = (Some(self.decision.clone()), self.files.clone());
+        self.others(members).filter(move |(_, status)| {
+            status.decision == decision && files.as_ref() == Some(&status.version)
+        })
+    }
+
+    fn others<'a>(
+        &self,
+        members: &'a [(String, Status)],
+    ) -> impl Iterator<Item = &'a (String, Status)> + use<'a> {
+        let me = self.me.clone();
+        members.iter().filter(move |(name, _)| *name != me)
+    }
 }
 
 #[cfg(test)]

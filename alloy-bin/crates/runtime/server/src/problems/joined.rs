@@ -45,7 +45,7 @@ struct Entries(BTreeMap<((usize, bool), [String; 4]), Entry>);
 pub(super) fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
     let (members, mut entries) = (reports.len(), Entries::default());
     let (mut targets, mut with_targets_down) = (TargetCounts::default(), Vec::new());
-    let mut progress = BTreeMap::new();
+    let (mut progress, dropping) = (BTreeMap::new(), dropping_everywhere(&reports));
     for (name, report) in reports {
         let Some(report) = report else {
             let advice =
@@ -57,7 +57,14 @@ pub(super) fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
             );
             continue;
         };
-        for problem in report.problems {
+        for mut problem in report.problems {
+            let is_dropping = problem
+                .component
+                .as_ref()
+                .is_some_and(|id| dropping.contains(id));
+            if is_dropping && problem.title == "Flow stopped" {
+                problem.severity = Warning.name().into();
+            }
             entries.add(problem, std::slice::from_ref(&name));
         }
         targets.all += report.targets.all;
@@ -81,12 +88,30 @@ pub(super) fn join(reports: BTreeMap<String, Option<Report>>) -> Findings {
     for member in progress.values_mut() {
         member.unshared.clear();
         member.senders.clear();
+        member.dropping.clear();
     }
     Findings {
         members,
         problems: entries.0.into_values().map(Entry::into_finding).collect(),
         progress,
     }
+}
+
+/// Returns the components that drop all samples, if the sinks behind them have data on no member. One member cannot tell
+/// this, because the wanted targets may all belong to others.
+fn dropping_everywhere(reports: &BTreeMap<String, Option<Report>>) -> Vec<String> {
+    let (mut dropping, mut with_data) = (Vec::new(), Vec::new());
+    for report in reports.values() {
+        let Some(member) = report.as_ref().and_then(|report| report.progress.as_ref()) else {
+            return Vec::new();
+        };
+        dropping.extend(&member.dropping);
+        let sinks = member.sinks.iter();
+        let sinks = sinks.filter(|sink| sink.delivered + sink.waiting + sink.lost > 0);
+        with_data.extend(sinks.map(|sink| &sink.component));
+    }
+    dropping.retain(|(_, sinks)| !sinks.iter().any(|sink| with_data.contains(&sink)));
+    dropping.into_iter().map(|(id, _)| id.clone()).collect()
 }
 
 impl Entries {
@@ -183,7 +208,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::{Sender, Unshared};
+    use crate::internal::{Sender, Sink, Unshared};
     use alloy_system::Severity::{Error, Notice};
 
     fn report(problems: Vec<Problem>) -> Report {
@@ -242,6 +267,28 @@ mod tests {
             findings[0].problem.detail,
             "on a, c: since 1\non b: since 2"
         );
+    }
+
+    #[test]
+    fn a_rule_that_drops_everything_is_a_warning_unless_another_member_has_data() {
+        let of = |delivered| {
+            let notice = Problem::new(Notice, "Flow stopped", "", "").of_component("rule");
+            let sink = Sink {
+                component: "sink".to_owned(),
+                delivered,
+                ..Sink::default()
+            };
+            Some(Report {
+                progress: Some(Progress {
+                    sinks: vec![sink],
+                    dropping: vec![("rule".to_owned(), vec!["sink".to_owned()])],
+                    ..Progress::default()
+                }),
+                ..report(vec![notice])
+            })
+        };
+        assert_eq!(joined(vec![of(0), of(0)])[0].problem.severity, "warning");
+        assert_eq!(joined(vec![of(0), of(1)])[0].problem.severity, "notice");
     }
 
     #[test]

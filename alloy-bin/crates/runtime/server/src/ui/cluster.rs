@@ -141,7 +141,7 @@ fn rollout(status: &Status) -> Markup {
         Stage::Passed => ("has tried", "warn"),
         Stage::Refused => ("refuses", "bad"),
         Stage::Accepted => ("has accepted", "good"),
-        Stage::Forced => ("was told to run", "good"),
+        Stage::Forced => ("runs without a trial", "good"),
     };
     html! { (state_word(words, class)) " " span .mono { (status.version) } }
 }

@@ -1,6 +1,7 @@
 //! The rollout on a simulated cluster: statuses travel by the real membership protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use alloy_cluster::testing::{Network, NetworkOptions};
 use twox_hash::XxHash3_64;
@@ -12,12 +13,19 @@ const TICK: Duration = Duration::from_millis(500);
 /// The agent's times with short scrape intervals: until it knows what is normal or finds a fault, and of a trial.
 const WINDOW: Duration = Duration::from_secs(15);
 const TRIAL: Duration = Duration::from_secs(40);
+const JOINING: Duration = Duration::from_secs(3);
+/// The time in which news reaches all members.
+const MOMENT: Duration = Duration::from_secs(3);
 const PROMISED: Duration = Duration::from_secs(120);
 
 const OLD: &str = "old";
 const GOOD: &str = "good";
+/// This version gives all targets other keys.
+const RELABELED: &str = "relabeled";
 /// This version stops the component with the bit `BROKEN_WORK`.
 const BAD: &str = "bad";
+/// This version fails in each trial as an outage would make it fail.
+const UNREACHABLE: &str = "unreachable";
 const BROKEN_WORK: u64 = 1;
 
 /// An agent. Its files and its saved version outlive the process.
@@ -27,7 +35,9 @@ struct Agent {
     saved: &'static str,
     running: &'static str,
     loaded_at: Instant,
-    /// `None` in an older member, which loads its files at once.
+    /// The start, until the agent has looked for running members.
+    started_at: Option<Instant>,
+    /// `None` in a member without the flag, which loads its files at once.
     rollout: Option<Rollout>,
     announced: String,
 }
@@ -39,21 +49,22 @@ struct World {
     agents: BTreeMap<String, Agent>,
     /// The members with the protocol that have loaded each version.
     loaded: BTreeMap<&'static str, BTreeSet<String>>,
-    passed: BTreeSet<&'static str>,
-    forced: BTreeSet<&'static str>,
+    began: Instant,
+    has_outage: bool,
 }
 
 impl World {
     /// Starts a member for each entry of `work`, and lets them observe.
     fn new(options: NetworkOptions, work: &[u64]) -> World {
+        let (seed, network) = (options.seed, Network::new(options, 0));
         let mut world = World {
-            seed: options.seed,
+            seed,
             draws: 0,
-            network: Network::new(options, 0),
+            began: network.now(),
+            network,
             agents: BTreeMap::new(),
             loaded: BTreeMap::new(),
-            passed: BTreeSet::new(),
-            forced: BTreeSet::new(),
+            has_outage: false,
         };
         let names: Vec<String> = (0..work.len()).map(|index| format!("m{index}")).collect();
         world.network.start_together(&names);
@@ -64,7 +75,8 @@ impl World {
                 saved: OLD,
                 running: OLD,
                 loaded_at: world.network.now(),
-                rollout: Some(Rollout::new(&name, OLD)),
+                started_at: None,
+                rollout: Some(Rollout::new(&name, OLD, 0)),
                 announced: String::new(),
             };
             world.agents.insert(name, agent);
@@ -100,13 +112,22 @@ impl World {
     fn restart(&mut self, name: &str) {
         self.network.start(name);
         let now = self.network.now();
+        let started_s = (now - self.began).as_secs();
         let agent = self.agent(name);
+        agent.started_at = Some(now);
         agent.running = agent.saved;
         agent.loaded_at = now;
         agent.announced.clear();
         if agent.rollout.is_some() {
-            agent.rollout = Some(Rollout::new(name, agent.saved));
+            agent.rollout = Some(Rollout::new(name, agent.saved, started_s));
         }
+    }
+
+    /// Replaces a member by one with an empty volume.
+    fn replace(&mut self, name: &str) {
+        let agent = self.agent(name);
+        agent.saved = agent.files;
+        self.restart(name);
     }
 
     fn run_for(&mut self, time: Duration) {
@@ -142,35 +163,41 @@ impl World {
             return self.announce(name);
         };
         rollout.handle_files(Some(agent.files));
+        if let Some(started_at) = agent.started_at {
+            if rollout.highest(&members).is_none() && now < started_at + JOINING {
+                return;
+            }
+            rollout.handle_running(&members);
+            agent.started_at = None;
+        }
         let age = now - agent.loaded_at;
         if age >= WINDOW {
-            rollout.handle_observed(now, agent.work);
-        }
-        let is_trying = rollout.status().map(|status| status.stage) == Some(Stage::Trying);
-        if is_trying && agent.running == BAD && agent.work & BROKEN_WORK != 0 && age >= WINDOW {
-            rollout.handle_verdict(Err("nothing passes; ".repeat(50)));
-        } else if is_trying && age >= TRIAL {
-            rollout.handle_verdict(Ok(()));
-            self.passed.insert(agent.running);
-        }
-        while let Some(action) = rollout.poll_action(now, &members) {
-            let next = match action {
-                Action::Try | Action::Accept => agent.files,
-                Action::GoBack => agent.saved,
-            };
-            if agent.running != next {
-                (agent.running, agent.loaded_at) = (next, now);
-                self.loaded.entry(next).or_default().insert(name.to_owned());
+            rollout.handle_work(agent.work);
+            if agent.running == BAD && agent.work & BROKEN_WORK != 0 {
+                rollout.handle_verdict(Verdict::Failed("nothing passes; ".repeat(50)));
+            } else if agent.running == UNREACHABLE || self.has_outage {
+                rollout.handle_verdict(Verdict::Doubtful("no answer (503)".to_owned()));
+            } else if age >= TRIAL {
+                rollout.handle_verdict(Verdict::Passed);
             }
-            if action == Action::Accept {
-                assert!(
-                    self.passed.contains(next) || self.forced.contains(next),
-                    "seed {}: {name} accepts {next} without a trial",
-                    self.seed
-                );
-                agent.saved = next;
-                rollout.handle_accepted();
-            }
+        }
+        let status = rollout.status();
+        let is_relabeled = [&status.version, &rollout.decision.version].map(|it| it == RELABELED);
+        let beginning = match is_relabeled {
+            [false, false] => Beginning::One,
+            _ => Beginning::All,
+        };
+        rollout.handle_members(&members, beginning);
+        rollout.handle_files(Some(agent.files));
+        let known = |name: &str| {
+            let all = [OLD, GOOD, RELABELED, BAD, UNREACHABLE];
+            all.into_iter().find(|one| *one == name).unwrap()
+        };
+        agent.saved = known(&rollout.decision.version);
+        let next = known(rollout.wanted());
+        if agent.running != next {
+            (agent.running, agent.loaded_at) = (next, now);
+            self.loaded.entry(next).or_default().insert(name.to_owned());
         }
         self.announce(name);
     }
@@ -179,7 +206,7 @@ impl World {
         let agent = self.agents.get_mut(name).unwrap();
         let announcement = Announcement {
             hash: format!("{:0>64}", agent.running),
-            status: agent.rollout.as_ref().and_then(Rollout::status).cloned(),
+            status: agent.rollout.as_ref().map(Rollout::status),
         };
         let metadata = announcement.encode();
         if agent.announced != metadata {
@@ -198,7 +225,7 @@ impl World {
 
     fn in_stage(&self, stage: Stage) -> Vec<String> {
         let has_stage = |agent: &Agent| {
-            let status = agent.rollout.as_ref().and_then(Rollout::status);
+            let status = agent.rollout.as_ref().map(Rollout::status);
             status.is_some_and(|status| status.stage == stage)
         };
         let members = self.live().filter(|(_, agent)| has_stage(agent));
@@ -206,12 +233,24 @@ impl World {
     }
 
     fn all_run(&self, version: &str) -> bool {
-        self.live()
-            .all(|(_, agent)| agent.running == version && agent.saved == version)
+        self.live().all(|(_, agent)| agent.running == version)
+    }
+
+    fn all_accept(&self, version: &str) -> bool {
+        self.all_run(version) && self.live().all(|(_, agent)| agent.saved == version)
     }
 
     fn all_refuse(&self) -> bool {
-        self.all_run(OLD) && self.in_stage(Stage::Refused).len() == self.live().count()
+        self.all_accept(OLD) && self.in_stage(Stage::Refused).len() == self.live().count()
+    }
+
+    fn rollout(&mut self, name: &str) -> &mut Rollout {
+        self.agent(name).rollout.as_mut().unwrap()
+    }
+
+    fn roll_out(&mut self, version: &'static str) {
+        self.write(version, 0);
+        self.run_until("all accept", PROMISED, |world| world.all_accept(version));
     }
 
     fn loads_of(&self, version: &str) -> usize {
@@ -246,7 +285,29 @@ fn a_good_version_runs_on_one_member_first_and_then_on_all() {
         world.first();
         world.run_for(TRIAL - TICK);
         assert_eq!(world.loads_of(GOOD), 1, "seed {seed}");
-        world.run_until("all follow", WINDOW, |world| world.all_run(GOOD));
+        world.run_until("all follow", MOMENT, |world| world.all_run(GOOD));
+        world.run_until("all accept", TRIAL + MOMENT, |world| world.all_accept(GOOD));
+    }
+}
+
+#[test]
+fn other_keys_are_loaded_and_reverted_by_all_members_together_whenever_their_files_come() {
+    for seed in seeds() {
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
+        for name in ["m0", "m1", "m2"] {
+            world.run_for(TRIAL);
+            assert!(world.all_run(OLD), "seed {seed}");
+            world.agent(name).files = RELABELED;
+        }
+        world.run_until("all try", MOMENT, |world| world.all_run(RELABELED));
+        world.run_until("all accept", PROMISED, |world| world.all_accept(RELABELED));
+        for name in ["m2", "m0", "m1"] {
+            world.agent(name).files = OLD;
+            world.run_for(MOMENT);
+            assert!(world.all_accept(OLD), "seed {seed}");
+            world.run_for(TRIAL);
+            assert!(world.all_accept(OLD), "seed {seed}");
+        }
     }
 }
 
@@ -254,30 +315,47 @@ fn a_good_version_runs_on_one_member_first_and_then_on_all() {
 fn a_bad_version_runs_on_one_member_only_until_it_is_forced() {
     for seed in seeds() {
         let mut world = even_world(seed);
-        world.write(BAD, seed % 4 * 5000);
+        world.write(BAD, seed % 4 * 20_000);
         world.run_until("all refuse", PROMISED, World::all_refuse);
         world.run_for(TRIAL);
         assert_eq!(world.loads_of(BAD), 1, "seed {seed}");
 
         let name = world.any_name();
-        let rollout = world.agent(&name).rollout.as_mut().unwrap();
-        assert!(!rollout.handle_force(GOOD) && rollout.handle_force(BAD));
-        world.forced.insert(BAD);
-        world.run_until("all obey", WINDOW, |world| world.all_run(BAD));
+        world.rollout(&name).handle_force(BAD);
+        world.run_until("all obey", MOMENT, |world| world.all_accept(BAD));
     }
 }
 
 #[test]
-fn work_that_the_first_member_does_not_have_is_tried_before_all_follow() {
+fn a_fault_that_the_first_member_cannot_see_takes_all_back() {
     for seed in seeds() {
-        let work = [0b1110, 0b0010, 0b0001, 0b0001, 0b1_0000];
-        let mut world = World::new(NetworkOptions::healthy(seed), &work);
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b110, 0b010, 0b001]);
         world.write(BAD, 0);
+        assert_eq!(world.first(), "m0");
         world.run_until("all refuse", PROMISED, World::all_refuse);
-        assert_eq!(Vec::from_iter(&world.loaded[BAD]), ["m0", "m2", "m4"]);
+        world.roll_out(GOOD);
+    }
+}
 
-        world.write(GOOD, 0);
-        world.run_until("all follow", PROMISED, |world| world.all_run(GOOD));
+#[test]
+fn an_outage_repeats_the_trial_and_a_fault_in_both_trials_refuses() {
+    for seed in seeds() {
+        let mut world = even_world(seed);
+        world.write(UNREACHABLE, 0);
+        world.run_until("all refuse", PROMISED, World::all_refuse);
+        let name = world.any_name();
+        world.rollout(&name).handle_retry();
+        world.first();
+
+        world.write(OLD, 0);
+        world.run_for(MOMENT);
+        let version = [GOOD, RELABELED][seed as usize / 6 % 2];
+        world.write(version, 0);
+        world.first();
+        world.has_outage = true;
+        world.run_until("all go back", TRIAL, |world| world.all_run(OLD));
+        world.has_outage = false;
+        world.run_until("all accept", PROMISED, |world| world.all_accept(version));
     }
 }
 
@@ -298,7 +376,7 @@ fn the_death_of_the_first_member_decides_nothing() {
             "the second trial decides",
             PROMISED,
             |world| match version {
-                GOOD => world.all_run(GOOD),
+                GOOD => world.all_accept(GOOD),
                 _ => world.all_refuse(),
             },
         );
@@ -306,62 +384,95 @@ fn the_death_of_the_first_member_decides_nothing() {
 }
 
 #[test]
-fn a_refusal_outlives_the_member_that_found_it() {
+fn members_with_empty_volumes_keep_the_version_and_the_refusal() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
         world.write(BAD, 0);
-        let first = world.first();
         world.run_until("all refuse", PROMISED, World::all_refuse);
         for name in ["m0", "m1", "m2"] {
-            world.restart(name);
-            world.run_until("it learns the refusal", WINDOW, World::all_refuse);
-            world.run_for(SETTLE);
+            world.replace(name);
+            world.run_until("it follows", WINDOW, World::all_refuse);
+            world.run_for(MOMENT);
         }
-        assert_eq!(Vec::from_iter(&world.loaded[BAD]), [&first]);
+        world.run_for(PROMISED);
+        assert!(
+            world.all_refuse() && world.loads_of(BAD) == 1,
+            "seed {seed}"
+        );
     }
 }
 
 #[test]
-fn an_older_member_neither_approves_a_version_nor_delays_it() {
+fn a_member_with_an_old_volume_follows_and_its_outdated_files_are_no_revert() {
+    for seed in seeds() {
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
+        world.network.crash("m0");
+        world.roll_out(GOOD);
+        world.agent("m0").files = OLD;
+        world.restart("m0");
+        world.rollout("m0").handle_earlier(vec![OLD.to_owned()]);
+        world.run_for(WINDOW);
+        assert!(world.all_accept(GOOD), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_without_the_flag_neither_approves_a_version_nor_delays_it() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 4]);
         world.agent("m0").rollout = None;
         world.write(BAD, 2000);
         world.run_until("all others refuse", PROMISED, World::all_refuse);
         assert_eq!(world.loads_of(BAD), 1, "seed {seed}");
-        world.write(GOOD, 2000);
-        world.run_until("all follow", PROMISED, |world| world.all_run(GOOD));
+        world.roll_out(GOOD);
     }
 }
 
 #[test]
-fn a_change_that_is_taken_back_ends_its_trial() {
-    let mut world = even_world(2);
-    world.write(GOOD, 0);
-    world.first();
-    world.write(OLD, 0);
-    world.run_for(TICK);
-    assert!(world.all_run(OLD) && world.in_stage(Stage::Trying).is_empty());
+fn the_decision_of_an_older_member_holds_for_all() {
+    for (stage, wanted) in [("refused", OLD), ("accepted", GOOD), ("forced", GOOD)] {
+        let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+        world.agent("m0").rollout = None;
+        world.write(GOOD, 0);
+        world.first();
+        // An older member repeats the whole reason of a newer one.
+        let metadata = format!("hash {stage} {GOOD} 3 m9: why (99/0/{BAD}/1)");
+        world.network.set_metadata("m0", metadata.as_bytes());
+        world.run_for(MOMENT);
+        assert!(world.all_accept(wanted), "{stage}");
+    }
 }
 
 #[test]
-fn of_two_trials_that_began_in_a_split_one_ends() {
+fn only_a_revert_interrupts_a_trial_on_all_members() {
+    for (next, wanted) in [(OLD, OLD), (BAD, RELABELED)] {
+        let mut world = even_world(2);
+        world.write(RELABELED, 0);
+        world.run_until("all try", PROMISED, |world| world.all_run(RELABELED));
+        world.write(next, 0);
+        world.run_for(MOMENT);
+        assert!(world.all_run(wanted));
+        world.run_for(PROMISED);
+        assert!(world.all_accept(wanted));
+    }
+}
+
+#[test]
+fn a_refusal_on_one_side_of_a_split_takes_the_other_back() {
     for seed in seeds() {
-        let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 4]);
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b10, 0b10, 0b11, 0b11]);
         world.network.partition(&["m0", "m1"]);
-        world.write(GOOD, 0);
-        world.run_until("both sides try", PROMISED, |world| {
-            world.in_stage(Stage::Trying).len() == 2
+        world.write(BAD, 0);
+        world.run_until("one side accepts", PROMISED, |world| {
+            world.in_stage(Stage::Accepted).len() == 2
         });
         world.network.heal();
-        world.run_until("the sides meet", TRIAL, |world| world.network.agrees());
-        world.run_until("one goes on", SETTLE, |world| {
-            world.in_stage(Stage::Trying) == ["m0"]
-        });
+        world.run_until("all refuse", PROMISED, World::all_refuse);
+        world.run_for(TRIAL);
+        assert!(world.all_refuse(), "seed {seed}");
     }
 }
 
-/// `World::step` also checks that no member accepts a version without a trial.
 #[test]
 fn kills_splits_and_restarts_never_let_a_bad_version_in_or_keep_a_good_one_out() {
     for seed in seeds() {
@@ -373,17 +484,18 @@ fn kills_splits_and_restarts_never_let_a_bad_version_in_or_keep_a_good_one_out()
         }
         for _ in 0..12 {
             let name = world.any_name();
-            match world.draw(8) {
+            match world.draw(9) {
                 0 => world.write(BAD, 3000),
                 1 => world.write(GOOD, 3000),
                 2 => world.write(OLD, 3000),
-                3 => world.network.crash(&name),
-                4 => world.network.leave(&name),
-                5 => world.restart(&name),
-                6 => world.network.partition(&[&name, "m0"]),
+                3 => world.write(RELABELED, 3000),
+                4 => world.network.crash(&name),
+                5 => world.network.leave(&name),
+                6 => world.restart(&name),
+                7 => world.network.partition(&[&name, "m0"]),
                 _ => world.network.heal(),
             }
-            let pause = Duration::from_secs(world.draw(30));
+            let pause = Duration::from_secs(world.draw(60));
             world.run_for(pause);
             let is_safe = world.agents.values().all(|agent| agent.saved != BAD);
             assert!(is_safe, "seed {seed}");
@@ -396,5 +508,6 @@ fn kills_splits_and_restarts_never_let_a_bad_version_in_or_keep_a_good_one_out()
         }
         world.write(GOOD, 0);
         world.run_until("all follow", PROMISED + WINDOW, |world| world.all_run(GOOD));
+        world.run_until("all accept", PROMISED, |world| world.all_accept(GOOD));
     }
 }

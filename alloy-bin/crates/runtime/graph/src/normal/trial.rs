@@ -1,0 +1,108 @@
+//! The faults of one component that count against a new configuration. Each is something that worked right before it.
+
+use std::time::{Duration, Instant};
+
+use super::history::History;
+use super::{Effect, Measure, Reading, Role};
+
+/// The time for which a component has to be unhealthy before its trial fails. A start may fail once.
+const TROUBLE_TIME: Duration = Duration::from_secs(10);
+
+/// The state of a component that the last reload has affected.
+pub(super) struct Trial {
+    effect: Effect,
+    /// True if the component was unhealthy, or did not deliver, before the reload.
+    was_failing: bool,
+    /// The shares that had collapsed before the reload.
+    collapsed_before: Vec<Measure>,
+    had_keys: bool,
+    delivered_before: u64,
+    trouble_since: Option<Instant>,
+}
+
+/// A fault of a component, with its figures.
+pub(super) enum Failure {
+    /// Rules drop all its data on this member.
+    Drops(String),
+    /// All its scrapes fail on this member.
+    Misses(String),
+    /// It is unhealthy, delivers nothing, or has lost all targets.
+    Fails(String),
+}
+
+impl Trial {
+    /// Begins the trial of a component. `history` ends before the reload, and `reading` is from after it.
+    pub(super) fn new(history: &History, reading: &Reading, was_failing: bool) -> Self {
+        Trial {
+            effect: reading.effect,
+            was_failing,
+            collapsed_before: history.collapsed_measures(),
+            had_keys: history.last().keys.is_some_and(|keys| keys > 0),
+            delivered_before: reading.delivered,
+            trouble_since: None,
+        }
+    }
+
+    pub(super) fn handle_reading(&mut self, now: Instant, reading: &Reading) {
+        let has_trouble = self.trouble(reading).is_some();
+        self.trouble_since = has_trouble.then(|| self.trouble_since.unwrap_or(now));
+    }
+
+    /// True if the component may still fail: it has just become unhealthy, or has not delivered yet.
+    pub(super) fn is_open(&self, reading: &Reading) -> bool {
+        self.trouble_since.is_some() || reading.waiting > 0 && self.has_not_delivered(reading)
+    }
+
+    pub(super) fn failure(&self, now: Instant, history: &History) -> Option<Failure> {
+        let reading = history.last();
+        let stopped = |measure: Measure| {
+            let is_new = !self.collapsed_before.contains(&measure);
+            history.stopped(now, &measure).filter(|_| is_new)
+        };
+        if let Some(why) = stopped(Measure::Passed).or_else(|| stopped(Measure::Arrived)) {
+            return Some(Failure::Drops(why));
+        }
+        if self
+            .trouble_since
+            .is_some_and(|since| now >= since + TROUBLE_TIME)
+        {
+            return self.trouble(reading).cloned().map(Failure::Fails);
+        }
+        if let Some(why) = stopped(Measure::Kept).filter(|_| !self.was_failing) {
+            return Some(Failure::Fails(why));
+        }
+        if let Some(lost) = history
+            .all_lost()
+            .filter(|_| self.has_not_delivered(reading))
+        {
+            return Some(Failure::Fails(format!("all {lost} items are lost")));
+        }
+        // An empty list in the file is meant.
+        if self.had_keys
+            && reading.has_suppliers
+            && reading.keys == Some(0)
+            && history.has_observed()
+            && self.effect > Effect::Receivers
+        {
+            return Some(Failure::Fails(
+                "it has no targets or files any more".to_owned(),
+            ));
+        }
+        stopped(Measure::Scrapes).map(Failure::Misses)
+    }
+
+    fn has_not_delivered(&self, reading: &Reading) -> bool {
+        let is_changed_sink = self.effect == Effect::Direct && reading.role == Role::Sink;
+        is_changed_sink && !self.was_failing && reading.delivered == self.delivered_before
+    }
+
+    /// Returns a trouble that began after the reload. The outage of an endpoint counts only if its sink has changed.
+    fn trouble<'a>(&self, reading: &'a Reading) -> Option<&'a String> {
+        let delay = reading
+            .delay
+            .as_ref()
+            .filter(|_| self.effect == Effect::Direct);
+        let is_new = !self.was_failing && self.effect > Effect::Receivers;
+        reading.trouble.as_ref().or(delay).filter(|_| is_new)
+    }
+}
