@@ -112,7 +112,7 @@ runAsNonRoot without runAsUser works only if the platform assigns a user, becaus
 alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new configuration at the same time, each for itself.
 {{- end }}
 {{- if and $alloy.stagedRollout (not (include "alloy.storage" . | fromYaml).lasts) }}
-alloy.stagedRollout keeps the last good configuration on an emptyDir, so a new pod starts with the ConfigMap even if the others have refused it: use controller.volumeClaimTemplates.
+alloy.stagedRollout keeps the last good configuration on an emptyDir, so pods start with a refused ConfigMap if none of the others runs: use controller.volumeClaimTemplates.
 {{- end }}
 {{- if and $controller.volumeClaimTemplates (ne $controller.type "statefulset") }}
 controller.volumeClaimTemplates has no effect in a {{ include "alloy.kind" . }}: it needs controller.type=statefulset.
