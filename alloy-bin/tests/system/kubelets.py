@@ -8,7 +8,7 @@ receiver. No scrape, line or acknowledged span may be lost or doubled. This take
 
   dead-node    a node dies for good with its volumes during an outage; --nodes 3 gives each member its own node
   upgrade      `helm upgrade` from the chart of the commit --released, whose agent .ci/run has built
-  bad-change   invalid and harmful configurations meet the chart's hook and the staged rollout
+  bad-change   good, invalid and harmful changes, `helm rollback` and a scale-up meet the chart's hook and the staged rollout
 
 `--situation discovery` only compares the targets of `discovery.kubelet` with those of the API server.
 """

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Staged rollouts of real agents: a wrong endpoint, the death of the first member, restarts, emptied files, and the switch for reloading.
+"""Staged rollouts of real agents: a wrong endpoint, restarts, an empty volume, the death of the first member, a revert,
+emptied files, and the switch for reloading.
 
 docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refused and a forced change.
 """
 
 import os
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -12,7 +14,7 @@ from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say,
 from lib.servers import Quiet, serve
 
 SITE = 2000
-STAGED = ["--config.staged-rollout", "--config.trial-time=20s"]
+STAGED = ["--config.staged-rollout", "--config.trial-time=15s"]
 
 
 class Site(Quiet):
@@ -73,8 +75,10 @@ def check_cluster() -> None:
     expect(agents[0], gate + " --only-configuration", 1, *words)
     wait_until("all refuse", lambda: all(stage(agent) == "refused" for agent in agents))
     tried = [agent.name for agent in agents if "is tried here" in agent.said()]
-    if len(tried) != 1 or {running(agent) for agent in agents} != {good}:
-        fail(f"{tried} have tried the wrong endpoint, or one has not gone back")
+    if len(tried) != 1:
+        fail(f"{tried} have tried the wrong endpoint")
+    wait_until("it has gone back", lambda: all(running(agent) == good for agent in agents))
+    expect(agents[0], "doctor", 1, f"Version {good} runs")
     if not all(word in agents[1].get("/") for word in words) or words[1] not in "".join(
         line for line in agents[2].get("/metrics").splitlines() if "rollout_info" in line
     ):
@@ -85,9 +89,12 @@ def check_cluster() -> None:
         agent.stop()
     start(*agents)
     members_agree(agents)
+    agents[0].stop()
+    shutil.rmtree(agents[0].storage)
+    start(agents[0])
     if {(running(agent), stage(agent)) for agent in agents} != {(good, "refused")}:
-        fail("a restart of all members has lost the last good configuration or the refusal")
-    say("a restart of all: they start with the last good configuration")
+        fail("restarts or an empty volume have lost the last good configuration or the refusal")
+    say("a restart of all, and an empty volume: they start with the last good configuration")
 
     for agent in agents:
         agent.write(configuration(job="b"))
@@ -100,6 +107,10 @@ def check_cluster() -> None:
     if good in {running(agent) for agent in agents}:
         fail("a member has not followed")
     say("the first member was killed: another has tried, and all have followed")
+
+    first.write(configuration())
+    wait_until("one file reverts all", lambda: all(running(agent) == good for agent in agents), 10)
+    say("a revert has reached one member: all have loaded it")
 
 
 def check_files() -> None:
@@ -123,11 +134,16 @@ def check_files() -> None:
         fail("it has not started with the saved files")
     expect(agent, "reload --force=0123456789ab", 1)
     agent.stop()
+    agent.config = "// Another installation."
+    start(agent)
+    if running(agent) == good:
+        fail("a new installation runs the configuration on its old volume")
+    agent.stop()
     (agent.storage / "last-good-configuration.json").write_text('{"path": ')
     agent.config = "// Nothing."
     start(agent)
     expect(agent, "doctor", 1, "last good configuration cannot be used")
-    say("an emptied module, a broken file and a damaged copy are handled")
+    say("an emptied module, a broken file, an old volume and a damaged copy are handled")
 
 
 def check_switch() -> None:

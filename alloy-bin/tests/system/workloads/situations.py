@@ -1,6 +1,7 @@
 """Rarer events in the life of the StatefulSet. What they may cost is in docs/concepts/what-can-be-lost.md and docs/reload.md."""
 
 import collections
+import itertools
 import pathlib
 import shutil
 import time
@@ -8,10 +9,11 @@ import time
 from cluster.control_plane import add_volume
 from cluster.machine import scratch
 from cluster.node import Node
+from cluster.release import PATIENCE_S
 from lib import fail, wait_until
 from lib.kubernetes import request
 
-from .scrapes import ADDRESSES, PORT
+from .scrapes import ADDRESSES, INTERVAL_S, PORT
 from .statefulset import DISCOVERY, PIPELINES, StatefulSet, get
 
 # A member that dies may lose the scrapes of its last 3 s, and the others notice its death after 3 s.
@@ -95,18 +97,23 @@ def test_upgrade(released_chart: pathlib.Path) -> None:
 
 
 def test_bad_change() -> None:
-    """With the staged rollout, an invalid change, two harmful ones and a good one are deployed."""
+    """With the staged rollout, good and harmful changes are deployed and rolled back, and a pod is added after a refusal."""
     release, good = StatefulSet(), DISCOVERY + PIPELINES
     release.values["alloy"]["stagedRollout"] = True
     release.install()
     release.begin()
     release.helm("test")
+    first = release.digest()
     release.expect_hook_refuses()
     release.end("an invalid change").expect_complete()
 
     release.begin()
-    expect_trial_refuses(release, good.replace("prometheus:9090", "prometheus.nowhere:9090"))
-    release.end("a wrong endpoint").expect_complete()
+    renamed = 'prometheus.scrape "renamed" { job_name = "prometheus.scrape.all"'
+    expect_trial_accepts(release, good.replace('prometheus.scrape "all" {', renamed))
+    release.end("a renamed component").expect_complete()
+    release.begin()
+    roll_back(release, first, "1")
+    release.end("the rollback of the renamed component").expect_complete()
 
     release.begin()
     expect_trial_refuses(release, good.replace('"go_.*"', '".*"'))
@@ -118,12 +125,77 @@ def test_bad_change() -> None:
         fail(f"{outcome}: {outcome.doubled[:3]}, {outcome.missed[:3]}")
 
     release.begin()
-    release.configure(good.replace('"go_.*"', '"go_.*|process_.*"'))
+    add_volume()
+    release.size += 1
+    release.values["controller"]["replicas"] = release.size
+    release.upgrade()
+    release.wait_replaced([])
+    release.wait_members_agree()
+    if not all(first in get(pod, "/metrics") for pod in release.pods()):
+        fail("the new pod does not run the version of the others")
+    release.scrapes.wait_scraped(3)
+    release.end("a scale-up after the refusal").expect_complete()
+
+    release.begin()
+    release.size -= 1
+    release.values["controller"]["replicas"] = release.size
+    roll_back(release, first, "1")
+    release.end("the rollback of the refused change and of the scale-up").expect_complete()
+
+    release.begin()
+    expect_trial_refuses(release, good.replace("prometheus:9090", "prometheus.nowhere:9090"))
+    release.end("a wrong endpoint").expect_complete()
+
+    release.begin()
+    rule = '.targets; rule { target_label = "env"; replacement = "prod" } }'
+    expect_trial_accepts(release, good.replace("targets.targets }", "targets" + rule))
+    expect_one_change_of_series(release, "a new label on all targets")
+    release.begin()
+    roll_back(release, first, "1")
+    expect_one_change_of_series(release, "the rollback of the label")
+    release.expect_no_crash()
+
+
+def expect_trial_accepts(release: StatefulSet, config: str) -> None:
+    release.configure(config)
     release.upgrade()
     release.helm("test")
     release.wait_all_report("all pods run the good change", release.digest())
-    release.end("a good change").expect_complete()
-    release.expect_no_crash()
+
+
+def roll_back(release: StatefulSet, digest: str, revision: str) -> None:
+    """Runs `helm rollback`, and waits until all pods have the files of the revision. None may try them."""
+    trials = {pod.uid: pod.said().count("is tried here") for pod in release.pods()}
+    release.helm("rollback", revision)
+    wait_until("no pod is too many", lambda: len(release.pods()) == release.size, PATIENCE_S)
+    release.helm("test")
+    release.wait_all_report("all pods run the earlier version", digest)
+    if any(pod.said().count("is tried here") != trials[pod.uid] for pod in release.pods()):
+        fail("the rollback has had a trial")
+
+
+def expect_one_change_of_series(release: StatefulSet, what: str) -> None:
+    """Judges the scrapes since `begin`. New labels give a target other slots, so one gap may be up to two intervals long."""
+    scrapes, ended_at = release.scrapes, time.time()
+    scrapes.wait_fresh(ended_at)
+    samples = collections.defaultdict(list)
+    for row in scrapes.prometheus.query("answer_number[1h]"):
+        for at, number in row["values"]:
+            if at >= scrapes.begun_at - INTERVAL_S:
+                samples[row["metric"]["instance"]].append((at, int(number), str(row["metric"])))
+    stored = {number for own in samples.values() for _, number, _ in own}
+    served = [one for one in scrapes.served if scrapes.begun_at <= one.at < ended_at]
+    lost = sum(one.number not in stored for one in served)
+    doubled = missed = 0
+    for own in samples.values():
+        pairs = list(itertools.pairwise(sorted(own)))
+        doubled += sum(one[2] != other[2] for one, other in pairs) - 1
+        for one, other in pairs:
+            missed += other[0] - one[0] > (1.9 if one[2] == other[2] else 2.1) * INTERVAL_S
+    text = f"{what}: {len(served)} scrapes, {lost} lost, {doubled} doubled, {missed} missed"
+    release.say(text)
+    if lost or doubled or missed:
+        fail(text)
 
 
 def expect_trial_refuses(release: StatefulSet, config: str) -> None:
