@@ -9,6 +9,7 @@
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
 //! | `additions.rs`, `successors.rs`, `removals.rs`, `farewells.rs` | targets that come back, replace another, or end |
+//! | `renames.rs` | targets that another component goes on with |
 //! | `copies.rs`, `fallback.rs` | the targets of a member that dies or cannot reach them |
 
 mod additions;
@@ -22,6 +23,7 @@ mod options;
 mod pace;
 pub(crate) mod preparation;
 mod removals;
+mod renames;
 mod shown_labels;
 mod successors;
 pub(crate) mod table;
@@ -133,6 +135,7 @@ impl Scraper {
     /// [`Scraper::run`].
     pub fn new(context: &Context, sharing: Sharing) -> anyhow::Result<Self> {
         let current = Arc::new(Mutex::new(Current::default()));
+        renames::register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());
@@ -269,9 +272,9 @@ impl Scraper {
         }
         targets.values().for_each(|running| running.stop.cancel());
         for (key, running) in targets {
-            let ended = ended(running.task.await);
-            if let Some(mut ended) = ended
-                && self.removal.is_announced()
+            let has_ended = self.removal.is_announced() && !renames::is_continued(key, &running);
+            if let Some(mut ended) = ended(running.task.await)
+                && has_ended
             {
                 self.end_series(key, &mut ended).await;
             }

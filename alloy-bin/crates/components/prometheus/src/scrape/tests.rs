@@ -428,6 +428,21 @@ async fn the_series_of_a_block_that_a_reload_removes_end() {
 }
 
 #[tokio::test]
+async fn a_renamed_block_ends_its_series_only_if_their_job_changes() {
+    for (job, is_continued) in [("prometheus.scrape.a", true), ("another", false)] {
+        let mut world = World::new(1).await;
+        world.discover(&[0], None);
+        world.wait_for("it is up", |all| is_up(all, 0, 2)).await;
+        let renamed = configuration("a", &format!("job_name = {job:?}"))
+            .replace("prometheus.scrape \"a\"", "prometheus.scrape \"renamed\"");
+        std::fs::write(world.folder.path().join("main.alloy"), renamed).unwrap();
+        world.graph.reload().await.unwrap();
+        assert_eq!(world.ended(0).is_empty(), is_continued);
+        world.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn an_agent_that_stops_ends_no_series() {
     let mut world = World::new(2).await;
     world.discover(&[0, 1], None);
