@@ -42,7 +42,7 @@ const WINDOW_MIN: Duration = Duration::from_secs(15);
 const TRIAL_MIN: Duration = Duration::from_secs(40);
 /// The longest wait before a trial, and the longest trial while other members wait. Together they are below two minutes.
 const SETTLE_MAX: Duration = Duration::from_secs(40);
-const SHORT_TRIAL_MAX: Duration = Duration::from_secs(70);
+const SHORT_TRIAL_MAX: Duration = Duration::from_secs(65);
 /// The longest time by which a trial is extended while its result is open. A request times out after 30 s.
 const EXTENSION_MAX: Duration = Duration::from_secs(45);
 
@@ -73,6 +73,7 @@ pub(super) struct Normal {
     histories: BTreeMap<Arc<str>, History>,
     /// The time of the start, or of the last reload.
     loaded_at: Instant,
+    read_at: Instant,
 }
 
 impl Normal {
@@ -80,11 +81,13 @@ impl Normal {
         Normal {
             histories: BTreeMap::new(),
             loaded_at: now,
+            read_at: now,
         }
     }
 
     /// Handles the current counts of all components.
     pub(super) fn handle_readings(&mut self, now: Instant, readings: Vec<Reading>) {
+        self.read_at = now;
         let mut before = std::mem::take(&mut self.histories);
         for reading in readings {
             let id = reading.id.clone();
@@ -210,7 +213,8 @@ impl Normal {
             TrialLength::Short => full.min(SHORT_TRIAL_MAX),
             TrialLength::Fixed(time) => time.max(WINDOW_MIN),
         };
-        let age = now.duration_since(self.loaded_at);
+        // The trial covers only the time up to the last reading.
+        let age = self.read_at.saturating_duration_since(self.loaded_at);
         let is_open = self.histories.values().any(History::is_open);
         (age >= length + EXTENSION_MAX || age >= length && !is_open).then_some(Verdict::Passed)
     }

@@ -19,8 +19,9 @@ use super::snapshot::{Notes, Snapshot};
 /// The intervals at which a member looks at the others, in a rollout and otherwise. Members load a version so far apart.
 const POLL_BUSY: Duration = Duration::from_millis(50);
 const POLL_IDLE: Duration = Duration::from_millis(250);
-/// The longest time for which a starting member looks for running ones. The cluster waits as long for them.
-const JOIN_PATIENCE: Duration = Duration::from_secs(3);
+/// The longest time for which a starting member looks for running ones. The cluster waits 3 s for them, so this
+/// hardly delays a start.
+const JOIN_PATIENCE: Duration = Duration::from_millis(2500);
 /// The pause after the cluster's version could not be fetched or loaded.
 const RETRY_WAIT: Duration = Duration::from_secs(15);
 /// The time in which all members usually get new files. A kubelet takes up to two minutes.

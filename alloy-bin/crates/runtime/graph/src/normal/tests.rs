@@ -128,6 +128,15 @@ fn a_reload_that_drops_a_part_or_meets_a_quiet_source_passes() {
 }
 
 #[test]
+fn a_trial_does_not_pass_before_its_counts_are_read() {
+    let mut bench = Bench::of_lines();
+    bench.change();
+    bench.run(35, 1, 1);
+    bench.now += TICK;
+    assert_eq!(bench.verdict(), None);
+}
+
+#[test]
 fn a_trial_sees_one_scrape_of_a_slow_job() {
     let mut bench = Bench::of_scrapes(60);
     bench.run(5, 7, 7);
