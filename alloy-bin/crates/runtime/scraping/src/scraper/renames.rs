@@ -20,8 +20,11 @@ pub(super) fn register(current: &Arc<Mutex<Current>>, removal: &Removal) {
     scrapers.push((Arc::downgrade(current), removal.clone()));
 }
 
-/// True if a component that stays has the target with the same labels and receivers.
+/// True if a component that stays has the target with the same labels and the same destination.
 pub(super) fn is_continued(key: u64, target: &RunningTarget) -> bool {
+    let Some(destination) = target.way.receivers.destination() else {
+        return false;
+    };
     let scrapers = scrapers();
     let staying = scrapers
         .iter()
@@ -30,7 +33,8 @@ pub(super) fn is_continued(key: u64, target: &RunningTarget) -> bool {
         .filter_map(|(current, _)| find(current, key))
         .any(|listed| {
             let (spec, way) = listed.resolve();
-            spec.labels == target.spec.labels && way.receivers.leads_to(&target.way.receivers)
+            spec.labels == target.spec.labels
+                && way.receivers.destination().as_ref() == Some(&destination)
         })
 }
 
