@@ -2,8 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use super::endpoint_log::EndpointLog;
+
+/// The longest wait for the tasks of a stopped component to drop its log. They need a few turns of the scheduler.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 
 static OPEN: Mutex<Vec<(PathBuf, Weak<EndpointLog>)>> = Mutex::new(Vec::new());
 
@@ -19,6 +23,15 @@ pub(crate) fn is_open(directory: &Path) -> bool {
     lock()
         .iter()
         .any(|(open, endpoint_log)| open == directory && endpoint_log.strong_count() > 0)
+}
+
+/// Waits a moment until no endpoint has this log open. Returns false if one still has. Blocks.
+pub(crate) fn wait_until_closed(directory: &Path) -> bool {
+    let deadline = Instant::now() + CLOSE_PATIENCE;
+    while is_open(directory) && Instant::now() < deadline {
+        std::thread::sleep(CLOSE_PATIENCE / 400);
+    }
+    !is_open(directory)
 }
 
 /// True if a log of the same component is open.

@@ -65,7 +65,7 @@ pub(crate) fn reassign(
             continue;
         }
         ensure!(
-            !open_logs::is_open(&path),
+            open_logs::wait_until_closed(&path),
             "the WAL {} is still in use",
             path.display()
         );
