@@ -116,7 +116,7 @@ def test_bad_change() -> None:
     release.end("the rollback of the renamed component").expect_complete()
 
     release.begin()
-    expect_trial_refuses(release, good.replace('"go_.*"', '".*"'))
+    expect_trial_refuses(release, good.replace('"go_.*"', '".*"'), "passed on")
     outcome = release.end("a rule that drops everything")
     times = [scrape.at for scrape in outcome.lost]
     if len({scrape.client for scrape in outcome.lost}) != 1 or max(times) - min(times) > TRIAL_S:
@@ -143,7 +143,9 @@ def test_bad_change() -> None:
     release.end("the rollback of the refused change and of the scale-up").expect_complete()
 
     release.begin()
-    expect_trial_refuses(release, good.replace("prometheus:9090", "prometheus.nowhere:9090"))
+    expect_trial_refuses(
+        release, good.replace("prometheus:9090", "prometheus.nowhere:9090"), "taken no data"
+    )
     release.end("a wrong endpoint").expect_complete()
 
     release.begin()
@@ -198,13 +200,14 @@ def expect_one_change_of_series(release: StatefulSet, what: str) -> None:
         fail(text)
 
 
-def expect_trial_refuses(release: StatefulSet, config: str) -> None:
+def expect_trial_refuses(release: StatefulSet, config: str, reason: str) -> None:
     """Deploys a valid configuration. `helm test` must fail because of the trial, and all members must keep the last good one."""
     release.configure(config)
     release.upgrade()
     if not release.try_helm("test"):
         fail("helm test has passed a harmful change")
-    if "Rollout refused" not in (said := release.all_pods("alloy-test")[-1].said()):
+    said = release.all_pods("alloy-test")[-1].said()
+    if "Rollout refused" not in said or reason not in said:
         fail(f"helm test has failed for another reason: {said}")
     harmful = release.digest()
     wait_until(

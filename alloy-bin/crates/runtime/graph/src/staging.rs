@@ -183,7 +183,8 @@ impl Staging {
             // The rest quotes the configuration, which does not belong into metrics and events.
             let headline = error.lines().next().unwrap_or_default();
             let reason = hide_passwords(headline).into_owned();
-            self.rollout.handle_verdict(Verdict::Failed(reason));
+            // The files have passed their check, so the cause may be a server or a file that is away for a moment.
+            self.rollout.handle_verdict(Verdict::Doubtful(reason));
         }
         self.save(graph).await;
         result
