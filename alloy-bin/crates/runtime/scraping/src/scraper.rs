@@ -49,6 +49,7 @@ use self::listed::Listed;
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
 use self::removals::Removals;
+use self::renames::Heir;
 use self::shown_labels::ShownLabels;
 use self::successors::Successors;
 use self::updates::{Current, lock};
@@ -210,6 +211,7 @@ impl Scraper {
     }
 
     async fn scrape_share(&self, stop: CancellationToken) {
+        renames::wait_for_removed().await;
         let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
@@ -272,13 +274,15 @@ impl Scraper {
         }
         targets.values().for_each(|running| running.stop.cancel());
         for (key, running) in targets {
-            let has_ended = self.removal.is_announced() && !renames::is_continued(key, &running);
-            if let Some(mut ended) = ended(running.task.await)
-                && has_ended
-            {
-                self.end_series(key, &mut ended).await;
+            let is_removed = self.removal.is_announced();
+            let heir = is_removed.then(|| Heir::of(key, &running)).flatten();
+            match (ended(running.task.await), heir) {
+                (Some(ended), Some(heir)) => heir.inherit(key, ended.last_slot_ms),
+                (Some(mut ended), None) if is_removed => self.end_series(key, &mut ended).await,
+                _ => {}
             }
         }
+        renames::unregister(&self.current);
         if let Some(removals) = &self.removals {
             removals.finish(self).await;
         }
@@ -325,13 +329,14 @@ impl Scraper {
             .expect("no code panics while holding it")
     }
 
-    /// The last slot that this agent took before a restart. It is ignored after a longer absence,
-    /// and every target then waits for its next slot: otherwise all targets would be scraped at
-    /// once.
+    /// The last slot that this agent took before a restart, or under another name. It is ignored
+    /// after a longer absence, and every target then waits for its next slot: otherwise all targets
+    /// would be scraped at once.
     fn slot_of_last_run(&self, key: u64, settings: &Settings) -> Option<i64> {
         let absence_ms = 2 * settings.interval.as_millis() as i64;
-        self.slots
-            .last_life(key)
+        let inherited_ms = self.current().inherited_slots.remove(&key);
+        inherited_ms
+            .or_else(|| self.slots.last_life(key))
             .filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
     }
 

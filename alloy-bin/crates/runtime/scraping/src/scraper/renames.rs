@@ -1,11 +1,17 @@
 //! Finds the targets of a removed component that another one goes on with, as after a change of its name. Their series get
-//! no staleness markers, which would hide them from queries, or arrive after the next samples.
+//! no staleness markers, which would hide them from queries, or arrive after the next samples. The new
+//! component learns their last slots, so that it neither repeats nor skips one.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
-use super::updates::Current;
+use super::updates::{Current, lock};
 use super::{RunningTarget, find};
 use alloy_component::Removal;
+
+/// The longest wait for removed components to stop, and the interval of the checks. A running scrape gets one second.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The targets of one component, and the sign of its removal.
 type Entry = (Weak<Mutex<Current>>, Removal);
@@ -20,22 +26,44 @@ pub(super) fn register(current: &Arc<Mutex<Current>>, removal: &Removal) {
     scrapers.push((Arc::downgrade(current), removal.clone()));
 }
 
-/// True if a component that stays has the target with the same labels and the same destination.
-pub(super) fn is_continued(key: u64, target: &RunningTarget) -> bool {
-    let Some(destination) = target.way.receivers.destination() else {
-        return false;
-    };
-    let scrapers = scrapers();
-    let staying = scrapers
-        .iter()
-        .filter(|(_, removal)| !removal.is_announced());
-    staying
-        .filter_map(|(current, _)| find(current, key))
-        .any(|listed| {
-            let (spec, way) = listed.resolve();
-            spec.labels == target.spec.labels
-                && way.receivers.destination().as_ref() == Some(&destination)
-        })
+/// Takes out a component whose targets have all stopped.
+pub(super) fn unregister(current: &Arc<Mutex<Current>>) {
+    scrapers().retain(|(other, _)| other.as_ptr() != Arc::as_ptr(current));
+}
+
+/// Waits until the removed components have passed on their last slots.
+pub(super) async fn wait_for_removed() {
+    let deadline = tokio::time::Instant::now() + STOP_PATIENCE;
+    let is_stopping =
+        |(current, removal): &Entry| removal.is_announced() && current.strong_count() > 0;
+    while scrapers().iter().any(is_stopping) && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A component that goes on with a target.
+pub(super) struct Heir(Arc<Mutex<Current>>);
+
+impl Heir {
+    /// Finds a component that stays, and has the target with the same labels and the same destination.
+    pub(super) fn of(key: u64, target: &RunningTarget) -> Option<Heir> {
+        let destination = target.way.receivers.destination()?;
+        let is_heir = |(current, removal): &&Entry| {
+            let listed = find(current, key).filter(|_| !removal.is_announced());
+            listed.is_some_and(|listed| {
+                let (spec, way) = listed.resolve();
+                spec.labels == target.spec.labels
+                    && way.receivers.destination().as_ref() == Some(&destination)
+            })
+        };
+        scrapers().iter().find(is_heir)?.0.upgrade().map(Heir)
+    }
+
+    pub(super) fn inherit(&self, key: u64, last_slot_ms: Option<i64>) {
+        lock(&self.0)
+            .inherited_slots
+            .extend(last_slot_ms.map(|slot_ms| (key, slot_ms)));
+    }
 }
 
 fn scrapers() -> MutexGuard<'static, Vec<Entry>> {

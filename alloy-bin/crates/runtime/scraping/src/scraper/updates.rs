@@ -18,6 +18,8 @@ pub(super) struct Current {
     /// The keys that have changed since the running targets were last compared with the table, each with true if it was
     /// listed at that time.
     pub(super) touched: HashMap<u64, bool>,
+    /// The last slots that a removed component has taken of these targets, until they start here.
+    pub(super) inherited_slots: HashMap<u64, i64>,
 }
 
 impl Default for Current {
@@ -27,6 +29,7 @@ impl Default for Current {
             receivers: Fanout::new(Vec::new()),
             fallback: None,
             touched: HashMap::new(),
+            inherited_slots: HashMap::new(),
         }
     }
 }
