@@ -8,9 +8,9 @@ mod rollout;
 pub(crate) mod survey;
 
 pub use alloy_cluster::{delivery, timeouts};
-pub use announcement::{Stage, Status};
+pub use announcement::{Decision, Stage, Status};
 pub use handover_only::{is_handover_only, set_handover_only};
 pub use key_changes::KeyChanges;
 pub use placement::Placement;
-pub use rollout::{Action, Rollout};
+pub use rollout::{Beginning, Rollout, Verdict};
 pub use survey::{KeyCount, Preview};

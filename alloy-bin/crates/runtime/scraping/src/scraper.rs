@@ -9,6 +9,7 @@
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
 //! | `additions.rs`, `successors.rs`, `removals.rs`, `farewells.rs` | targets that come back, replace another, or end |
+//! | `renames.rs` | targets that another component goes on with |
 //! | `copies.rs`, `fallback.rs` | the targets of a member that dies or cannot reach them |
 
 mod additions;
@@ -22,6 +23,7 @@ mod options;
 mod pace;
 pub(crate) mod preparation;
 mod removals;
+mod renames;
 mod shown_labels;
 mod successors;
 pub(crate) mod table;
@@ -47,10 +49,12 @@ use self::listed::Listed;
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
 use self::removals::Removals;
+use self::renames::Heir;
 use self::shown_labels::ShownLabels;
 use self::successors::Successors;
 use self::updates::{Current, lock};
 use crate::known_series::KnownSeries;
+use crate::slots::Slots;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::{Account, ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
@@ -77,6 +81,8 @@ pub struct Scraper {
     moved: AtomicU64,
     removal: Removal,
     farewells: Farewells,
+    /// True if a reload has created the component in a running member.
+    is_added: bool,
     /// Set if other members can share the targets.
     copies: Option<Arc<Copies>>,
     removals: Option<Arc<Removals>>,
@@ -130,6 +136,7 @@ impl Scraper {
     /// [`Scraper::run`].
     pub fn new(context: &Context, sharing: Sharing) -> anyhow::Result<Self> {
         let current = Arc::new(Mutex::new(Current::default()));
+        renames::register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());
@@ -143,6 +150,7 @@ impl Scraper {
         Ok(Scraper {
             copies: is_shared.then(|| Arc::new(Copies::new(context, shard.keeper()))),
             farewells: Farewells::default(),
+            is_added: !context.ownership.is_joining(),
             removals: is_shared
                 .then(|| Removals::new(context, shard.keeper(), Arc::downgrade(&current))),
             account: context.health.account().clone(),
@@ -183,6 +191,9 @@ impl Scraper {
     }
 
     fn run_boxed(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        if self.is_added {
+            self.additions().note_start(crate::now_ms());
+        }
         let copying = async {
             match self.copies.as_ref().zip(self.removals.as_ref()) {
                 Some((copies, removals)) => _ = tokio::join!(copies.run(self), removals.run(self)),
@@ -200,6 +211,7 @@ impl Scraper {
     }
 
     async fn scrape_share(&self, stop: CancellationToken) {
+        renames::wait_for_removed().await;
         let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
@@ -262,13 +274,15 @@ impl Scraper {
         }
         targets.values().for_each(|running| running.stop.cancel());
         for (key, running) in targets {
-            let ended = ended(running.task.await);
-            if let Some(mut ended) = ended
-                && self.removal.is_announced()
-            {
-                self.end_series(key, &mut ended).await;
+            let is_removed = self.removal.is_announced();
+            let heir = is_removed.then(|| Heir::of(key, &running)).flatten();
+            match (ended(running.task.await), heir) {
+                (Some(ended), Some(heir)) => heir.inherit(key, ended.last_slot_ms),
+                (Some(mut ended), None) if is_removed => self.end_series(key, &mut ended).await,
+                _ => {}
             }
         }
+        renames::unregister(&self.current);
         if let Some(removals) = &self.removals {
             removals.finish(self).await;
         }
@@ -315,13 +329,14 @@ impl Scraper {
             .expect("no code panics while holding it")
     }
 
-    /// The last slot that this agent took before a restart. It is ignored after a longer absence,
-    /// and every target then waits for its next slot: otherwise all targets would be scraped at
-    /// once.
+    /// The last slot that this agent took before a restart, or under another name. It is ignored
+    /// after a longer absence, and every target then waits for its next slot: otherwise all targets
+    /// would be scraped at once.
     fn slot_of_last_run(&self, key: u64, settings: &Settings) -> Option<i64> {
         let absence_ms = 2 * settings.interval.as_millis() as i64;
-        self.slots
-            .last_life(key)
+        let inherited_ms = self.current().inherited_slots.remove(&key);
+        inherited_ms
+            .or_else(|| self.slots.last_life(key))
             .filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
     }
 
@@ -382,6 +397,11 @@ impl Scraper {
             // only the slot.
             self.shard.update_state(key, encode(slot_ms, &[]));
         }
+        let done_ms = done_ms.or_else(|| {
+            self.copies.as_ref()?;
+            let slots = Slots::new(key, way.settings.interval.as_millis() as i64);
+            self.additions().due_after_ms(key, slots, crate::now_ms())
+        });
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
         let failures = fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
