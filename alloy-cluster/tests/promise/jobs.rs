@@ -49,6 +49,11 @@ pub(crate) trait Jobs {
     /// Starts and stops keys, and appends their new items.
     fn work(&mut self, time: Time, parts: &mut Parts, history: &mut History);
 
+    /// Returns true if the jobs act on every input of the handover, and not only on its events.
+    fn watches_handover(&self) -> bool {
+        true
+    }
+
     fn poll_request(&mut self, time: Time, parts: &mut Parts) -> Option<Request> {
         parts.outbox.poll_request(time.now())
     }

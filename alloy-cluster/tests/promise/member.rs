@@ -26,6 +26,8 @@ const SLOW_SYNC_MS: Ms = 20_000;
 /// The time that a leaving member has for its keys, and for everything.
 const HAND_OVER_MS: Ms = 10_000;
 pub(crate) const LEAVE_MS: Ms = 20_000;
+/// The number of inputs after which a handover is checked. Most are copies of states, and a check ranks every key.
+const CHECK_INPUTS: u64 = 16;
 
 /// The time of a simulation.
 #[derive(Clone, Copy)]
@@ -69,6 +71,11 @@ pub(crate) struct Member {
     leaving_since: Option<Ms>,
     synced: Ms,
     next_probe: Ms,
+    /// True if the outbox has had an input since its last turn.
+    has_input: bool,
+    /// The number of keys on which the handover acted at that turn.
+    acting: usize,
+    handover_inputs: u64,
 }
 
 impl Member {
@@ -126,6 +133,9 @@ impl Member {
             leaving_since: None,
             synced: time.ms,
             next_probe: time.ms,
+            has_input: true,
+            acting: 0,
+            handover_inputs: 0,
         }
     }
 
@@ -179,11 +189,12 @@ impl Member {
     ) {
         let now = time.now();
         self.follow_view(time);
+        self.has_input |= matches!(channel, Channel::Delivery | Channel::Jobs);
         match channel {
             Channel::Swim => self.parts.swim.handle_message(now, from, &bytes),
             Channel::Handover => {
                 self.parts.handover.handle_message(now, from, &bytes);
-                self.parts.handover.check_invariants();
+                self.check_handover();
             }
             Channel::Jobs => self.jobs.handle_message(time, &self.parts, from, &bytes),
             Channel::Delivery => self
@@ -212,6 +223,7 @@ impl Member {
     }
 
     pub(crate) fn handle_answer(&mut self, time: Time, id: u64, is_taken: bool) {
+        self.has_input = true;
         self.jobs.handle_answer(time, &mut self.parts, id, is_taken);
     }
 
@@ -227,10 +239,9 @@ impl Member {
         time.ms_of(earliest).max(time.ms + 1)
     }
 
-    /// Does all that is due.
-    pub(crate) fn step(&mut self, time: Time, history: &mut History) {
+    /// Does all that is due in the membership protocol and in the handover.
+    pub(crate) fn step(&mut self, time: Time) {
         let now = time.now();
-        let wall_ms = (WALL_MS + time.ms).saturating_add_signed(self.clock_offset_ms);
         if self.parts.swim.poll_deadline().is_some_and(|at| at <= now) {
             self.parts.swim.handle_timeout(now);
         }
@@ -241,9 +252,6 @@ impl Member {
         }
         while self.parts.swim.poll_event().is_some() {}
         self.follow_view(time);
-        let dispatcher = self.parts.outbox.dispatcher_mut();
-        dispatcher.set_contact(now, &self.parts.swim.lease(), true);
-        dispatcher.set_wall_clock(now, wall_ms);
         if self
             .parts
             .handover
@@ -251,8 +259,28 @@ impl Member {
             .is_some_and(|at| at <= now)
         {
             self.parts.handover.handle_timeout(now);
-            self.parts.handover.check_invariants();
+            self.check_handover();
         }
+    }
+
+    /// Returns true if the jobs or the outbox have work. As in a pipeline, other messages do not wake them.
+    pub(crate) fn needs_turn(&self, time: Time) -> bool {
+        self.has_input
+            || self.is_leaving()
+            || self.jobs.watches_handover()
+            || self.parts.handover.acting() != self.acting
+            || self.parts.outbox.dispatcher().poll_deadline() <= time.now()
+    }
+
+    /// Lets the jobs and the outbox work.
+    pub(crate) fn take_turn(&mut self, time: Time, history: &mut History) {
+        let now = time.now();
+        let wall_ms = (WALL_MS + time.ms).saturating_add_signed(self.clock_offset_ms);
+        self.has_input = false;
+        self.acting = self.parts.handover.acting();
+        let dispatcher = self.parts.outbox.dispatcher_mut();
+        dispatcher.set_contact(now, &self.parts.swim.lease(), true);
+        dispatcher.set_wall_clock(now, wall_ms);
         self.parts.wall_ms = wall_ms;
         self.jobs.work(time, &mut self.parts, history);
         let sync_ms = if self.has_slow_disk {
@@ -274,9 +302,19 @@ impl Member {
         self.follow_outbox(time);
     }
 
+    /// Checks the handover after each input that starts or stops a key, and after some of the others.
+    fn check_handover(&mut self) {
+        self.handover_inputs += 1;
+        let handover = &self.parts.handover;
+        if handover.acting() != self.acting || self.handover_inputs.is_multiple_of(CHECK_INPUTS) {
+            handover.check_invariants();
+        }
+    }
+
     fn follow_view(&mut self, time: Time) {
         let view = self.parts.swim.view();
         if self.view_epoch.replace(view.epoch()) != Some(view.epoch()) {
+            self.has_input = true;
             self.parts.handover.set_view(time.now(), view.clone());
             self.parts.handover.check_invariants();
             self.parts

@@ -193,6 +193,10 @@ impl Jobs for Sources {
         self.read(time, parts, history);
         self.take_push(time, parts, history);
     }
+
+    fn watches_handover(&self) -> bool {
+        !self.starting.is_empty()
+    }
 }
 
 fn next_row(key: Key, checkpoint: &Checkpoint) -> u64 {

@@ -262,7 +262,11 @@ impl World {
         let Some(member) = &mut self.machines[host].member else {
             return;
         };
-        member.step(time, &mut self.run.history);
+        member.step(time);
+        if !member.needs_turn(time) {
+            return self.send_output(host);
+        }
+        member.take_turn(time, &mut self.run.history);
         let process = member.parts.process;
         let requests: Vec<Request> = std::iter::from_fn(|| member.poll_request(time)).collect();
         let may_exit = member.may_exit(time);
